@@ -107,12 +107,18 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn credentials_of_the_machine_cannot_be_requested() {
-        for host in ["169.254.169.254", "::ffff:169.254.169.254", "fe80::1"] {
-            let error = connect_tcp(host, 80).await.unwrap_err();
-            assert_eq!(error.to_string(), "link-local addresses are not allowed");
+    #[test]
+    fn addresses_with_credentials_of_the_machine_are_recognized() {
+        for address in ["169.254.169.254", "::ffff:169.254.169.254", "fe80::1"] {
+            assert!(is_link_local(address.parse().unwrap()), "{address}");
         }
+        for address in ["127.0.0.1", "::1", "169.253.0.1", "fd00::1"] {
+            assert!(!is_link_local(address.parse().unwrap()), "{address}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_host_name_is_resolved() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         assert!(connect_tcp("localhost", port).await.is_ok());
