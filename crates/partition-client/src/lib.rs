@@ -14,7 +14,6 @@ pub mod api;
 mod client;
 mod codec;
 pub mod concurrency;
-#[cfg(any(test, feature = "test-util"))]
 pub mod fake;
 pub mod instance_directory;
 pub mod instances;
