@@ -6,7 +6,7 @@
 //! segment by compare-and-set. A [`LogReader`] reads across segments. Start at [`take_over`].
 //!
 //! The rules are pure: [`Sequencer`], [`Takeover`] and [`ReplicaLog`] (the rules of a log server)
-//! use neither tokio nor a network, and `tests/model/` checks them exhaustively. The client, the
+//! use neither tokio nor a network, and `tests/it/model/` checks them exhaustively. The client, the
 //! reader and the takeover driver perform the I/O.
 //!
 //! # Why a wiped disk cannot lose records silently

@@ -14,9 +14,9 @@ use crate::process::Process;
 pub enum Language {
     /// The services of `conformance-services`, written with `restate-sdk`.
     Rust,
-    /// The services of `tests/ingress.rs`, in TypeScript.
+    /// The services of `tests/it/ingress.rs`, in TypeScript.
     Ingress,
-    /// The services of `tests/lifecycle.rs`, in TypeScript.
+    /// The services of `tests/it/lifecycle.rs`, in TypeScript.
     Lifecycle,
 }
 

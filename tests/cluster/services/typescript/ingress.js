@@ -1,4 +1,4 @@
-// The services for `tests/ingress.rs`: handlers with all kinds of input, results and failures. Their results do not depend
+// The services for `tests/it/ingress.rs`: handlers with all kinds of input, results and failures. Their results do not depend
 // on the time or the attempt.
 //
 // Listens on a free port and prints `listening on 127.0.0.1:PORT`.

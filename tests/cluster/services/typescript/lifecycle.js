@@ -1,4 +1,4 @@
-// The services for `tests/lifecycle.rs`: handlers that fail a given number of times, and an object with a slow handler.
+// The services for `tests/it/lifecycle.rs`: handlers that fail a given number of times, and an object with a slow handler.
 //
 // Listens on a free port and prints `listening on 127.0.0.1:PORT`.
 import * as http2 from "node:http2";

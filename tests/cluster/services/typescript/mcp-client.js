@@ -1,4 +1,4 @@
-// Calls tools of `abide mcp` with the official client, for `tests/abide.rs`.
+// Calls tools of `abide mcp` with the official client, for `tests/it/abide.rs`.
 //
 // Usage: node mcp-client.js PROGRAM MODE CALLS OPTIONS...
 //

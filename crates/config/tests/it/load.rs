@@ -1,0 +1,424 @@
+//! Sources of the configuration, and error messages for invalid values.
+
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use abide_config::{
+    ByteCount, Config, ConfigError, KafkaClusterConfig, LogFormat, OnMaxAttempts, Warning,
+    adopt_restate_variables,
+};
+use abide_types::Role;
+
+fn load(file: &str, environment: &[(&str, &str)]) -> Result<Config, ConfigError> {
+    load_with_warnings(file, environment).map(|(config, _)| config)
+}
+
+/// The configuration, and the warnings without the name of the temporary file.
+fn load_with_warnings(
+    file: &str,
+    environment: &[(&str, &str)],
+) -> Result<(Config, Vec<String>), ConfigError> {
+    let mut path = tempfile::NamedTempFile::new().unwrap();
+    path.write_all(file.as_bytes()).unwrap();
+    let (config, warnings) = Config::load(Some(path.path()), owned(environment))?;
+    let name = path.path().display().to_string();
+    let warnings = warnings
+        .iter()
+        .map(|warning| warning.to_string().replace(&name, "FILE"));
+    Ok((config, warnings.collect()))
+}
+
+fn owned(environment: &[(&str, &str)]) -> Vec<(String, String)> {
+    environment
+        .iter()
+        .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
+}
+
+/// The error message without the name of the temporary file.
+fn error_message(file: &str, environment: &[(&str, &str)]) -> String {
+    let text = load(file, environment).unwrap_err().to_string();
+    match text.split_once("/") {
+        Some((before @ ("" | "cannot parse "), rest)) => match rest.find([':', ' ']) {
+            Some(end) => format!("{before}FILE{}", &rest[end..]),
+            None => text,
+        },
+        _ => text,
+    }
+}
+
+#[test]
+fn without_sources_all_options_have_their_defaults() {
+    let (config, _) = Config::load(None, []).unwrap();
+    assert!(!config.node_name.is_empty());
+    let defaults = Config {
+        node_name: config.node_name.clone(),
+        ..Config::default()
+    };
+    assert_eq!(config, defaults);
+    assert_eq!(config.default_num_partitions, 24);
+    assert_eq!(config.node_bind().port(), 5122);
+    assert_eq!(config.ingress_bind().port(), 8080);
+    assert_eq!(config.admin_bind().port(), 9070);
+    assert_eq!(config.ingress_request_bytes_max(), ByteCount::mib(32));
+}
+
+#[test]
+fn a_formatted_configuration_contains_no_secrets() {
+    let (mut config, _) = Config::load(None, []).unwrap();
+    let secret = || "hunter2".to_owned();
+    config.worker.snapshots.aws_secret_access_key = Some(secret());
+    config.worker.snapshots.aws_session_token = Some(secret());
+    let properties = ["sasl.password", "ssl.key.pem", "sasl.jaas.config"];
+    config.ingress.kafka_clusters.push(KafkaClusterConfig {
+        name: "orders".to_owned(),
+        brokers: vec!["broker-1:9092".to_owned()],
+        properties: properties.map(|name| (name.to_owned(), secret())).into(),
+    });
+    let headers = &mut config.worker.invoker.additional_request_headers;
+    headers.insert("Authorization".to_owned(), secret());
+    let formatted = config.to_toml();
+    assert!(!formatted.contains("hunter2"), "{formatted}");
+    assert!(formatted.contains("broker-1:9092"), "{formatted}");
+}
+
+#[test]
+fn a_formatted_configuration_is_accepted() {
+    let (mut config, _) = Config::load(None, []).unwrap();
+    config.max_journal_retention = Some(Duration::from_secs(7));
+    config.ingress.bind_ip = Some([127, 0, 0, 1].into());
+    config.advertised_address = Some("http://here:5122/".to_owned());
+    config.default_retry_policy.max_attempts = None;
+    config.ingress.kafka_clusters.push(KafkaClusterConfig {
+        name: "orders".to_owned(),
+        brokers: vec!["broker-1:9092".to_owned(), "broker-2:9092".to_owned()],
+        properties: [("client.id".to_owned(), "x".to_owned())].into(),
+    });
+    let headers = &mut config.worker.invoker.additional_request_headers;
+    headers.insert("x-cluster".to_owned(), "mine".to_owned());
+    assert_eq!(load(&config.to_toml(), &[]).unwrap(), config);
+    assert_eq!(config.advertised_host_port(), Some("here:5122"));
+}
+
+#[test]
+fn the_environment_overrides_the_file() {
+    let file = r#"
+        cluster-name = "from-file"
+        bind-port = 1
+        roles = ["worker"]
+        log-format = "json"
+        rocksdb-total-memory-size = "512MB"
+        [worker.invoker]
+        inactivity-timeout = "2m"
+        abort-timeout = "PT1M"
+        [default-retry-policy]
+        on-max-attempts = "kill"
+        max-attempts = "unlimited"
+    "#;
+    let config = load(
+        file,
+        &[
+            ("ABIDE_BIND_PORT", "2"),
+            ("ABIDE_WORKER__INVOKER__INACTIVITY_TIMEOUT", "1s 500ms"),
+            (
+                "ABIDE_METADATA_CLIENT__ADDRESSES",
+                r#"["http://n1:5122", "n2:5122"]"#,
+            ),
+            ("ABIDE_AUTO_PROVISION", "false"),
+            (
+                "ABIDE_WORKER__INVOKER__ADDITIONAL_REQUEST_HEADERS",
+                r#"{ x-one = "1" }"#,
+            ),
+            ("ABIDE_SERVICE_HOST", "10.0.0.1"),
+            ("HOME", "/root"),
+        ],
+    )
+    .unwrap();
+    assert_eq!(config.cluster_name, "from-file");
+    assert_eq!(config.bind_port, 2);
+    assert_eq!(config.roles, [Role::Worker]);
+    assert_eq!(config.log_format, LogFormat::Json);
+    assert_eq!(config.rocksdb_total_memory_size, ByteCount(512_000_000));
+    assert_eq!(
+        config.default_retry_policy.on_max_attempts,
+        OnMaxAttempts::Kill
+    );
+    assert_eq!(config.default_retry_policy.max_attempts, None);
+    let invoker = &config.worker.invoker;
+    assert_eq!(invoker.inactivity_timeout, Duration::from_millis(1_500));
+    assert_eq!(invoker.abort_timeout, Duration::from_secs(60));
+    assert_eq!(invoker.additional_request_headers["x-one"], "1");
+    assert_eq!(
+        config.metadata_client.addresses,
+        ["http://n1:5122", "n2:5122"]
+    );
+    assert!(!config.auto_provision);
+}
+
+#[test]
+fn unknown_variables_cause_a_warning() {
+    let environment = owned(&[
+        ("ABIDE_PORT", "tcp://10.0.0.1:80"),
+        ("ABIDE_NODENAME", "n1"),
+        ("ABIDE_NODE_NAME", "n1"),
+        ("ABIDE_WORKER__CLEANUP_INTERVAL", "1h"),
+        ("PATH", "/bin"),
+    ]);
+    let (_, warnings) = Config::load(None, environment).unwrap();
+    assert_eq!(
+        warnings,
+        ["ABIDE_PORT", "ABIDE_NODENAME"].map(|name| Warning::UnknownVariable(name.to_owned()))
+    );
+}
+
+#[test]
+fn variables_of_test_harnesses_set_options_with_the_same_name() {
+    let environment = owned(&[
+        ("ABIDE_BASE_DIR", "/abide-data"),
+        ("RESTATE_BASE_DIR", "/state"),
+        ("RESTATE_BIFROST__DEFAULT_PROVIDER", "replicated"),
+        ("RESTATE_DEFAULT_NUM_PARTITIONS", "1"),
+        ("RESTATE_DEFAULT_RETRY_POLICY__INITIAL_INTERVAL", "2m"),
+        ("RESTATE_DEFAULT_RETRY_POLICY__MAX_INTERVAL", "3m"),
+        ("RESTATE_LOG_FILTER", "warn,restate=info"),
+        ("RESTATE_REQUEST_IDENTITY_PRIVATE_KEY_PEM_FILE", "/key.pem"),
+        ("RESTATE_CONNECT_TIMEOUT", "7s"),
+        (
+            "RESTATE_METADATA_CLIENT__ADDRESSES",
+            "[http://runtime:5122]",
+        ),
+        ("RESTATE_ROCKSDB_TOTAL_MEMORY_SIZE", "32 MB"),
+        ("RESTATE_ROLES", "[worker,http-ingress]"),
+        ("RESTATE_WORKER__INGRESS__BIND_ADDRESS", "0.0.0.0:8080"),
+        ("RESTATE_WORKER__INVOKER__INACTIVITY_TIMEOUT", "0s"),
+        ("HOME", "/root"),
+    ]);
+    let (environment, warning) = adopt_restate_variables(None, environment);
+    let (config, warnings) = Config::load(None, environment).unwrap();
+    assert_eq!(config.base_dir.to_str(), Some("/abide-data"));
+    assert_eq!(config.default_num_partitions, 1);
+    let retries = &config.default_retry_policy;
+    assert_eq!(retries.initial_interval, Duration::from_secs(120));
+    assert_eq!(config.log_filter, "warn,abide=info");
+    assert_eq!(config.metadata_client.addresses, ["http://runtime:5122"]);
+    assert_eq!(config.roles, [Role::Worker, Role::HttpIngress]);
+    let invoker = &config.worker.invoker;
+    assert_eq!(invoker.inactivity_timeout, Duration::ZERO);
+    assert_eq!(invoker.connect_timeout, Duration::from_secs(7));
+    let key = invoker.request_identity_private_key_pem_file.as_deref();
+    assert_eq!(key, Some(Path::new("/key.pem")));
+    assert_eq!(warnings, []);
+    assert_eq!(
+        warning.unwrap().to_string(),
+        "ignoring settings without an equivalent option: RESTATE_BIFROST__DEFAULT_PROVIDER, \
+         RESTATE_ROCKSDB_TOTAL_MEMORY_SIZE, RESTATE_WORKER__INGRESS__BIND_ADDRESS"
+    );
+}
+
+#[test]
+fn a_configuration_file_for_restate_sets_options_with_the_same_name() {
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    let text = r#"
+        tracing-endpoint = "http://jaeger:4317"
+        default-num-partitions = 7
+        roles = ["worker", "admin"]
+        tracing-filter = "info"
+        [worker.invoker]
+        abort-timeout = "3m"
+        no-such-option = 1
+    "#;
+    file.write_all(text.as_bytes()).unwrap();
+    let environment = owned(&[
+        ("RESTATE_CONFIG", file.path().to_str().unwrap()),
+        ("RESTATE_DEFAULT_NUM_PARTITIONS", "3"),
+    ]);
+    let (environment, warning) = adopt_restate_variables(None, environment);
+    let (config, _) = Config::load(None, environment).unwrap();
+    let endpoint = config.tracing_endpoint.as_deref();
+    assert_eq!(endpoint, Some("http://jaeger:4317"));
+    assert_eq!(config.default_num_partitions, 3);
+    assert_eq!(config.roles, [Role::Worker, Role::Admin]);
+    let abort_timeout = config.worker.invoker.abort_timeout;
+    assert_eq!(abort_timeout, Duration::from_secs(180));
+    assert_eq!(
+        warning.unwrap().to_string(),
+        "ignoring settings without an equivalent option: RESTATE_TRACING_FILTER, \
+         RESTATE_WORKER__INVOKER__NO_SUCH_OPTION"
+    );
+}
+
+#[test]
+fn keys_of_earlier_versions_are_accepted_with_a_warning() {
+    let file = r#"
+        log-server.free-space-min = "1 GiB"
+        worker.max-command-batch-size = 10
+        [metadata-server]
+        voters-max = 3
+        max-voters = 7
+    "#;
+    let environment = [
+        ("ABIDE_WORKER__TRIM_NUM_RECORDS_MIN", "5"),
+        ("ABIDE_NETWORKING", r#"{reconnect-interval-max = "1s"}"#),
+    ];
+    let (config, warnings) = load_with_warnings(file, &environment).unwrap();
+    assert_eq!(config.log_server.min_free_space, ByteCount::mib(1024));
+    assert_eq!(config.metadata_server.max_voters, 7, "the new name wins");
+    assert_eq!(config.worker.min_trim_records.get(), 5);
+    let reconnect_interval = config.networking.max_reconnect_interval;
+    assert_eq!(reconnect_interval, Duration::from_secs(1));
+    assert_eq!(
+        warnings,
+        [
+            "ABIDE_WORKER__TRIM_NUM_RECORDS_MIN: `worker.trim-num-records-min` was renamed to \
+             `worker.min-trim-records`",
+            "FILE: `log-server.free-space-min` was renamed to `log-server.min-free-space`",
+            "FILE: `metadata-server.voters-max` was renamed to `metadata-server.max-voters`",
+            "FILE: `worker.max-command-batch-size` was removed and has no effect",
+            "ABIDE_NETWORKING: `networking.reconnect-interval-max` was renamed to \
+             `networking.max-reconnect-interval`",
+        ]
+    );
+}
+
+#[test]
+fn errors_contain_the_key_the_value_and_a_hint() {
+    type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], &'a str);
+    let cases: &[Case<'_>] = &[
+        (
+            "bind-prot = 1",
+            &[],
+            "FILE: unknown field `bind-prot`, expected one of `roles`, `node-name`",
+        ),
+        (
+            "[worker.invoker]\nabort-timout = '1s'",
+            &[],
+            "unknown field `abort-timout`, expected one of `inactivity-timeout`",
+        ),
+        (
+            "[worker]\ncleanup-interval = 'soon'",
+            &[],
+            "invalid duration 'soon': use a format such as 10s, 1m, 1s 500ms, 1d or PT1M30S",
+        ),
+        (
+            "bind-port = 70000",
+            &[],
+            "`bind-port`: found 64-bit unsigned integer `70000`, expected an unsigned 16 bit",
+        ),
+        (
+            "roles = ['wroker']",
+            &[],
+            "invalid role 'wroker': use metadata-server",
+        ),
+        (
+            "bind-ip = 'localhost'",
+            &[],
+            "`bind-ip`: invalid IP address 'localhost': use a format such as 0.0.0.0 or ::",
+        ),
+        (
+            "[networking]\nmessage-size-limit = '32 MiX'",
+            &[],
+            "invalid size '32 MiX': use a format such as 32 MiB, 512MB or 4096",
+        ),
+        ("bind-port = ", &[], "cannot parse FILE: "),
+        (
+            "",
+            &[("ABIDE_BIND_PORT", "many")],
+            "ABIDE_BIND_PORT: `bind-port`: ",
+        ),
+        (
+            "",
+            &[("ABIDE_WORKER__CLEANUP_INTERVALL", "1h")],
+            "ABIDE_WORKER__CLEANUP_INTERVALL: `worker`: unknown field",
+        ),
+        (
+            "",
+            &[("ABIDE_ROLES", "[worker")],
+            "ABIDE_ROLES: invalid list or table",
+        ),
+        ("", &[("ABIDE_ROLES", "worker")], "ABIDE_ROLES: "),
+        (
+            "",
+            &[("ABIDE_LOG_FORMAT", "xml")],
+            "ABIDE_LOG_FORMAT: `log-format`: invalid log format 'xml': use pretty, compact or json",
+        ),
+    ];
+    for (file, environment, expected) in cases {
+        let actual = error_message(file, environment);
+        assert!(actual.contains(expected), "{file}{environment:?}: {actual}");
+    }
+}
+
+#[test]
+fn values_out_of_range_are_rejected() {
+    let cases = [
+        (
+            "roles = []",
+            "invalid value [] for `roles`: specify at least one role",
+        ),
+        (
+            "cluster-name = '../etc'",
+            "invalid value '../etc' for `cluster-name`: use letters, digits, '-', '_' and '.', and do not \
+             start with '.'",
+        ),
+        (
+            "location = 'eu.'",
+            "invalid value 'eu.' for `location`: use the format `region` or `region.zone`",
+        ),
+        (
+            "default-num-partitions = 0",
+            "invalid value 0 for `default-num-partitions`: use 1 to 65535",
+        ),
+        (
+            "advertised-address = 'here'",
+            "invalid value 'here' for `advertised-address`: use the format host:port, such as 10.0.0.1:5122",
+        ),
+        (
+            "[admin]\nbind-port = 8080",
+            "invalid value 8080 for `admin.bind-port`: `ingress.bind-port` uses the same port",
+        ),
+        (
+            "[networking]\nfailure-timeout = '200ms'",
+            "invalid value 200ms for `networking.failure-timeout`: use 300ms or more",
+        ),
+        (
+            "[ingress]\nrequest-size-limit = '64 MiB'",
+            "invalid value 64 MiB for `ingress.request-size-limit`: use at most \
+             `networking.message-size-limit` (32 MiB)",
+        ),
+        (
+            "[metadata-server]\nmax-voters = 4",
+            "invalid value 4 for `metadata-server.max-voters`: use an odd number, because an even one \
+             does not survive more failures",
+        ),
+        (
+            "[default-retry-policy]\nexponentiation-factor = 0.5",
+            "invalid value 0.5 for `default-retry-policy.exponentiation-factor`: use 1.0 or more",
+        ),
+        (
+            "[default-retry-policy]\ninitial-interval = '2m'",
+            "invalid value 2m for `default-retry-policy.initial-interval`: use at most \
+             `default-retry-policy.max-interval` (1m)",
+        ),
+        (
+            "rocksdb-total-memory-size = '1 MiB'",
+            "invalid value 1 MiB for `rocksdb-total-memory-size`: use 64 MiB or more",
+        ),
+        (
+            "[log-server]\nrocksdb-memory-ratio = 2.0",
+            "invalid value 2 for `log-server.rocksdb-memory-ratio`: use more than 0 and at most 1",
+        ),
+    ];
+    for (file, expected) in cases {
+        assert_eq!(error_message(file, &[]), expected, "{file}");
+    }
+}
+
+#[test]
+fn a_missing_file_is_named() {
+    let error = Config::load(Some("/nowhere/abide.toml".as_ref()), []).unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "cannot read configuration file /nowhere/abide.toml"
+    );
+}

@@ -1,0 +1,6 @@
+//! Tests of the configuration through the public interface of the crate.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod load;
+mod reference;

@@ -1,0 +1,15 @@
+//! Tests of the invoker through the public interface of the crate.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod attempts;
+mod discovery;
+mod function;
+mod hostile;
+mod http1;
+mod identity;
+mod sdk;
+mod secrets;
+mod support;
+mod tls;
+mod traces;

@@ -1,0 +1,6 @@
+//! Tests of the log server through the public interface of the crate.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod server;
+mod three;

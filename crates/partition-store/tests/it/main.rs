@@ -1,0 +1,10 @@
+//! Tests of the partition store through the public interface of the crate.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod crash;
+mod export;
+mod full_disk;
+mod load;
+mod model;
+mod store;

@@ -1,0 +1,44 @@
+//! A partition that panics does not stay down.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use abide_partition_store::{PartitionStores, StoreOptions};
+use abide_processor::{PartitionManager, PartitionRole, PartitionStatus};
+
+use crate::support::{Node, PARTITION};
+
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// Polls, because partitions do not announce changes of their status.
+async fn until(manager: &PartitionManager, holds: impl Fn(&PartitionStatus) -> bool) {
+    let deadline = Instant::now() + WITHIN;
+    while !manager.statuses().get(&PARTITION).is_some_and(&holds) {
+        assert!(Instant::now() < deadline, "{:?}", manager.statuses());
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_panics_starts_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::provision(directory.path()).await;
+    node.place_partition(false).await;
+    let stores = PartitionStores::open(directory.path().join("stores"), StoreOptions::default());
+    let panicked = AtomicBool::new(false);
+    // Called by the partition's task.
+    let disk_full = Arc::new(move || {
+        assert!(panicked.swap(true, Ordering::Relaxed), "expected by a test");
+        false
+    });
+    let fatal = Arc::new(|reason| panic!("{reason}"));
+    let manager = node.start(directory.path(), stores.unwrap(), disk_full, fatal);
+    until(&manager, |status| {
+        let reason = status.stopped.as_deref().unwrap_or_default();
+        reason.starts_with("panicked ") && reason.ends_with("expected by a test")
+    })
+    .await;
+    until(&manager, |status| status.role == PartitionRole::Follower).await;
+    manager.stop().await;
+}

@@ -1,0 +1,6 @@
+//! Tests of snapshots and backups through the public interface of the crate.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod partition_snapshots;
+mod stores;

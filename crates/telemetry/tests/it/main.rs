@@ -1,0 +1,5 @@
+//! Tests of telemetry through the public interface of the crate.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod export;

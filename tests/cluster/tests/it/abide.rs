@@ -1,0 +1,485 @@
+//! Runs the commands of `abide` against real servers: their effect, their output as text and as JSON, and their errors.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::scripted::{Script, ScriptedEndpoint, output};
+use abide_test_cluster::{Api, Cluster, Language, Options, Process, Services};
+use abide_test_cluster::{beside_the_test, free_ports, node};
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+/// How long a state may take to appear. Generous, because tests share few cores.
+const WITHIN: Duration = Duration::from_secs(60);
+const SLOW: &str = r#"{"amount": 1, "ms": 3600000}"#;
+
+/// The command line for one server.
+struct Abide {
+    admin: String,
+    ingress: String,
+}
+
+struct Output {
+    code: Option<i32>,
+    stdout: String,
+    stderr: String,
+}
+
+impl Abide {
+    fn run(&self, arguments: &[&str]) -> Output {
+        let output = Command::new(beside_the_test("abide"))
+            .args(arguments)
+            .env("ABIDE_ADMIN_URL", &self.admin)
+            .env("ABIDE_INGRESS_URL", &self.ingress)
+            .stdin(Stdio::null())
+            .output()
+            .unwrap();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        Output {
+            code: output.status.code(),
+            stdout: text(&output.stdout),
+            stderr: text(&output.stderr),
+        }
+    }
+
+    /// The output of a command that succeeds, without the end of its last line.
+    #[track_caller]
+    fn prints(&self, arguments: &[&str]) -> String {
+        let output = self.run(arguments);
+        assert_eq!(output.code, Some(0), "{arguments:?}: {}", output.stderr);
+        output.stdout.trim_end().to_owned()
+    }
+
+    /// The objects that a command prints with `--json`.
+    #[track_caller]
+    fn json(&self, arguments: &[&str]) -> Vec<Value> {
+        let arguments = [arguments, &["--json"]].concat();
+        let text = self.prints(&arguments);
+        text.lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect()
+    }
+
+    /// Checks the exit code and the error of a command, which contains `words` and a hint.
+    #[track_caller]
+    fn rejects(&self, arguments: &[&str], code: i32, words: &str) {
+        let Output {
+            code: actual,
+            stdout,
+            stderr,
+        } = self.run(arguments);
+        assert_eq!(actual, Some(code), "{arguments:?}: {stdout}{stderr}");
+        assert!(stderr.contains(words), "{arguments:?}: {stderr}");
+        assert!(stderr.contains("hint: "), "{arguments:?}: {stderr}");
+    }
+
+    /// Waits until an invocation has a status.
+    async fn until(&self, id: &str, status: &str) {
+        let deadline = Instant::now() + WITHIN;
+        loop {
+            let shown = self.json(&["invocations", "show", id]).remove(0);
+            if shown["status"] == status {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{id} is not {status}: {shown}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_work_on_a_cluster() {
+    let services = Services::start(Language::Rust).await;
+    let mut cluster = Cluster::start(3, Options::default()).await;
+    // The nodes are equal, so the two APIs can be on different ones.
+    let abide = Abide {
+        admin: cluster.admin(0),
+        ingress: cluster.ingress(1),
+    };
+    let registered = abide.prints(&["services", "register", &services.uri()]);
+    assert!(registered.contains("RustStore"), "{registered}");
+    let listed = abide.json(&["services"]);
+    assert!(listed.iter().any(|service| service["name"] == "RustFlow"));
+    let shown = abide.prints(&["services", "show", "RustStore"]);
+    assert!(shown.contains("RustStore/KEY/slowAdd"), "{shown}");
+
+    calls(&abide).await;
+    reasons(&abide).await;
+    restarts(&abide).await;
+    state(&abide).await;
+    schedules(&abide).await;
+    tools(&abide);
+    errors(&abide);
+    cluster.assert_healthy();
+}
+
+async fn calls(abide: &Abide) {
+    // The other node learns about the registration a moment later.
+    let deadline = Instant::now() + WITHIN;
+    while abide.run(&["call", "RustBasics/echo", "\"x\""]).code != Some(0) {
+        assert!(Instant::now() < deadline, "the handler is unknown");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(
+        abide.prints(&["call", "RustStore/a/b/add", "2"]),
+        "2",
+        "a key can contain slashes"
+    );
+    let header = ["-H", "x-tenant: acme", "RustBasics/header", "\"x-tenant\""];
+    assert_eq!(abide.prints(&[&["call"], &header[..]].concat()), "\"acme\"");
+    let key = ["--idempotency-key", "once", "RustStore/idem/add", "1"];
+    for _ in 0..2 {
+        assert_eq!(abide.prints(&[&["call"], &key[..]].concat()), "1");
+    }
+    let failing = r#"{"code": 418, "message": "no coffee"}"#;
+    abide.rejects(
+        &["call", "RustBasics/failTerminal", failing],
+        1,
+        "no coffee",
+    );
+    let id = abide.prints(&["call", "RustBasics/echo", "\"x\"", "--send"]);
+    abide.until(&id, "succeeded").await;
+    let rows = abide.json(&[
+        "sql",
+        &format!("select target from sys_invocation where id = '{id}'"),
+    ]);
+    assert_eq!(rows, [json!({"target": "RustBasics/echo"})]);
+    let latest = abide.json(&["invocations", "list", "--service", "RustBasics"]);
+    assert!(latest.iter().any(|row| row["id"] == *id), "{latest:?}");
+}
+
+async fn reasons(abide: &Abide) {
+    let holder = abide.prints(&["call", "RustStore/busy/slowAdd", SLOW, "--send"]);
+    abide.until(&holder, "running").await;
+    let addition = r#"{"key": "busy", "amount": 1}"#;
+    let caller = abide.prints(&["call", "RustBasics/callStore", addition, "--send"]);
+    // Three invocations wait for each other, and the last one sleeps.
+    let deadline = Instant::now() + WITHIN;
+    let chain = loop {
+        let chain = abide.json(&["invocations", "why", &caller]);
+        if chain.len() == 3 {
+            break chain;
+        }
+        assert!(Instant::now() < deadline, "{chain:?}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
+    let causes: Vec<&Value> = chain.iter().map(|link| &link["waits_for"]).collect();
+    assert_eq!(causes, ["call", "key", "sleep"]);
+    assert_eq!(chain[2]["id"], *holder);
+    let sentence = abide.prints(&["invocations", "why", &caller]);
+    assert!(
+        sentence.contains("waits for the key 'busy', held by RustStore/busy/slowAdd"),
+        "{sentence}"
+    );
+
+    abide.rejects(&["invocations", "cancel", &holder], 1, "not confirmed");
+    abide.prints(&["invocations", "cancel", &holder, "--yes"]);
+    abide.until(&holder, "cancelled").await;
+    abide.until(&caller, "succeeded").await;
+
+    let retried = r#"{"name": "why", "times": 1000}"#;
+    let failing = abide.prints(&["call", "RustBasics/failThenSucceed", retried, "--send"]);
+    // Between two failures, it runs.
+    loop {
+        let sentence = abide.prints(&["invocations", "why", &failing]);
+        if sentence.contains("keeps failing") {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{sentence}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    abide.prints(&["invocations", "pause", &failing]);
+    abide.until(&failing, "paused").await;
+    abide.prints(&["invocations", "resume", &failing]);
+    abide.prints(&["invocations", "kill", &failing, "--yes"]);
+    abide.until(&failing, "killed").await;
+    abide.prints(&["invocations", "purge", &failing, "--yes"]);
+    abide.rejects(&["invocations", "why", &failing], 1, "does not exist");
+}
+
+async fn restarts(abide: &Abide) {
+    let first = abide.prints(&["call", "RustBasics/steps", "\"s\"", "--send"]);
+    abide.until(&first, "succeeded").await;
+    let steps = |id: &str| -> Vec<(String, String)> {
+        let shown = abide.json(&["invocations", "show", id]).remove(0);
+        let steps = shown["steps"].as_array().unwrap().iter();
+        let steps = steps.filter(|step| step["kind"] == "Run");
+        steps
+            .map(|step| (step["name"].to_string(), step["begin"].to_string()))
+            .collect()
+    };
+    let second = abide.prints(&["invocations", "restart", &first, "--from", "step-2"]);
+    assert_ne!(first, second);
+    abide.until(&second, "succeeded").await;
+    let (old, new) = (steps(&first), steps(&second));
+    assert_eq!((old.len(), new.len()), (3, 3), "{old:?} {new:?}");
+    abide.rejects(
+        &["invocations", "restart", &first, "--from", "step-9"],
+        1,
+        "step 'step-9' does not exist",
+    );
+}
+
+async fn state(abide: &Abide) {
+    let get = ["state", "get", "RustStore", "s", "count"];
+    abide.prints(&["call", "RustStore/s/add", "3"]);
+    assert_eq!(abide.prints(&get), "3");
+    abide.prints(&["state", "set", "RustStore", "s", "count", "10"]);
+    assert_eq!(abide.prints(&["call", "RustStore/s/add", "1"]), "11");
+    assert_eq!(
+        abide.json(&["state", "get", "RustStore", "s"]),
+        [json!({"name": "count", "value": 11})]
+    );
+    let keys = abide.json(&["state", "get", "RustStore"]);
+    assert!(keys.iter().any(|row| row["key"] == "s"), "{keys:?}");
+    abide.rejects(&["state", "clear", "RustStore", "s"], 1, "not confirmed");
+    abide.prints(&["state", "clear", "RustStore", "s", "--yes"]);
+    assert_eq!(abide.prints(&["state", "get", "RustStore", "s"]), "");
+    abide.rejects(&get, 1, "does not exist");
+}
+
+async fn schedules(abide: &Abide) {
+    let set = ["schedules", "set", "add", "RustStore/scheduled/add", "1"];
+    let hourly = [&set[..], &["--interval", "1h"]].concat();
+    // Schedules are enabled shortly after all nodes have joined.
+    let deadline = Instant::now() + WITHIN;
+    while abide.run(&hourly).code != Some(0) {
+        assert!(Instant::now() < deadline, "{}", abide.run(&hourly).stderr);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let shown = abide.json(&["schedules", "show", "add"]).remove(0);
+    assert_eq!(shown["next_times"].as_array().unwrap().len(), 10, "{shown}");
+    let run = abide.prints(&["schedules", "trigger", "add"]);
+    abide.until(&run, "succeeded").await;
+    assert_eq!(abide.prints(&["call", "RustStore/scheduled/add", "1"]), "2");
+    let new_year = [
+        "--from",
+        "2026-01-01T00:00:00Z",
+        "--until",
+        "2026-01-01T02:00:00Z",
+    ];
+    abide.prints(&[&["schedules", "backfill", "add"], &new_year[..]].concat());
+    loop {
+        let shown = abide.json(&["schedules", "show", "add"]).remove(0);
+        let runs = shown["history"].as_array().into_iter().flatten();
+        if runs.filter(|run| run["status"] == "succeeded").count() == 3 {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{shown}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(abide.prints(&["call", "RustStore/scheduled/add", "1"]), "6");
+    abide.prints(&["schedules", "pause", "add", "--note", "holiday"]);
+    let listed = abide.prints(&["schedules"]);
+    assert!(listed.contains("paused") && listed.contains("holiday"));
+    abide.prints(&["schedules", "resume", "add"]);
+
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("schedules.toml");
+    let apply = ["schedules", "apply", "-f", file.to_str().unwrap()];
+    let report = "[report]\nservice = 'RustBasics'\nhandler = 'echo'\npayload = 'x'\n";
+    std::fs::write(&file, format!("{report}cron = ['@daily']")).unwrap();
+    assert_eq!(abide.prints(&apply), "created report");
+    assert_eq!(abide.prints(&apply), "");
+    std::fs::write(&file, format!("{report}interval = '90s'")).unwrap();
+    let prune = [&apply[..], &["--prune"]].concat();
+    abide.rejects(&prune, 1, "not confirmed");
+    let update = "report\n  cron: [\"@daily\"] → none\n  interval: none → \"1m 30s\"\n";
+    let planned = abide.prints(&[&prune[..], &["--dry-run"]].concat());
+    assert_eq!(planned, format!("update {update}delete add"));
+    let done = abide.prints(&[&prune[..], &["--yes"]].concat());
+    assert_eq!(done, format!("updated {update}deleted add"));
+    std::fs::write(&file, format!("{report}every = '90s'")).unwrap();
+    abide.rejects(&apply, 1, "schedule 'report': ");
+    abide.prints(&["schedules", "delete", "report", "--yes"]);
+    abide.rejects(&["schedules", "show", "report"], 1, "does not exist");
+}
+
+/// Calls the tools with the official client of the Model Context Protocol, in its versions with and without a handshake.
+fn tools(abide: &Abide) {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/typescript/mcp-client.js");
+    let client = |mode: &str, calls: &Value, options: &[&str]| -> Value {
+        let output = Command::new(node())
+            .arg(&script)
+            .arg(beside_the_test("abide"))
+            .args([mode, &calls.to_string()])
+            .args(options)
+            .env("ABIDE_ADMIN_URL", &abide.admin)
+            .env("ABIDE_INGRESS_URL", &abide.ingress)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    };
+    let call = json!(["call_handler", {"handler": "RustBasics/echo", "input": "hi"}]);
+    let count = json!(["query", {"sql": "select count(*) as count from sys_service"}]);
+    let deletion = json!(["query", {"sql": "delete from state"}]);
+    for mode in ["legacy", "2026-07-28"] {
+        let calls = json!([["list_services", {}], count, deletion, call]);
+        let reply = client(mode, &calls, &[]);
+        let tools = reply["tools"].as_array().unwrap();
+        assert!(tools.contains(&json!("explain_invocation")), "{tools:?}");
+        assert!(!tools.contains(&json!("call_handler")), "{tools:?}");
+        let results = reply["results"].as_array().unwrap();
+        let failed: Vec<bool> = results
+            .iter()
+            .map(|result| result["isError"] == true)
+            .collect();
+        assert_eq!(failed, [false, false, true, true], "{mode}: {results:?}");
+        assert!(results[0]["text"].as_str().unwrap().contains("RustStore"));
+
+        let reply = client(mode, &json!([call]), &["--allow-changes"]);
+        let text = reply["results"][0]["text"].as_str().unwrap();
+        assert!(text.contains(r#""result":"hi""#), "{mode}: {text}");
+    }
+}
+
+fn errors(abide: &Abide) {
+    abide.rejects(&["call", "Nope/x"], 1, "Nope");
+    abide.rejects(&["call", "RustBasics/echo", "Ada"], 2, "invalid JSON");
+    abide.rejects(&["services", "show", "Nope"], 1, "does not exist");
+    abide.rejects(
+        &["services", "register", "http://127.0.0.1:1"],
+        1,
+        "META0003",
+    );
+    abide.rejects(&["invocations", "cancel", "inv_x", "--yes"], 1, "inv");
+    abide.rejects(&["sql", "select * from nope"], 1, "nope");
+    let nowhere = Abide {
+        admin: "http://127.0.0.1:1".to_owned(),
+        ingress: "http://127.0.0.1:1".to_owned(),
+    };
+    nowhere.rejects(&["services"], 1, "cannot connect to the admin API");
+    nowhere.rejects(&["call", "A/b"], 1, "cannot connect to the ingress");
+}
+
+/// A port whose connections go to one endpoint after another, like a service that restarts with other code.
+struct Restartable {
+    address: SocketAddr,
+    target: Arc<Mutex<String>>,
+    connections: Arc<Mutex<JoinSet<()>>>,
+    _accepting: JoinSet<()>,
+}
+
+impl Restartable {
+    async fn start(uri: &str) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let target = Arc::new(Mutex::new(host(uri)));
+        let connections = Arc::new(Mutex::new(JoinSet::new()));
+        let mut accepting = JoinSet::new();
+        let (to, open) = (Arc::clone(&target), Arc::clone(&connections));
+        accepting.spawn(async move {
+            while let Ok((mut client, _)) = listener.accept().await {
+                let target = to.lock().unwrap().clone();
+                open.lock().unwrap().spawn(async move {
+                    if let Ok(mut server) = TcpStream::connect(target).await {
+                        let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
+                    }
+                });
+            }
+        });
+        Self {
+            address,
+            target,
+            connections,
+            _accepting: accepting,
+        }
+    }
+
+    fn restart_as(&self, uri: &str) {
+        *self.target.lock().unwrap() = host(uri);
+        self.connections.lock().unwrap().abort_all();
+    }
+}
+
+fn host(uri: &str) -> String {
+    uri.trim_start_matches("http://").to_owned()
+}
+
+/// Waits for an event of `abide dev --json`.
+async fn event(process: &mut Process, wanted: &[(&str, &str)]) -> Value {
+    let deadline = Instant::now() + WITHIN;
+    loop {
+        let output = process.output();
+        let mut events = output
+            .lines()
+            .filter_map(|line| serde_json::from_str(line).ok());
+        let found = events.find(|event: &Value| {
+            let mut wanted = wanted.iter();
+            wanted.all(|(field, words)| event[*field].to_string().contains(words))
+        });
+        if let Some(event) = found {
+            return event;
+        }
+        assert!(process.is_running(), "abide dev exited: {output}");
+        assert!(Instant::now() < deadline, "no {wanted:?} in {output}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+fn dev(folder: &Path, ports: u16, service: SocketAddr) -> Process {
+    let port = |index: u16| (ports + index).to_string();
+    let mut command = Command::new(beside_the_test("abide"));
+    command
+        .args(["dev", &service.to_string(), "--json"])
+        .args(["--ingress-port", &port(0), "--admin-port", &port(1)])
+        .args(["--node-port", &port(2)])
+        .env("TMPDIR", folder);
+    if let Ok(server) = std::env::var("ABIDE_TEST_SERVER") {
+        command.env("ABIDE_BIN", Path::new(&server).parent().unwrap());
+    }
+    Process::start("abide dev", &mut command, &folder.join("events")).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_service_is_registered_again_and_its_calls_are_printed() {
+    let folder = tempfile::tempdir().unwrap();
+    let services = Services::start(Language::Rust).await;
+    let service = Restartable::start(&services.uri()).await;
+    let mut process = dev(folder.path(), free_ports(3), service.address);
+    let ready = event(&mut process, &[("event", "ready")]).await;
+    event(&mut process, &[("services", "RustBasics")]).await;
+
+    let ingress = ready["ingress"].as_str().unwrap();
+    let api = Api::default();
+    let call =
+        async |target: &str, input: Value| api.post(&format!("{ingress}/{target}"), &input).await;
+    let answer = call("RustBasics/echo", json!("hi")).await;
+    assert_eq!(answer.expect_success(), "hi");
+    let done = [("target", "RustBasics/echo"), ("status", "succeeded")];
+    event(&mut process, &done).await;
+    let failing = json!({"name": "dev", "times": 1000});
+    call("RustBasics/failThenSucceed/send", failing).await;
+    event(&mut process, &[("failure", "OnPurpose")]).await;
+
+    let scripts = BTreeMap::from([("run".to_owned(), Script::send([output("1")]))]);
+    let changed = ScriptedEndpoint::start("Changed", scripts).await.unwrap();
+    service.restart_as(&changed.uri());
+    event(
+        &mut process,
+        &[("event", "registered"), ("services", "Changed")],
+    )
+    .await;
+
+    process.signal("TERM");
+    assert!(process.wait_for_exit(WITHIN).await);
+    let left = std::fs::read_dir(folder.path()).unwrap().count();
+    assert_eq!(left, 1, "only the events are left");
+}
+
+#[tokio::test]
+async fn a_port_in_use_is_reported_with_the_option_that_changes_it() {
+    let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = taken.local_addr().unwrap().port().to_string();
+    let abide = Abide {
+        admin: "http://127.0.0.1:1".to_owned(),
+        ingress: "http://127.0.0.1:1".to_owned(),
+    };
+    abide.rejects(&["dev", "--ingress-port", &port], 1, "--ingress-port");
+}

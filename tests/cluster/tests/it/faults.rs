@@ -1,0 +1,264 @@
+//! Breaks networks, clocks and disks under steady load.
+//!
+//! A test that needs root privileges, network namespaces, loop devices or libfaketime prints that it is skipped if they
+//! are missing.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::disk::SmallDisk;
+use abide_test_cluster::under_load::{LONGER_THAN_THE_FAILURE_TIMEOUT, UnderLoad};
+use abide_test_cluster::{Cluster, Network, Options};
+use http::Method;
+use tokio::sync::Mutex;
+
+/// One drill at a time, because tests share few cores.
+static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
+const WITHIN: Duration = Duration::from_secs(120);
+
+/// A network for three nodes. `None` if this machine does not support it.
+fn network() -> Option<Arc<Network>> {
+    match Network::try_new(3) {
+        Ok(network) => Some(Arc::new(network)),
+        Err(reason) => {
+            println!("skipped: cannot create network namespaces: {reason}");
+            None
+        }
+    }
+}
+
+async fn start(network: &Arc<Network>) -> UnderLoad {
+    let options = Options {
+        network: Some(Arc::clone(network)),
+        ..Options::default()
+    };
+    UnderLoad::start(options).await
+}
+
+/// Cuts connections, checks that operations succeed at the `connected` nodes, and then restores the network.
+async fn cut_and_restore(
+    load: &mut UnderLoad,
+    network: &Network,
+    what: &str,
+    connected: &[usize],
+    cut: impl FnOnce(&Network),
+) {
+    let broken: Vec<usize> = (0..3).filter(|node| !connected.contains(node)).collect();
+    for node in &broken {
+        load.clients.expect_down(*node);
+    }
+    cut(network);
+    load.wait_for_progress(&format!("{what}, at first")).await;
+    tokio::time::sleep(LONGER_THAN_THE_FAILURE_TIMEOUT).await;
+    load.wait_for_progress(&format!("{what}, later")).await;
+    network.heal();
+    load.wait_until_converged().await;
+    for node in &broken {
+        load.clients.expect_up(*node);
+    }
+    load.wait_for_progress(&format!("{what}, restored")).await;
+    load.print_longest_wait(what);
+    load.cluster.assert_healthy();
+}
+
+fn others(node: usize) -> Vec<usize> {
+    (0..3).filter(|other| *other != node).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_isolated_leader_is_replaced_and_rejoins() {
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let Some(network) = network() else { return };
+    let mut load = start(&network).await;
+    let victim = load.cluster.leader_of(load.partition).await.node;
+    let what = "an isolated leader";
+    cut_and_restore(&mut load, &network, what, &others(victim), |network| {
+        for other in others(victim) {
+            network.cut_both_ways(victim, other);
+        }
+    })
+    .await;
+    let victim = load.cluster.metadata_leader().await;
+    let what = "an isolated metadata leader";
+    cut_and_restore(&mut load, &network, what, &others(victim), |network| {
+        for other in others(victim) {
+            network.cut_both_ways(victim, other);
+        }
+    })
+    .await;
+    load.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_can_only_send_or_only_receive_is_replaced() {
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let Some(network) = network() else { return };
+    let mut load = start(&network).await;
+    let victim = load.cluster.leader_of(load.partition).await.node;
+    let what = "a leader that cannot send";
+    cut_and_restore(&mut load, &network, what, &others(victim), |network| {
+        for other in others(victim) {
+            network.cut(victim, other);
+        }
+    })
+    .await;
+    let victim = load.cluster.leader_of(load.partition).await.node;
+    let what = "a leader that cannot receive";
+    cut_and_restore(&mut load, &network, what, &others(victim), |network| {
+        for other in others(victim) {
+            network.cut(other, victim);
+        }
+    })
+    .await;
+    load.finish().await;
+}
+
+/// Two nodes are connected to the third but not to each other. Each has a majority on its side, so leaders do not move.
+/// Only clients of the third node reach all leaders.
+#[tokio::test(flavor = "multi_thread")]
+async fn two_nodes_connected_only_through_a_third_stay_consistent() {
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let Some(network) = network() else { return };
+    let mut load = start(&network).await;
+    let controller = load.cluster.metadata_leader().await;
+    for middle in [controller, (controller + 1) % 3] {
+        let what = if middle == controller {
+            "two nodes connected only through the metadata leader"
+        } else {
+            "two nodes connected only through a metadata follower"
+        };
+        let sides = others(middle);
+        cut_and_restore(&mut load, &network, what, &[middle], |network| {
+            network.cut_both_ways(sides[0], sides[1]);
+        })
+        .await;
+    }
+    load.finish().await;
+}
+
+/// A library that changes the time of day for a process, but not its monotonic clock.
+fn libfaketime() -> Option<PathBuf> {
+    let lib = fs::read_dir("/usr/lib").ok()?;
+    lib.filter_map(Result::ok)
+        .map(|entry| entry.path().join("faketime/libfaketimeMT.so.1"))
+        .find(|path| path.exists())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timers_fire_once_despite_wrong_clocks() {
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let Some(library) = libfaketime() else {
+        println!("skipped: libfaketime is not installed");
+        return;
+    };
+    let shifted_clock = |by: &str| {
+        vec![
+            ("LD_PRELOAD".to_owned(), library.display().to_string()),
+            ("FAKETIME".to_owned(), by.to_owned()),
+            ("FAKETIME_DONT_FAKE_MONOTONIC".to_owned(), "1".to_owned()),
+            ("DONT_FAKE_MONOTONIC".to_owned(), "1".to_owned()),
+        ]
+    };
+    let options = Options {
+        environment: [(0, shifted_clock("+12s")), (2, shifted_clock("-12s"))].into(),
+        ..Options::default()
+    };
+    let mut load = UnderLoad::start(options).await;
+    let mut timers = 0;
+    for node in [0, 1, 2] {
+        for _ in 0..20 {
+            let url = format!(
+                "{}/DrillCounter/timer{timers}/add/send?delay=3s",
+                load.cluster.ingress(node)
+            );
+            let key = format!("timer-{timers}");
+            let headers = [("idempotency-key", key.as_str())];
+            let sent = (load.cluster.api())
+                .request(Method::POST, &url, &headers, "")
+                .await;
+            sent.unwrap().expect_success();
+            timers += 1;
+        }
+        // Leadership moves between nodes with different clocks while timers are pending.
+        load.clients.expect_down(node);
+        load.cluster.terminate(node).await;
+        load.wait_for_progress("with a node stopped").await;
+        load.cluster.start_node(node);
+        load.cluster.wait_until_node_serves(node).await;
+        load.clients.expect_up(node);
+        load.wait_for_progress("with the node restarted").await;
+    }
+    let deadline = Instant::now() + WITHIN;
+    for timer in 0..timers {
+        let url = format!("{}/DrillCounter/timer{timer}/get", load.cluster.ingress(1));
+        while load.cluster.api().post_empty(&url).await.expect_success() == 0 {
+            assert!(Instant::now() < deadline, "timer {timer} did not fire");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+    // A timer must not fire again when leadership moves or when a clock passes its time once more.
+    load.kill_and_restart("kill -9 of a node with a wrong clock", &[0])
+        .await;
+    for timer in 0..timers {
+        let url = format!("{}/DrillCounter/timer{timer}/get", load.cluster.ingress(1));
+        let fired = load.cluster.api().post_empty(&url).await.expect_success();
+        assert_eq!(fired, 1, "timer {timer}");
+    }
+    load.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_rejects_appends_before_its_disk_is_full_and_recovers() {
+    const VICTIM: usize = 2;
+    const MIB: u64 = 1 << 20;
+    let _turn = ONE_AT_A_TIME.lock().await;
+    let options = Options {
+        config: "log-server.min-free-space = \"128MiB\"".to_owned(),
+        ..Options::default()
+    };
+    let cluster = Cluster::prepare(3, options);
+    let disk = match SmallDisk::try_mount(&cluster.data(VICTIM), 1024 * MIB) {
+        Ok(disk) => disk,
+        Err(reason) => {
+            println!("skipped: cannot mount a disk: {reason}");
+            return;
+        }
+    };
+    let mut load = UnderLoad::of(cluster).await;
+    disk.fill(64 * MIB).unwrap();
+    wait_until_logged(&load.cluster, VICTIM, "disk nearly full; rejecting appends").await;
+    load.wait_for_progress("with a full disk").await;
+    tokio::time::sleep(LONGER_THAN_THE_FAILURE_TIMEOUT).await;
+    load.wait_for_progress("with a full disk, later").await;
+    assert!(0 < disk.free().unwrap(), "the node filled its disk");
+    let url = format!("http://{}/health", load.cluster.node_address(VICTIM));
+    let health = load.cluster.api().get(&url).await.text();
+    assert!(health.contains("DiskFull"), "{health}");
+    load.print_longest_wait("a full disk");
+
+    disk.make_room().unwrap();
+    wait_until_logged(
+        &load.cluster,
+        VICTIM,
+        "disk has enough free space; accepting appends",
+    )
+    .await;
+    load.wait_until_converged().await;
+    // With another node down, the quorum needs this node.
+    load.kill_and_restart("kill -9 of another node", &[0]).await;
+    load.finish().await;
+    drop(disk);
+}
+
+async fn wait_until_logged(cluster: &Cluster, node: usize, message: &str) {
+    let deadline = Instant::now() + WITHIN;
+    while !cluster.output(node).contains(message) {
+        assert!(
+            Instant::now() < deadline,
+            "node {node} did not log: {message}"
+        );
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}

@@ -1,0 +1,32 @@
+//! Compares the responses to a few hundred valid and invalid requests with those that existing clients expect.
+//!
+//! `ABIDE_TEST_OTHER_INGRESS=host:port cargo test --test it ingress:: -- --ignored` prints the responses of another server.
+//! Register the services of `services/typescript/ingress.js` there first.
+
+use abide_test_cluster::{Cluster, Language, Options, Services, requests};
+
+const REQUESTS: &str = include_str!("../../requests/ingress.txt");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn responses_are_those_that_clients_expect() {
+    let services = Services::start(Language::Ingress).await;
+    let options = Options {
+        config: "networking.message-size-limit = \"1 MiB\"".to_owned(),
+        ..Options::default()
+    };
+    let mut cluster = Cluster::start(1, options).await;
+    cluster.register(&services.uri()).await;
+
+    let ingress = cluster.ingress(0);
+    let address = ingress.strip_prefix("http://").unwrap();
+    let transcript = requests::transcript(REQUESTS, address).await;
+    expect_test::expect_file!["../../requests/ingress.answers.txt"].assert_eq(&transcript);
+    cluster.assert_healthy();
+}
+
+#[tokio::test]
+#[ignore = "prints the responses of a running server"]
+async fn print_the_responses_of_another_server() {
+    let address = std::env::var("ABIDE_TEST_OTHER_INGRESS").unwrap();
+    println!("{}", requests::transcript(REQUESTS, &address).await);
+}

@@ -1,0 +1,33 @@
+//! Tests with real servers.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod abide;
+mod bad_input;
+mod damage;
+mod failover;
+mod faults;
+mod growing;
+mod hostile_endpoint;
+mod hostile_traffic;
+mod id_tokens;
+mod ingestion;
+mod ingress;
+mod lifecycle;
+mod limits;
+mod memory;
+mod metrics;
+mod observability;
+mod official_cli;
+mod operator;
+mod query;
+mod rates;
+mod recovery;
+mod registration;
+mod registry;
+mod schedules;
+mod snapshots;
+mod supervision;
+mod tls;
+mod tracing;
+mod web_ui;

@@ -1,0 +1,112 @@
+//! Runs every command of `abidectl` against three nodes under load: its effect, its output as text and as JSON, and its
+//! errors with their exit codes.
+
+#![allow(clippy::too_many_lines, reason = "tests")]
+
+mod archive;
+mod logs;
+mod metadata;
+mod nodes;
+mod partitions;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::under_load::{Load, UnderLoad};
+use abide_test_cluster::{Cluster, Options};
+use serde_json::Value;
+use tokio::sync::Mutex;
+
+/// One cluster at a time, because tests share few cores.
+static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
+/// How long the effect of a command may take.
+const WITHIN: Duration = Duration::from_secs(120);
+
+/// Starts three nodes with six partitions and additional `config`. Clients use the first `ingresses` nodes.
+async fn under_load(ingresses: usize, config: &str) -> UnderLoad {
+    let options = Options {
+        config: format!("default-num-partitions = 6\n{config}"),
+        ..Options::default()
+    };
+    let load = Load {
+        ingresses: Some(ingresses),
+        clients: 2,
+        pause: Duration::from_millis(40),
+        progress: 30,
+    };
+    UnderLoad::with(Cluster::prepare(3, options), load).await
+}
+
+/// The id of each node by its name. Ids depend on the order in which the nodes joined.
+async fn ids(cluster: &Cluster) -> BTreeMap<String, String> {
+    let rows = cluster.operator(&["nodes", "list"]).await;
+    let pairs = rows
+        .iter()
+        .map(|row| (text(&row["name"]), text(&row["node"])));
+    pairs.collect()
+}
+
+fn text(value: &Value) -> String {
+    value
+        .as_str()
+        .unwrap_or_else(|| panic!("not a string: {value}"))
+        .to_owned()
+}
+
+fn texts(value: &Value) -> Vec<String> {
+    value.as_array().unwrap().iter().map(text).collect()
+}
+
+/// Runs a read-only command with text and with JSON output. Returns the JSON objects.
+async fn shows(cluster: &Cluster, arguments: &[&str]) -> Vec<Value> {
+    let shown = cluster.tool(1, arguments).await;
+    assert_eq!(shown.code, Some(0), "{arguments:?}: {}", shown.stderr);
+    assert!(!shown.stdout.is_empty(), "{arguments:?} printed nothing");
+    assert!(
+        !shown.stdout.starts_with('{'),
+        "{arguments:?}: {}",
+        shown.stdout
+    );
+    cluster.operator(arguments).await
+}
+
+/// Checks that a command fails with an exit code and an error that contains `words`, with and without `--json`.
+async fn rejects(cluster: &Cluster, arguments: &[&str], code: i32, words: &str) {
+    for json in [false, true] {
+        let mut arguments = arguments.to_vec();
+        arguments.extend(json.then_some("--json"));
+        let output = cluster.tool(0, &arguments).await;
+        assert_eq!(output.code, Some(code), "{arguments:?}: {output:?}");
+        assert!(
+            output.stderr.contains(words),
+            "{arguments:?} did not print '{words}': {}",
+            output.stderr
+        );
+        assert_eq!(output.stdout, "", "{arguments:?}");
+        assert!(
+            output.stderr.contains("error:"),
+            "{arguments:?}: {}",
+            output.stderr
+        );
+    }
+}
+
+/// Repeats a command until its output fulfils a condition.
+async fn until(
+    cluster: &Cluster,
+    arguments: &[&str],
+    what: &str,
+    condition: impl Fn(&[Value]) -> bool,
+) -> Vec<Value> {
+    let deadline = Instant::now() + WITHIN;
+    loop {
+        let rows = cluster.try_operator(arguments).await;
+        if let Ok(rows) = &rows
+            && condition(rows)
+        {
+            return rows.clone();
+        }
+        assert!(Instant::now() < deadline, "not {what}: {rows:?}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}

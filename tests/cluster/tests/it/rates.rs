@@ -1,0 +1,300 @@
+//! The rate of a service in all partitions, measured by its handler while the keeper and other leaders are killed.
+//!
+//! `ABIDE_TEST_ROUNDS` sets how often nodes are killed, `ABIDE_TEST_KILL_INTERVAL` the seconds between two kills, and
+//! `ABIDE_TEST_CLIENTS` how many other clients call a service without limits all the time. By default, the test is short,
+//! and there are none.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::{Answer, Api, Cluster, Options};
+use futures::future::join_all;
+use http::Method;
+use restate_sdk::prelude::*;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+/// Starts per second.
+const RATE: usize = 100;
+/// The default burst: the starts of a fifth of a second.
+const BURST: usize = 20;
+/// Invocations that wait, so that all partitions have work.
+const WAITING: usize = 1500;
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// When the handler started, and when this process stood still.
+#[derive(Clone, Default)]
+struct Stamps {
+    starts: Arc<Mutex<Vec<Instant>>>,
+    pauses: Arc<Mutex<Vec<(Instant, Duration)>>>,
+}
+
+impl Stamps {
+    fn count(&self) -> usize {
+        self.starts.lock().unwrap().len()
+    }
+
+    /// Records the pauses of this process. Starts that arrive meanwhile seem to come at once.
+    fn watch(&self) {
+        let pauses = self.pauses.clone();
+        thread::spawn(move || {
+            let mut last = Instant::now();
+            loop {
+                thread::sleep(Duration::from_millis(5));
+                let pause = last.elapsed();
+                if Duration::from_millis(15) < pause {
+                    pauses.lock().unwrap().push((last, pause));
+                }
+                last = Instant::now();
+            }
+        });
+    }
+
+    /// The starts that could not be told apart from those of the second after `begin`.
+    fn blurred(&self, begin: Instant) -> usize {
+        let pauses = self.pauses.lock().unwrap();
+        let end = begin + Duration::from_secs(1);
+        let during = pauses
+            .iter()
+            .filter(|(at, pause)| *at < end && begin <= *at + *pause);
+        let paused: Duration = during.map(|(_, pause)| *pause).sum();
+        (paused.as_secs_f64() * RATE as f64).ceil() as usize
+    }
+
+    /// The highest number of starts in any second, without those that a pause explains.
+    fn most_per_second(&self) -> usize {
+        let starts = self.starts.lock().unwrap();
+        let count = |first: usize| {
+            let begin = starts[first];
+            let end = begin + Duration::from_secs(1);
+            let within = starts[first..].partition_point(|start| *start < end);
+            within.saturating_sub(self.blurred(begin))
+        };
+        (0..starts.len()).map(count).max().unwrap_or(0)
+    }
+
+    /// The share of the rate that was used until `end`, in total and without the longest gap after each kill.
+    fn used(&self, kills: &[Instant], end: Instant) -> (f64, f64) {
+        let starts = self.starts.lock().unwrap();
+        let starts = &starts[..starts.partition_point(|start| *start < end)];
+        let took = *starts.last().unwrap() - starts[0];
+        let gaps = kills.iter().map(|kill| {
+            let after = starts.partition_point(|start| start < kill).max(1);
+            let near = &starts[after - 1..(after + RATE).min(starts.len())];
+            near.windows(2)
+                .map(|pair| pair[1] - pair[0])
+                .max()
+                .unwrap_or_default()
+        });
+        let gaps: Duration = gaps.sum();
+        let share = |took: Duration| starts.len() as f64 / (took.as_secs_f64() * RATE as f64);
+        (share(took), share(took - gaps))
+    }
+}
+
+struct Stamped {
+    stamps: Stamps,
+}
+
+struct Unlimited;
+
+#[allow(
+    missing_docs,
+    reason = "the SDK's macros generate methods without documentation"
+)]
+mod services {
+    use super::*;
+
+    #[service]
+    impl Stamped {
+        #[handler]
+        async fn stamp(&self, _ctx: Context<'_>, number: u64) -> HandlerResult<u64> {
+            self.stamps.starts.lock().unwrap().push(Instant::now());
+            Ok(number)
+        }
+    }
+
+    #[service]
+    impl Unlimited {
+        #[handler]
+        async fn echo(&self, _ctx: Context<'_>, number: u64) -> HandlerResult<u64> {
+            Ok(number)
+        }
+    }
+}
+
+async fn ask(cluster: &Cluster, node: usize, method: Method, path: &str, body: Value) -> Answer {
+    let url = format!("{}{path}", cluster.admin(node));
+    let headers = [
+        ("content-type", "application/json"),
+        ("accept", "application/json"),
+    ];
+    let asked = (cluster.api()).request(method, &url, &headers, body.to_string());
+    asked.await.unwrap()
+}
+
+/// Waits until a query has this number as its only result.
+async fn wait_for_count(cluster: &Cluster, node: usize, query: &str, expected: u64) {
+    let deadline = Instant::now() + WITHIN;
+    loop {
+        let body = json!({ "query": query });
+        let answer = ask(cluster, node, Method::POST, "/query", body).await;
+        if answer.status.is_success() && answer.json()["rows"][0]["found"] == expected {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{query}: {}", answer.text());
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn setting(name: &str, default: usize) -> usize {
+    std::env::var(name).map_or(default, |value| value.parse().unwrap())
+}
+
+/// Clients of both services. Nodes may be down.
+struct Clients {
+    tasks: JoinSet<()>,
+    /// The invocations that were accepted.
+    sent: Arc<AtomicUsize>,
+    /// The answers of the service without limits.
+    answers: Arc<AtomicUsize>,
+}
+
+impl Clients {
+    fn start(cluster: &Cluster, stamps: &Stamps, others: usize) -> Self {
+        let mut clients = Self {
+            tasks: JoinSet::new(),
+            sent: Arc::default(),
+            answers: Arc::default(),
+        };
+        let ingresses: Vec<String> = (0..3).map(|node| cluster.ingress(node)).collect();
+        for other in 0..others {
+            let (ingress, answers) = (ingresses[other % 3].clone(), clients.answers.clone());
+            clients
+                .tasks
+                .spawn(call(cluster.api().clone(), ingress, answers));
+        }
+        let (api, sent) = (cluster.api().clone(), clients.sent.clone());
+        clients
+            .tasks
+            .spawn(feed(api, ingresses, stamps.clone(), sent));
+        clients
+    }
+}
+
+/// Sends work whenever fewer than [`WAITING`] invocations wait.
+async fn feed(api: Api, ingresses: Vec<String>, stamps: Stamps, sent: Arc<AtomicUsize>) {
+    loop {
+        let waiting = sent.load(Ordering::Relaxed).saturating_sub(stamps.count());
+        if WAITING <= waiting {
+            sleep(Duration::from_millis(20)).await;
+            continue;
+        }
+        let batch = (0..100).map(async |number| {
+            let url = format!("{}/Stamped/stamp/send", ingresses[number % 3]);
+            post(&api, &url, number).await
+        });
+        let accepted = join_all(batch).await.into_iter().filter(|sent| *sent);
+        sent.fetch_add(accepted.count(), Ordering::Relaxed);
+    }
+}
+
+/// Calls the service without limits, again and again.
+async fn call(api: Api, ingress: String, answers: Arc<AtomicUsize>) {
+    let url = format!("{ingress}/Unlimited/echo");
+    loop {
+        match post(&api, &url, 7).await {
+            true => _ = answers.fetch_add(1, Ordering::Relaxed),
+            false => sleep(Duration::from_millis(50)).await,
+        }
+    }
+}
+
+/// Returns whether the request succeeded.
+async fn post(api: &Api, url: &str, number: usize) -> bool {
+    let json = [("content-type", "application/json")];
+    let answer = api.request(Method::POST, url, &json, number.to_string());
+    answer.await.is_ok_and(|answer| answer.status.is_success())
+}
+
+async fn wait_for_starts(stamps: &Stamps, count: usize) {
+    let missing = count.saturating_sub(stamps.count());
+    let deadline = Instant::now() + WITHIN + Duration::from_secs((missing / RATE) as u64);
+    while stamps.count() < count {
+        assert!(
+            Instant::now() < deadline,
+            "{} of {count} starts",
+            stamps.count()
+        );
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+async fn start(stamps: &Stamps) -> Cluster {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let uri = format!("http://{}", listener.local_addr().unwrap());
+    let service = Stamped {
+        stamps: stamps.clone(),
+    };
+    let endpoint = Endpoint::builder().bind(service).bind(Unlimited).build();
+    tokio::spawn(HttpServer::new(endpoint).serve(listener));
+    let cluster = Cluster::start(3, Options::default()).await;
+    cluster.register(&uri).await;
+    let rule = json!([{"pattern": "service:Stamped", "limits": {"rate": "100/second"}}]);
+    let deadline = Instant::now() + WITHIN;
+    loop {
+        let written = ask(&cluster, 0, Method::PATCH, "/limits/rules", rule.clone()).await;
+        // A new cluster enables its features shortly after it starts.
+        if written.status != 501 || deadline < Instant::now() {
+            written.expect_success();
+            break;
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+    let partitions = "select count(distinct partition_id) as found from partition_state where applied_rule_book_version > 0";
+    wait_for_count(&cluster, 0, partitions, 24).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rate_of_a_service_holds_when_leaders_and_the_keeper_are_killed() {
+    let rounds = setting("ABIDE_TEST_ROUNDS", 1);
+    let between = RATE * setting("ABIDE_TEST_KILL_INTERVAL", 5);
+    let stamps = Stamps::default();
+    let mut cluster = start(&stamps).await;
+    stamps.watch();
+    let mut clients = Clients::start(&cluster, &stamps, setting("ABIDE_TEST_CLIENTS", 0));
+    let begun = Instant::now();
+    let mut kills = Vec::new();
+    for _ in 0..rounds {
+        let keeper = cluster.leader_of(0).await.node;
+        for node in [keeper, (keeper + 1) % 3] {
+            wait_for_starts(&stamps, stamps.count() + between).await;
+            kills.push(Instant::now());
+            cluster.kill(node);
+            cluster.start_node(node);
+            cluster.wait_until_serving().await;
+        }
+    }
+    wait_for_starts(&stamps, stamps.count() + between).await;
+    // From now on, some partitions run out of work before others.
+    let end = Instant::now();
+    clients.tasks.shutdown().await;
+    let open = "select count(*) as found from sys_invocation where status <> 'completed'";
+    wait_for_count(&cluster, 0, open, 0).await;
+
+    let most = stamps.most_per_second();
+    let (used, while_serving) = stamps.used(&kills, end);
+    println!(
+        "at most {most} starts per second; used {used:.3}, {while_serving:.3} without the gaps after kills; {:.0} other calls per second",
+        clients.answers.load(Ordering::Relaxed) as f64 / (end - begun).as_secs_f64()
+    );
+    let sent = clients.sent.load(Ordering::Relaxed);
+    assert!(sent <= stamps.count(), "every invocation has started");
+    assert!(most <= RATE + BURST, "{most} starts in a second");
+    cluster.assert_healthy();
+}

@@ -1,0 +1,67 @@
+//! Freezes the disk of a node. The node stops with an error that names the cause, others take over, and `abidectl status`
+//! shows the reason.
+//!
+//! This test needs root privileges and a loop device. It prints that it is skipped if these are missing.
+
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::disk::SmallDisk;
+use abide_test_cluster::under_load::UnderLoad;
+use abide_test_cluster::{Cluster, Options};
+use serde_json::Value;
+
+const VICTIM: usize = 2;
+const DISK_BYTES: u64 = 4 << 30;
+const WITHIN: Duration = Duration::from_secs(120);
+
+/// Waits until the status of the cluster has a problem whose message contains `text`.
+async fn wait_until_reported(cluster: &Cluster, text: &str) {
+    let deadline = Instant::now() + WITHIN;
+    loop {
+        // The exit code shows that the cluster has problems.
+        let shown = cluster.tool(0, &["status", "--json"]).await;
+        let status: Value = serde_json::from_str(&shown.stdout).unwrap_or_default();
+        let problems = status["problems"].as_array().into_iter().flatten();
+        let mut messages = problems.filter_map(|problem| problem["message"].as_str());
+        if messages.any(|message| message.contains(text)) {
+            return;
+        }
+        assert!(
+            Instant::now() < deadline,
+            "no problem contains '{text}': {shown:?}"
+        );
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_disk_hangs_stops_with_the_reason_and_others_take_over() {
+    let cluster = Cluster::prepare(3, Options::default());
+    let disk = match SmallDisk::try_mount(&cluster.data(VICTIM), DISK_BYTES) {
+        Ok(disk) => disk,
+        Err(reason) => {
+            println!("skipped: cannot mount a disk: {reason}");
+            return;
+        }
+    };
+    let mut load = UnderLoad::of(cluster).await;
+    load.clients.expect_down(VICTIM);
+    disk.freeze().unwrap();
+    wait_until_reported(&load.cluster, "made no progress for 20s").await;
+    load.wait_for_progress("a frozen disk").await;
+    load.print_longest_wait("a frozen disk");
+
+    // The process cannot exit while one of its threads waits for the disk.
+    disk.thaw().unwrap();
+    let deadline = Instant::now() + WITHIN;
+    while load.cluster.is_running(VICTIM) {
+        assert!(Instant::now() < deadline, "the node still runs");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    load.cluster.start_node(VICTIM);
+    load.cluster.wait_until_node_serves(VICTIM).await;
+    load.clients.expect_up(VICTIM);
+    load.wait_until_converged().await;
+    wait_until_reported(&load.cluster, "and runs again: ").await;
+    load.audit().await;
+}

@@ -1,0 +1,259 @@
+//! A running cluster enables and disables protection, and renews certificates and tokens. No request of a client with
+//! credentials may fail meanwhile.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::rolling::Users;
+use abide_test_cluster::under_load::wait_until_known;
+use abide_test_cluster::{Api, Certificates, Cluster, Options, ToolOutput};
+use http::Method;
+
+const NODES: usize = 3;
+const USERS_PER_INGRESS: usize = 2;
+const DEADLINE: Duration = Duration::from_secs(30);
+/// Nodes read changed files every 10 seconds.
+const CONVERGED_WITHIN: Duration = Duration::from_secs(60);
+
+/// The values of `tls.mode` and `access.mode`.
+type Modes = (&'static str, &'static str);
+
+const UNPROTECTED: Modes = ("off", "off");
+const BOTH: Modes = ("accept", "watch");
+const PROTECTED: Modes = ("required", "required");
+
+/// A cluster with an authority, a certificate for each node, and a token for clients.
+struct Secured {
+    cluster: Cluster,
+    certificates: Certificates,
+    /// Clients send it in all modes.
+    token: String,
+    /// Whether a node may require TLS. Otherwise, a node may not support it.
+    has_tls: bool,
+}
+
+impl Secured {
+    async fn start(modes: Modes) -> Self {
+        let cluster = Cluster::prepare(NODES, Options::default());
+        let certificates = Certificates::create(&cluster).await;
+        let mut secured = Self {
+            cluster,
+            certificates,
+            token: String::new(),
+            has_tls: modes == PROTECTED,
+        };
+        for node in 0..NODES {
+            secured.set_modes(node, modes);
+            secured.cluster.start_node(node);
+        }
+        secured.cluster.wait_until_serving().await;
+        let services = drill::serve(Ledger::default()).await.unwrap();
+        secured.cluster.register(&services).await;
+        for node in 0..NODES {
+            wait_until_known(&secured.cluster, node).await;
+        }
+        secured.token = secured.create_token("users").await;
+        secured
+    }
+
+    async fn create_token(&self, name: &str) -> String {
+        let create = ["access", "token", "create", name, "--grant", "admin"];
+        let output = self.tool(0, &create).await;
+        assert_eq!(output.code, Some(0), "{}", output.stderr);
+        output.stdout.trim().to_owned()
+    }
+
+    /// Runs `abidectl` against a node, with a certificate if necessary.
+    async fn tool(&self, node: usize, arguments: &[&str]) -> ToolOutput {
+        let certificates = ["--certificates", self.certificates.folder()];
+        let with_tls = [certificates.as_slice(), arguments].concat();
+        match self.has_tls {
+            true => self.cluster.tool(node, &with_tls).await,
+            false => self.cluster.tool(node, arguments).await,
+        }
+    }
+
+    /// Changes the modes of a node from its next start.
+    fn set_modes(&mut self, node: usize, (tls, access): Modes) {
+        let mut variables = self.certificates.variables(self.cluster.name(node), tls);
+        variables.push(("ABIDE_ACCESS__MODE".to_owned(), access.to_owned()));
+        self.cluster.set_environment(node, variables);
+    }
+
+    /// Changes the modes of all nodes, one after the other, while clients use them.
+    async fn change(&mut self, modes: Modes, users: &Users) {
+        users.wait_for_progress("before the change").await;
+        self.has_tls |= modes == PROTECTED;
+        for node in 0..NODES {
+            self.set_modes(node, modes);
+            self.restart(node, users).await;
+        }
+        self.has_tls = modes == PROTECTED;
+        self.cluster.assert_healthy();
+    }
+
+    async fn restart(&mut self, node: usize, users: &Users) {
+        self.cluster.terminate(node).await;
+        self.cluster.start_node(node);
+        self.wait_until_healthy().await;
+        users.wait_for_progress("with the node restarted").await;
+    }
+
+    /// Waits until `abidectl status` reports no problem at any node.
+    async fn wait_until_healthy(&self) {
+        for node in 0..NODES {
+            wait_for("a healthy cluster", async || {
+                self.tool(node, &["status"]).await.code == Some(0)
+            })
+            .await;
+        }
+    }
+
+    fn ingresses(&self, scheme: &str) -> Vec<String> {
+        let ingresses = (0..NODES).map(|node| self.cluster.ingress(node));
+        ingresses.map(|url| url.replace("http", scheme)).collect()
+    }
+
+    /// A client that trusts an authority and sends a token.
+    fn client(&self, authority: &[u8]) -> Api {
+        Api::with_token(DEADLINE, authority, &self.token)
+    }
+
+    fn start_users(&self, scheme: &str) -> Users {
+        let client = self.client(&self.certificates.authority());
+        Users::start_with(client, self.ingresses(scheme), USERS_PER_INGRESS)
+    }
+}
+
+/// Waits until a condition holds.
+async fn wait_for(what: &str, is_met: impl AsyncFn() -> bool) {
+    let met = async {
+        while !is_met().await {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let met = tokio::time::timeout(CONVERGED_WITHIN, met).await;
+    met.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_accept_tls_one_after_the_other_and_stop_doing_so() {
+    let mut secured = Secured::start(UNPROTECTED).await;
+    let users = secured.start_users("http");
+    secured.change(BOTH, &users).await;
+    secured.change(UNPROTECTED, &users).await;
+    users.stop_and_audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_require_tls_and_tokens_one_after_the_other_and_stop_doing_so() {
+    let mut secured = Secured::start(BOTH).await;
+    let users = secured.start_users("https");
+    secured.change(PROTECTED, &users).await;
+    expect_protection(&secured).await;
+    secured.change(BOTH, &users).await;
+    users.stop_and_audit().await;
+}
+
+async fn expect_protection(secured: &Secured) {
+    let url = format!("{}/restate/health", secured.cluster.ingress(0));
+    let refused = secured.cluster.api().get(&url).await;
+    assert_eq!(refused.status.as_u16(), 400);
+    assert!(
+        refused.text().contains("requires TLS"),
+        "{}",
+        refused.text()
+    );
+    let client = secured.certificates.client(DEADLINE);
+    let url = &secured.ingresses("https")[0];
+    let refused = client
+        .post_empty(&format!("{url}/DrillCounter/unused/get"))
+        .await;
+    assert_eq!(refused.status.as_u16(), 401, "{}", refused.text());
+    // Health checks and metrics need no certificate, everything else on the node port does.
+    for (path, status) in [("health", 200), ("metrics", 200), ("other", 401)] {
+        let url = format!("https://{}/{path}", secured.cluster.node_address(0));
+        let answer = client.request(Method::GET, &url, &[], "").await;
+        assert_eq!(answer.unwrap().status.as_u16(), status, "{path}");
+    }
+    let refused = secured.cluster.tool(0, &["status"]).await;
+    assert_eq!(refused.code, Some(1), "{}", refused.stdout);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_and_tokens_are_renewed_while_clients_use_them() {
+    let mut secured = Secured::start(BOTH).await;
+    let next = secured.certificates.create_next(&secured.cluster).await;
+    let (old, new) = (secured.certificates.authority(), next.authority());
+    let both = [old.as_slice(), &new].concat();
+    let users = Users::start_with(
+        secured.client(&both),
+        secured.ingresses("https"),
+        USERS_PER_INGRESS,
+    );
+    secured.change(PROTECTED, &users).await;
+    replace_authority(&mut secured, &next).await;
+    // It connects to each node again, with the new certificates only.
+    secured.restart(0, &users).await;
+    users.wait_for_progress("with new certificates").await;
+    replace_token(&mut secured, &users, &new).await;
+    users.stop_and_audit().await;
+    secured.cluster.assert_healthy();
+}
+
+/// Replaces the authority step by step, as `docs/security.md` describes it.
+async fn replace_authority(secured: &mut Secured, next: &Certificates) {
+    let former = &secured.certificates;
+    let (old, new) = (former.authority(), next.authority());
+    let both = [old.as_slice(), &new].concat();
+    // Nodes trust both authorities before the first certificate of the new one is in use.
+    let authority = |certificates: &Certificates| Path::new(certificates.folder()).join("ca.pem");
+    fs::write(authority(former), &both).unwrap();
+    fs::write(authority(next), &both).unwrap();
+    for node in 0..NODES {
+        let status = ["--certificates", next.folder(), "status"];
+        wait_for("trust in the new authority", async || {
+            secured.cluster.tool(node, &status).await.code == Some(0)
+        })
+        .await;
+    }
+    for node in 0..NODES {
+        former.replace(secured.cluster.name(node), next);
+    }
+    for url in secured.ingresses("https") {
+        let client = Api::with_authority(DEADLINE, &new);
+        let health = format!("{url}/restate/health");
+        wait_for("a new certificate", async || {
+            client.request(Method::GET, &health, &[], "").await.is_ok()
+        })
+        .await;
+    }
+    fs::write(authority(former), &new).unwrap();
+    secured.certificates = next.clone();
+}
+
+/// Replaces the token of the clients, and revokes the former one.
+async fn replace_token(secured: &mut Secured, users: &Users, authority: &[u8]) {
+    let revoked = secured.client(authority);
+    secured.token = secured.create_token("renewed").await;
+    // Requests with the former token end before it is revoked.
+    users.use_client(secured.client(authority)).await;
+    users.wait_for_progress("with a new token").await;
+    let revoke = ["access", "token", "revoke", "users"];
+    secured
+        .certificates
+        .operate(&secured.cluster, &revoke)
+        .await;
+    for url in secured.ingresses("https") {
+        let url = format!("{url}/DrillCounter/unused/get");
+        wait_for("the end of the former token", async || {
+            revoked.post_empty(&url).await.status.as_u16() == 401
+        })
+        .await;
+    }
+    users
+        .wait_for_progress("with the former token revoked")
+        .await;
+}

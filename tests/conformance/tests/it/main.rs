@@ -1,0 +1,5 @@
+//! Tests of the official SDKs against real servers.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod subset;

@@ -1,0 +1,98 @@
+//! Installs and runs the archive and the npm packages that `scripts/release` creates.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use abide_test_cluster::beside_the_test;
+
+#[test]
+fn the_archive_and_the_npm_package_run_the_server() {
+    let folder = tempfile::tempdir().unwrap();
+    let packed = folder.path().join("packed");
+    let server = beside_the_test("abide-server");
+    succeeds(
+        Command::new(root().join("scripts/release"))
+            .arg("pack")
+            .args([server.parent().unwrap(), &packed]),
+    );
+
+    assert_lists_components(&files(&packed, ".cdx.json")[0]);
+
+    let unpacked = folder.path().join("unpacked");
+    fs::create_dir(&unpacked).unwrap();
+    succeeds(
+        Command::new("tar")
+            .arg("xzf")
+            .args(files(&packed, ".tar.gz"))
+            .current_dir(&unpacked),
+    );
+    let release = files(&unpacked, "").remove(0);
+    assert_is_this_version(&release.join("bin/abide-server"));
+
+    let project = folder.path().join("project");
+    fs::create_dir(&project).unwrap();
+    fs::write(project.join("package.json"), r#"{"private": true}"#).unwrap();
+    // The packages of other platforms are optional, and npm does not search for them offline.
+    succeeds(
+        Command::new("npm")
+            .args(["install", "--offline", "--no-audit", "--no-fund"])
+            .args(files(&packed, ".tgz"))
+            .current_dir(&project),
+    );
+    let programs = project.join("node_modules/.bin");
+    assert_is_this_version(&programs.join("abide-server"));
+    let misused = Command::new(programs.join("abidectl"))
+        .arg("no-such-command")
+        .output()
+        .unwrap();
+    assert_eq!(misused.status.code(), Some(2), "{misused:?}");
+}
+
+fn assert_is_this_version(server: &Path) {
+    let output = succeeds(Command::new(server).arg("--version"));
+    let version = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(
+        version.trim(),
+        format!("abide-server {}", env!("CARGO_PKG_VERSION"))
+    );
+}
+
+/// Checks the software bill of materials: a crate, a package of the web UI, and a C library.
+fn assert_lists_components(document: &Path) {
+    let document = fs::read(document).unwrap();
+    let document: serde_json::Value = serde_json::from_slice(&document).unwrap();
+    let components = document["components"].as_array().unwrap();
+    for start in [
+        "pkg:cargo/tokio@1.",
+        "pkg:npm/preact@",
+        "pkg:generic/openssl@",
+    ] {
+        let listed = |component: &serde_json::Value| {
+            let name = component["purl"].as_str().unwrap();
+            name.starts_with(start)
+        };
+        assert!(components.iter().any(listed), "{start} is not listed");
+    }
+    // Only the tests use it.
+    assert!(!document.to_string().contains("pkg:cargo/expect-test@"));
+}
+
+fn succeeds(command: &mut Command) -> Output {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    output
+}
+
+/// The files and folders in `folder` whose names end with `end`.
+fn files(folder: &Path, end: &str) -> Vec<PathBuf> {
+    fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.to_str().unwrap().ends_with(end))
+        .collect()
+}
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}

@@ -1,0 +1,8 @@
+//! Tests with random programs and random input.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod drill;
+mod garbage;
+mod kept;
+mod moving;
