@@ -76,6 +76,17 @@ pub fn timeout_at<F: Future>(deadline: Instant, future: F) -> Timeout<F> {
     Timeout { future, deadline }
 }
 
+impl Sleep {
+    /// Changes when it completes, also after it has completed.
+    pub fn reset(self: Pin<&mut Self>, deadline: Instant) {
+        let this = self.project();
+        match this.tokio.as_pin_mut() {
+            Some(sleep) => sleep.reset(deadline),
+            None => *this.simulated = Some(simulated::Timer::new(deadline)),
+        }
+    }
+}
+
 impl Future for Sleep {
     type Output = ();
 

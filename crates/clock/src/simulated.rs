@@ -27,6 +27,8 @@ const BEGINNING: Duration = Duration::from_secs(1_800_000_000);
 struct Clock {
     begun: Instant,
     now: Instant,
+    /// How far the time of day is ahead.
+    skew: Duration,
     /// How often a time in the past was waited for since the clock moved.
     passed: u32,
     last_timer: u64,
@@ -51,6 +53,7 @@ impl Simulated {
         let clock = Clock {
             begun,
             now: begun,
+            skew: Duration::ZERO,
             passed: 0,
             last_timer: 0,
             timers: BTreeMap::new(),
@@ -85,6 +88,11 @@ pub fn advance() -> bool {
     found
 }
 
+/// Sets how far the time of day of this thread is ahead. Hosts that take turns on a thread each set their own.
+pub fn set_skew(skew: Duration) {
+    change(|clock| clock.skew = skew);
+}
+
 /// When the next timer of this thread fires. `None` if there is no timer.
 pub fn next_timer() -> Option<Instant> {
     change(|clock| clock.timers.keys().next().map(|(deadline, _)| *deadline)).flatten()
@@ -103,7 +111,7 @@ pub(crate) fn time_of_day() -> Option<SystemTime> {
     if !EXISTS.load(Ordering::Relaxed) {
         return None;
     }
-    change(|clock| SystemTime::UNIX_EPOCH + BEGINNING + (clock.now - clock.begun))
+    change(|clock| SystemTime::UNIX_EPOCH + BEGINNING + (clock.now - clock.begun) + clock.skew)
 }
 
 fn change<T>(change: impl FnOnce(&mut Clock) -> T) -> Option<T> {
@@ -205,6 +213,27 @@ mod tests {
             assert_eq!(timeout(limit, slow).await, Err(Elapsed));
             assert_eq!(timeout(limit, async { 7 }).await, Ok(7));
         });
+    }
+
+    #[test]
+    fn a_sleep_that_was_reset_completes_at_its_new_time() {
+        simulate(async {
+            let start = now();
+            let mut sleep = std::pin::pin!(sleep(Duration::from_secs(1)));
+            sleep.as_mut().await;
+            sleep.as_mut().reset(start + Duration::from_secs(5));
+            sleep.await;
+            assert_eq!(now() - start, Duration::from_secs(5));
+        });
+    }
+
+    #[test]
+    fn a_skew_changes_only_the_time_of_day() {
+        let _clock = Simulated::begin();
+        let (before, day) = (now(), crate::time_of_day());
+        set_skew(Duration::from_secs(3));
+        assert_eq!(now(), before);
+        assert_eq!(crate::time_of_day(), day + Duration::from_secs(3));
     }
 
     #[test]
