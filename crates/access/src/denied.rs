@@ -1,6 +1,6 @@
 //! Why a request is not allowed.
 
-use abide_jwt::InvalidJwt;
+use crate::jwt::InvalidJwt;
 
 /// Why a request is not allowed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

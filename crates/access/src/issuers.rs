@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use abide_jwt::{Issuer, Verified, issuer_of};
 use parking_lot::RwLock;
 use serde_json::{Map, Value};
 
 use crate::denied::Denied;
 use crate::grant::Grant;
 use crate::identity::Owner;
+use crate::jwt::{Issuer, Verified, issuer_of};
 use crate::tokens::{Hash, hash};
 
 /// Maximum number of verified tokens that a node remembers. Signatures take much longer than hashes.

@@ -4,6 +4,8 @@
 //! providers contain their grants: see [`TrustedIssuer`]. Every node checks each request with them. Start at
 //! [`AccessControl::allow`].
 
+pub mod jwt;
+
 mod control;
 mod denied;
 mod grant;

@@ -14,16 +14,16 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{Attempt, AttemptHandle, Effect, Effects};
 use crate::attempt;
-use crate::balancer::{Balancers, NoInstance};
+use crate::attempt::shared::Shared;
+use crate::attempt::slots::{MEMORY_UNIT, Slots, memory_units};
+use crate::attempt::unfinished::Unfinished;
+use crate::auth::identity::RELOAD_INTERVAL;
 use crate::failure::AttemptError;
-use crate::identity::RELOAD_INTERVAL;
-use crate::instances::{InstanceSource, RegistryUri};
 use crate::metrics::Metrics;
 use crate::options::InvokerOptions;
-use crate::pool::Pool;
-use crate::shared::Shared;
-use crate::slots::{MEMORY_UNIT, Slots, memory_units};
-use crate::unfinished::Unfinished;
+use crate::registry::balancer::{Balancers, NoInstance};
+use crate::registry::instances::{InstanceSource, RegistryUri};
+use crate::transport::pool::Pool;
 
 /// The error of an invocation that came from the backup of another cluster.
 const FOREIGN_HEADERS: &str =

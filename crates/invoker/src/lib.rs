@@ -1,9 +1,10 @@
 //! Runs attempts of invocations at their deployments.
 //!
-//! [`Invoker::start`] runs an [`api::Attempt`] in one task. `attempt` does the I/O: it opens a
-//! stream on a pooled connection (`pool`), sends Start and the journal, and reads frames. `session`
-//! is pure: it validates the frames and converts them to [`api::Effects`]. `slots` limits how many
-//! attempts run. `balancer` chooses among the registered instances of a service.
+//! [`Invoker::start`] runs an [`api::Attempt`] in one task. `attempt` sends Start and the journal,
+//! validates the frames of the response and converts them to [`api::Effects`]. It exchanges them
+//! through `transport`, which pools what `connection` opens, or calls a function with `lambda`.
+//! `registry` chooses among the instances of a service, `auth` signs requests, and `discovery` asks
+//! an endpoint for its services.
 //!
 //! **Invariant:** a leader receives only validated messages, and the memory that an endpoint can
 //! make this node use is limited.
@@ -11,46 +12,25 @@
 pub mod api;
 
 mod attempt;
-mod balancer;
-mod connect;
-mod deployment;
+mod auth;
+mod connection;
 mod discovery;
-mod exchange;
 mod failure;
-mod function;
-mod head;
-mod health;
-mod http1;
-mod http1_pool;
-mod id_tokens;
-mod identity;
-mod instances;
 mod invoker;
+mod lambda;
 mod metrics;
 mod options;
-mod outgoing;
-mod plan;
-mod pool;
-mod proxy;
-mod quick_ack;
-mod serdes;
-mod service_account;
-mod session;
-mod shared;
-mod slots;
-mod tls;
-mod trace;
-mod transport_error;
-mod unfinished;
+mod registry;
+mod transport;
 
-pub use abide_lambda::{Environment, Lambda};
-pub use balancer::NoInstance;
-pub use deployment::AddressError;
-pub use discovery::{DiscoverError, DiscoverRequest, DiscoveredEndpoint};
-pub use id_tokens::IdTokens;
-pub use identity::{Identity, IdentityError};
-pub use instances::{Instance, InstanceSource};
+pub use auth::id_tokens::IdTokens;
+pub use auth::identity::{Identity, IdentityError};
+pub use connection::address::AddressError;
+pub use connection::proxy::{Proxy, ProxyError};
+pub use discovery::discover::{DiscoverError, DiscoverRequest, DiscoveredEndpoint};
+pub use discovery::serdes::{SerdesError, SerdesOperation, SerdesRequest};
 pub use invoker::{Invoker, InvokerLoad};
+pub use lambda::{Environment, Lambda};
 pub use options::InvokerOptions;
-pub use proxy::{Proxy, ProxyError};
-pub use serdes::{SerdesError, SerdesOperation, SerdesRequest};
+pub use registry::balancer::NoInstance;
+pub use registry::instances::{Instance, InstanceSource};

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_lambda::Lambda;
+use abide_rpc::Dialer;
 use abide_sealing::SecretHeaders;
 use abide_service_protocol::{ErrorCode, awaiting, frame};
 use abide_telemetry::Tracer;
 
+use crate::auth::id_tokens::IdTokens;
+use crate::auth::identity::Identity;
+use crate::connection::proxy::Proxy;
 use crate::failure::AttemptError;
-use crate::id_tokens::IdTokens;
-use crate::identity::Identity;
-use crate::proxy::Proxy;
+use crate::lambda::Lambda;
 
 /// Limits and timeouts of requests to deployments.
 #[derive(Debug, Clone)]
@@ -61,6 +62,8 @@ pub struct InvokerOptions {
     pub identity: Option<Identity>,
     /// The proxy for connections to deployments.
     pub proxy: Option<Arc<Proxy>>,
+    /// Opens the HTTP/2 connections of attempts instead of the operating system. For simulations.
+    pub dialer: Option<Arc<dyn Dialer>>,
     /// Calls AWS Lambda functions.
     pub lambda: Arc<Lambda>,
     /// Creates Google ID tokens.
@@ -119,6 +122,7 @@ impl Default for InvokerOptions {
             headers: Vec::new(),
             identity: None,
             proxy: None,
+            dialer: None,
             lambda: Arc::default(),
             id_tokens: Arc::default(),
             tracer: Tracer::off(),

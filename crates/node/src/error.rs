@@ -27,7 +27,7 @@ pub enum NodeError {
     Tls(#[from] abide_tls::CertificateError),
     /// An identity provider is not usable.
     #[error("invalid `access.issuers`")]
-    Issuer(#[from] abide_jwt::IssuerError),
+    Issuer(#[from] abide_access::jwt::IssuerError),
     /// The grants for a claim are not usable.
     #[error("invalid `access.issuers`")]
     Grant(#[from] abide_access::InvalidGrant),

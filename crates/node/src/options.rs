@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_access::jwt::{Issuer, IssuerOptions, KeySource};
 use abide_access::{AccessControl, ClaimGrants, Grant, TrustedIssuer};
 use abide_admin::AdminOptions;
 use abide_config::{AccessMode, Config, IssuerConfig, KafkaClusterConfig};
@@ -12,7 +13,6 @@ use abide_controller::{Budget, ControllerOptions, LivenessOptions};
 use abide_ingress_http::{IngressOptions, RateOptions};
 use abide_ingress_kafka::KafkaOptions;
 use abide_invoker::{Identity, IdentityError, InvokerOptions, Proxy, ProxyError};
-use abide_jwt::{Issuer, IssuerOptions, KeySource};
 use abide_log_server::LogServerOptions;
 use abide_metadata::{Http2, MetadataOptions, NodeDescription, ProvisionSettings};
 use abide_partition_store::StoreOptions;
@@ -114,7 +114,7 @@ pub(crate) fn stores(config: &Config) -> StoreOptions {
         spill_after_bytes: storage.spill_after_size.as_usize(),
         flush_after_bytes: storage.flush_after_size.as_usize(),
         flush_interval: storage.flush_interval,
-        is_simulated: false,
+        simulation: None,
     }
 }
 

@@ -1,0 +1,184 @@
+//! An identity provider, and the tokens that it issues to clients of this cluster. Start at
+//! [`Issuer::verify`].
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, Validation, decode};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Map, Value};
+
+use crate::jwt::invalid::InvalidJwt;
+use crate::jwt::key_set::KeySet;
+use crate::jwt::key_source::{KeySource, KeySourceError};
+use crate::jwt::provider;
+
+/// How much the clocks of the issuer and of this node may differ.
+const LEEWAY_SECONDS: u64 = 60;
+
+/// Only asymmetric ones. With a symmetric one, the public key would be the secret.
+const ALGORITHMS: [Algorithm; 9] = [
+    Algorithm::RS256,
+    Algorithm::RS384,
+    Algorithm::RS512,
+    Algorithm::PS256,
+    Algorithm::PS384,
+    Algorithm::PS512,
+    Algorithm::ES256,
+    Algorithm::ES384,
+    Algorithm::EdDSA,
+];
+
+/// An identity provider.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IssuerOptions {
+    /// The claim `iss` of its tokens.
+    pub issuer: String,
+    /// A value that the claim `aud` must contain.
+    pub audience: String,
+    /// Where its public keys are.
+    pub keys: KeySource,
+}
+
+/// Why an issuer cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid issuer '{issuer}'")]
+pub struct IssuerError {
+    issuer: String,
+    source: KeySourceError,
+}
+
+/// An identity provider whose tokens this node accepts.
+pub struct Issuer {
+    issuer: String,
+    audience: String,
+    keys: Arc<KeySet>,
+}
+
+/// A valid token.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Verified {
+    /// The claim `sub`.
+    pub subject: String,
+    /// When it stops being valid, in milliseconds since the epoch.
+    pub expires_at_ms: u64,
+    /// The other claims.
+    pub claims: Map<String, Value>,
+}
+
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    /// Extensions that a receiver must understand.
+    crit: Option<IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+struct Claims {
+    sub: String,
+    /// Can have a fraction.
+    exp: f64,
+    #[serde(flatten)]
+    others: Map<String, Value>,
+}
+
+/// The issuer that a token names. `None` if it is not a signed JSON Web Token. The token is not verified.
+pub fn issuer_of(token: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Claims {
+        iss: String,
+    }
+    let mut parts = token.split('.');
+    let (_, claims, _) = (parts.next()?, parts.next()?, parts.next()?);
+    decode_part::<Claims>(claims).map(|claims| claims.iss)
+}
+
+fn decode_part<T: DeserializeOwned>(part: &str) -> Option<T> {
+    let json = URL_SAFE_NO_PAD.decode(part).ok()?;
+    serde_json::from_slice(&json).ok()
+}
+
+impl Issuer {
+    /// Does not contact the issuer yet.
+    ///
+    /// # Errors
+    /// The keys would be read without TLS.
+    pub fn new(options: IssuerOptions) -> Result<Self, IssuerError> {
+        provider::install();
+        let IssuerOptions {
+            issuer,
+            audience,
+            keys,
+        } = options;
+        match keys.check(&issuer) {
+            Ok(()) => Ok(Self {
+                keys: Arc::new(KeySet::new(issuer.clone(), keys)),
+                issuer,
+                audience,
+            }),
+            Err(source) => Err(IssuerError { issuer, source }),
+        }
+    }
+
+    /// The claim `iss` of its tokens.
+    pub fn name(&self) -> &str {
+        &self.issuer
+    }
+
+    /// Increases when the keys change. Tokens that were valid before must then be verified again.
+    pub fn keys_version(&self) -> u64 {
+        self.keys.version()
+    }
+
+    /// Verifies the signature and the claims of a token.
+    ///
+    /// # Errors
+    /// The token is not valid.
+    pub async fn verify(&self, token: &str) -> Result<Verified, InvalidJwt> {
+        let header = token.split('.').next().and_then(decode_part::<Header>);
+        let header = header.filter(|header| header.crit.is_none());
+        let header = header.ok_or(InvalidJwt::Malformed)?;
+        let algorithm = header.alg.parse().ok();
+        let algorithm = algorithm.filter(|algorithm| ALGORITHMS.contains(algorithm));
+        let algorithm = algorithm.ok_or(InvalidJwt::Algorithm)?;
+        let validation = self.validation(algorithm);
+        let mut invalid = ErrorKind::InvalidSignature;
+        for key in self.keys.find(header.kid.as_deref(), algorithm).await? {
+            match decode::<Claims>(token, &key, &validation) {
+                Ok(token) => return Ok(token.claims.into()),
+                Err(error) => invalid = error.into_kind(),
+            }
+            // The other keys would have the same result.
+            if invalid != ErrorKind::InvalidSignature {
+                break;
+            }
+        }
+        Err(InvalidJwt::new(&invalid, &self.audience))
+    }
+
+    fn validation(&self, algorithm: Algorithm) -> Validation {
+        let mut validation = Validation::new(algorithm);
+        validation.leeway = LEEWAY_SECONDS;
+        validation.validate_nbf = true;
+        validation.set_issuer(&[&self.issuer]);
+        validation.set_audience(&[&self.audience]);
+        validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
+        validation
+    }
+}
+
+impl From<Claims> for Verified {
+    fn from(claims: Claims) -> Self {
+        // Saturates for times that are too large.
+        let expires_at = claims.exp as u64;
+        Self {
+            subject: claims.sub,
+            expires_at_ms: (expires_at.saturating_add(LEEWAY_SECONDS)).saturating_mul(1000),
+            claims: claims.others,
+        }
+    }
+}

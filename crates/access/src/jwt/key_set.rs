@@ -1,0 +1,170 @@
+//! The public keys of an issuer, as this node knows them.
+//!
+//! They are read when a token needs an unknown key, and again after some time, so that removed keys
+//! stop working. If the issuer does not respond, the known ones remain. Start at [`KeySet::find`].
+
+use std::error::Error as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::{Instant, now};
+use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
+use jsonwebtoken::{Algorithm, DecodingKey};
+use parking_lot::RwLock;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::sync::Mutex;
+
+use crate::jwt::invalid::InvalidJwt;
+use crate::jwt::key_source::{KeySource, KeySourceError};
+
+/// After this time, the keys are read again. Tokens with a removed key work for so long.
+const RENEW_AFTER: Duration = Duration::from_secs(10 * 60);
+/// Minimum time between requests to the issuer. Otherwise tokens with invented keys would flood it.
+const PAUSE: Duration = Duration::from_secs(10);
+/// Maximum number of keys that are tried for a token without a key ID.
+const CANDIDATES_MAX: usize = 4;
+
+/// The public keys of an issuer.
+pub(crate) struct KeySet {
+    issuer: String,
+    source: KeySource,
+    known: RwLock<Known>,
+    /// When the keys were last requested. Locked during a request.
+    requested_at: Mutex<Option<Instant>>,
+}
+
+#[derive(Clone, Default)]
+struct Known {
+    /// `None` before the issuer has responded.
+    read_at: Option<Instant>,
+    document: Vec<u8>,
+    keys: Arc<Vec<PublicKey>>,
+    /// Increases when the keys change.
+    version: u64,
+}
+
+struct PublicKey {
+    id: Option<String>,
+    algorithm: Option<String>,
+    key: DecodingKey,
+}
+
+impl KeySet {
+    pub(crate) fn new(issuer: String, source: KeySource) -> Self {
+        Self {
+            issuer,
+            source,
+            known: RwLock::default(),
+            requested_at: Mutex::default(),
+        }
+    }
+
+    /// The keys that can have signed a token. Reads them if none is known.
+    pub(crate) async fn find(
+        self: &Arc<Self>,
+        id: Option<&str>,
+        algorithm: Algorithm,
+    ) -> Result<Vec<DecodingKey>, InvalidJwt> {
+        let found = self.find_known(id, algorithm);
+        if found.is_ok() {
+            return found;
+        }
+        // Not aborted if the client disconnects, because others wait for the same keys.
+        let _ = tokio::spawn(Arc::clone(self).renew()).await;
+        self.find_known(id, algorithm)
+    }
+
+    fn find_known(
+        &self,
+        id: Option<&str>,
+        algorithm: Algorithm,
+    ) -> Result<Vec<DecodingKey>, InvalidJwt> {
+        let known = self.known.read();
+        if known.read_at.is_none() {
+            return Err(InvalidJwt::NoKeys);
+        }
+        let fits = |key: &&PublicKey| {
+            key.key.family() == algorithm.family()
+                && (id.is_none() || key.id.as_deref() == id)
+                && (key.algorithm.as_ref())
+                    .is_none_or(|name| name.parse::<Algorithm>() == Ok(algorithm))
+        };
+        let keys = known.keys.iter().filter(fits).take(CANDIDATES_MAX);
+        let keys: Vec<_> = keys.map(|key| key.key.clone()).collect();
+        match keys.is_empty() {
+            true => Err(InvalidJwt::UnknownKey),
+            false => Ok(keys),
+        }
+    }
+
+    /// Increases when the keys change. Reads old ones again in the background.
+    pub(crate) fn version(self: &Arc<Self>) -> u64 {
+        let (version, read_at) = {
+            let known = self.known.read();
+            (known.version, known.read_at)
+        };
+        let is_old = read_at.is_none_or(|at| now() - at > RENEW_AFTER);
+        let can_request = || self.requested_at.try_lock().is_ok_and(|at| is_over(*at));
+        if is_old && can_request() {
+            tokio::spawn(Arc::clone(self).renew());
+        }
+        version
+    }
+
+    /// Reads the keys, unless this was done a moment ago.
+    async fn renew(self: Arc<Self>) {
+        let mut requested_at = self.requested_at.lock().await;
+        if !is_over(*requested_at) {
+            return;
+        }
+        *requested_at = Some(now());
+        let read = self.source.read(&self.issuer).await;
+        match read.and_then(|document| Ok((parse(&document, &self.issuer)?, document))) {
+            Ok((keys, document)) => self.replace(keys, document),
+            Err(error) => {
+                let cause = error.source().map(ToString::to_string);
+                tracing::warn!(issuer = self.issuer, %error, cause, "cannot read the keys of an issuer");
+            }
+        }
+    }
+
+    fn replace(&self, keys: Vec<PublicKey>, document: Vec<u8>) {
+        let mut known = self.known.write();
+        known.read_at = Some(now());
+        if known.document != document {
+            known.version += 1;
+            known.keys = Arc::new(keys);
+            known.document = document;
+        }
+    }
+}
+
+/// Whether the pause after a request is over.
+fn is_over(requested_at: Option<Instant>) -> bool {
+    requested_at.is_none_or(|at| now() - at >= PAUSE)
+}
+
+/// The keys of a set with which signatures can be verified. Others are ignored, because a set can
+/// contain keys for other purposes, and types that are newer than this server.
+fn parse(document: &[u8], issuer: &str) -> Result<Vec<PublicKey>, KeySourceError> {
+    #[derive(Deserialize)]
+    struct Document {
+        keys: Vec<Value>,
+    }
+    let document: Document = serde_json::from_slice(document)
+        .map_err(|error| KeySourceError::Format(format!("the keys of {issuer}"), error))?;
+    let parse = |key: Value| {
+        let algorithm = key.get("alg").and_then(Value::as_str).map(str::to_owned);
+        let key = serde_json::from_value::<Jwk>(key).ok()?;
+        let purpose = &key.common.public_key_use;
+        let is_for_signatures = matches!(purpose, None | Some(PublicKeyUse::Signature));
+        is_for_signatures.then_some(())?;
+        Some(PublicKey {
+            key: DecodingKey::from_jwk(&key).ok()?,
+            id: key.common.key_id,
+            algorithm,
+        })
+    };
+    Ok(document.keys.into_iter().filter_map(parse).collect())
+}

@@ -1,0 +1,15 @@
+//! Runs one attempt at an endpoint.
+//!
+//! `plan` decides where and how it runs, and `slots` limits how many run. `run` does the I/O, and
+//! `session` validates the frames without I/O. Start at [`run()`].
+
+mod head;
+mod plan;
+mod run;
+mod session;
+pub(crate) mod shared;
+pub(crate) mod slots;
+mod trace;
+pub(crate) mod unfinished;
+
+pub(crate) use run::run;

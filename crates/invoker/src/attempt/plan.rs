@@ -1,0 +1,172 @@
+//! Decides where and how an attempt runs, and creates its request. Start at [`plan`].
+
+use std::time::Duration;
+
+use abide_schema::{Deployment, HttpVersion, ProtocolType, Schema};
+use abide_service_protocol::{ErrorCode, ProtocolVersion};
+use abide_types::{DeploymentId, TraceContext};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, Request, header};
+
+use crate::api::{Attempt, PinnedDeployment};
+use crate::attempt::shared::Shared;
+use crate::connection::address::percent_encoded;
+use crate::failure::AttemptError;
+use crate::metrics::RequestType;
+use crate::transport::pool::Remote;
+
+/// Longer timeouts could overflow an `Instant`.
+const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+
+/// The deployment, protocol and timeouts of an attempt.
+pub(crate) struct Plan {
+    pub(crate) deployment: DeploymentId,
+    pub(crate) version: ProtocolVersion,
+    /// The deployment to pin with the first entry, if the invocation is not pinned yet.
+    pub(crate) unpinned: Option<PinnedDeployment>,
+    pub(crate) request_response: bool,
+    pub(crate) inactivity_timeout: Duration,
+    pub(crate) abort_timeout: Duration,
+    /// Whether the handler can be asked to suspend when others need its slot.
+    pub(crate) preemptable: bool,
+    pub(crate) http_version: HttpVersion,
+}
+
+impl Plan {
+    pub(crate) fn request_type(&self) -> RequestType {
+        match self.request_response {
+            true => RequestType::RequestResponse,
+            false => RequestType::Bidirectional,
+        }
+    }
+}
+
+/// Why an attempt could not start, and its deployment if it was known.
+pub(crate) type StartError = (AttemptError, Option<DeploymentId>);
+
+/// Chooses the deployment and the protocol version.
+pub(crate) fn plan<'s>(
+    schema: &'s Schema,
+    attempt: &Attempt,
+) -> Result<(Plan, &'s Deployment), StartError> {
+    let target = &attempt.target;
+    let deployment = match attempt.pinned {
+        Some(pinned) => schema.deployment(pinned.deployment).ok_or_else(|| {
+            let message = format!(
+                "the invocation is bound to deployment {}, which is no longer registered",
+                pinned.deployment
+            );
+            (no_deployment(message), Some(pinned.deployment))
+        })?,
+        None => schema
+            .latest_deployment_of(&target.service)
+            .ok_or_else(|| {
+                let message = format!("no deployment has the service {}", target.service);
+                (no_deployment(message), None)
+            })?,
+    };
+    let fail = |error| (error, Some(deployment.id));
+    let version = version(deployment, attempt.pinned).map_err(fail)?;
+    let handler = schema
+        .resolve_at(deployment.id, &target.service, &target.handler)
+        .map_err(|error| fail(no_deployment(error.to_string())))?;
+    let settings = &handler.settings;
+    let plan = Plan {
+        deployment: deployment.id,
+        version,
+        unpinned: attempt.pinned.is_none().then_some(PinnedDeployment {
+            deployment: deployment.id,
+            protocol: version.number(),
+        }),
+        // Few HTTP/1.1 servers support bidirectional streams.
+        request_response: deployment.protocol_type == ProtocolType::RequestResponse
+            || deployment.http_version == HttpVersion::Http11
+            || settings.inactivity_timeout.is_zero(),
+        inactivity_timeout: settings.inactivity_timeout.min(TIMEOUT_MAX),
+        abort_timeout: settings.abort_timeout.min(TIMEOUT_MAX),
+        preemptable: settings.preemptable,
+        http_version: deployment.http_version,
+    };
+    Ok((plan, deployment))
+}
+
+fn no_deployment(message: String) -> AttemptError {
+    AttemptError::coded(ErrorCode::Rt0011, message).not_counted()
+}
+
+fn version(
+    deployment: &Deployment,
+    pinned: Option<PinnedDeployment>,
+) -> Result<ProtocolVersion, AttemptError> {
+    match pinned {
+        Some(pinned) => ProtocolVersion::from_number(pinned.protocol).ok_or_else(|| {
+            let message = format!(
+                "the invocation is bound to service protocol {}, which this server does not support",
+                pinned.protocol
+            );
+            AttemptError::coded(ErrorCode::Rt0014, message).not_counted()
+        }),
+        None => ProtocolVersion::choose(
+            deployment.min_protocol_version,
+            deployment.max_protocol_version,
+        )
+        .ok_or_else(|| {
+            let message = format!(
+                "deployment {} supports service protocol {} to {}, this server {} to {}",
+                deployment.id,
+                deployment.min_protocol_version,
+                deployment.max_protocol_version,
+                ProtocolVersion::MIN.number(),
+                ProtocolVersion::MAX.number(),
+            );
+            let dropped = deployment.max_protocol_version < ProtocolVersion::MIN.number().into();
+            let code = match dropped {
+                true => ErrorCode::Rt0020,
+                false => ErrorCode::Rt0013,
+            };
+            AttemptError::coded(code, message).not_counted()
+        }),
+    }
+}
+
+/// Creates the head of the request.
+pub(crate) fn request(
+    shared: &Shared,
+    remote: &Remote,
+    plan: &Plan,
+    attempt: &Attempt,
+) -> Request<()> {
+    let target = &attempt.target;
+    let mut request = Request::new(());
+    *request.method_mut() = Method::POST;
+    let path = ["invoke", &target.service, &target.handler];
+    *request.uri_mut() = remote.address.uri(&path);
+    let headers = request.headers_mut();
+    headers.extend(remote.address.headers.clone());
+    let content_type = HeaderValue::from_static(plan.version.content_type());
+    headers.insert(header::CONTENT_TYPE, content_type.clone());
+    headers.insert(header::ACCEPT, content_type);
+    let id = Bytes::from(attempt.invocation.to_string());
+    if let Ok(id) = HeaderValue::from_maybe_shared(id) {
+        headers.insert("x-restate-invocation-id", id);
+    }
+    if let Some(key) = &target.key {
+        headers.insert("x-restate-service-key", percent_encoded(key));
+    }
+    if let Some(trace) = &attempt.trace {
+        put_trace(&trace.context, headers);
+    }
+    if let Some(identity) = &shared.options.identity {
+        identity.sign(&path, target.key.as_deref(), headers);
+    }
+    request
+}
+
+/// Adds the trace headers. `tracestate` is always present, even if it is empty.
+fn put_trace(context: &TraceContext, headers: &mut HeaderMap) {
+    let value = |text: String| HeaderValue::from_maybe_shared(Bytes::from(text));
+    if let (Ok(parent), Ok(state)) = (value(context.parent()), value(context.state.clone())) {
+        headers.insert("traceparent", parent);
+        headers.insert("tracestate", state);
+    }
+}

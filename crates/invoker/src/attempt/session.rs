@@ -1,0 +1,462 @@
+//! Validates the frames of one attempt and converts them to effects. Does no I/O. Start at
+//! [`Session::on_frame`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use abide_schema::Schema;
+use abide_sealing::SecretHeaders;
+use abide_service_protocol::{
+    AttachTarget, Await, AwaitError, Command, ErrorCode, Failure, Frame, FrameError, MessageClass,
+    MessageType, Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code,
+    proto,
+};
+use abide_types::{HandlerKind, InvocationTarget, ServiceKind};
+use prost::Message;
+use tokio::sync::watch;
+
+use crate::api::{Effect, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt};
+use crate::failure::{AttemptError, Details};
+use crate::transport::outgoing::Outgoing;
+
+/// The protocol state of one attempt.
+pub(crate) struct Session {
+    version: ProtocolVersion,
+    service_kind: ServiceKind,
+    handler_kind: HandlerKind,
+    schema: watch::Receiver<Arc<Schema>>,
+    limits: Limits,
+    secret_headers: SecretHeaders,
+    /// The deployment to pin with the first entry; `None` if it is already pinned.
+    unpinned: Option<PinnedDeployment>,
+    /// Number of replayed entries. Notifications with a lower index are among them.
+    replayed: u32,
+    /// Number of commands, including replayed ones.
+    commands: u32,
+    has_output: bool,
+    /// Runs whose result was proposed in this attempt.
+    proposed: BTreeSet<u32>,
+    /// Proposed runs for which the endpoint expects an ack instead of the result.
+    wants_ack: BTreeSet<u32>,
+    /// Runs without a result.
+    open_runs: usize,
+}
+
+/// Configured limits for messages of endpoints.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    /// Maximum nesting of awaited futures.
+    pub(crate) await_depth_max: usize,
+    /// Whether calls can have scopes and limit keys.
+    pub(crate) scopes: bool,
+}
+
+/// The result of a proposal.
+pub(crate) enum ProposalResult {
+    /// The result must be stored.
+    Effect(Effect),
+    /// The proposal is a duplicate.
+    Nothing,
+}
+
+impl Session {
+    pub(crate) fn new(
+        target: &InvocationTarget,
+        version: ProtocolVersion,
+        unpinned: Option<PinnedDeployment>,
+        journal: &[RawEntry],
+        schema: watch::Receiver<Arc<Schema>>,
+        limits: Limits,
+        secret_headers: SecretHeaders,
+    ) -> Self {
+        let commands = journal.iter().filter(|entry| entry.is_command()).count();
+        let output = MessageType::Output.code();
+        let count = |ty: MessageType| journal.iter().filter(|entry| entry.ty == ty.code()).count();
+        let runs = count(MessageType::Run);
+        let open_runs = match runs {
+            0 => 0,
+            _ => runs.saturating_sub(count(MessageType::RunCompletion)),
+        };
+        Self {
+            version,
+            service_kind: target.service_kind,
+            handler_kind: target.handler_kind,
+            schema,
+            limits,
+            secret_headers,
+            unpinned,
+            replayed: u32::try_from(journal.len()).unwrap_or(u32::MAX),
+            commands: u32::try_from(commands).unwrap_or(u32::MAX),
+            has_output: journal.iter().any(|entry| entry.ty == output),
+            proposed: BTreeSet::new(),
+            wants_ack: BTreeSet::new(),
+            open_runs,
+        }
+    }
+
+    /// Whether the handler executes a step that it cannot interrupt.
+    pub(crate) fn is_running_step(&self) -> bool {
+        0 < self.open_runs
+    }
+
+    /// Validates a frame and appends its effects to `effects`. An error or a terminal effect ends
+    /// the attempt.
+    pub(crate) fn on_frame(
+        &mut self,
+        frame: Frame,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), AttemptError> {
+        let effect = match MessageType::from_code(frame.ty) {
+            Some(MessageType::Suspension) => self.on_suspension(frame)?,
+            Some(MessageType::Error) => return Err(self.on_error(frame)),
+            Some(MessageType::End) => self.on_end()?,
+            Some(MessageType::ProposeRunCompletion) => match self.on_proposal(frame)? {
+                ProposalResult::Effect(effect) => effect,
+                ProposalResult::Nothing => return Ok(()),
+            },
+            Some(MessageType::AwaitingOn) => return self.on_awaiting(frame),
+            Some(MessageType::GetStateEphemeral) => self.on_ephemeral_read(frame)?,
+            Some(ty) if ty.class() == MessageClass::Command && ty != MessageType::Input => {
+                self.on_command(ty, frame)?
+            }
+            Some(ty) => return Err(AttemptError::protocol(format!("unexpected message {ty}"))),
+            None => {
+                return Err(AttemptError::protocol(format!(
+                    "unknown message type {:#06x}",
+                    frame.ty
+                )));
+            }
+        };
+        if let Effect::Command { .. } | Effect::RunProposal { .. } = effect
+            && let Some(pinned) = self.unpinned.take()
+        {
+            effects.push(Effect::Pinned(pinned));
+        }
+        effects.push(effect);
+        Ok(())
+    }
+
+    /// Converts a message of the leader to frames for the endpoint.
+    pub(crate) fn on_message(&mut self, message: ToAttempt, out: &mut Outgoing) {
+        match message {
+            ToAttempt::Notification { index, .. } if index < self.replayed => {}
+            ToAttempt::Notification { entry, .. } => {
+                if let Some(completion_id) = self.ack_of(&entry) {
+                    out.put_message(
+                        MessageType::ProposeRunCompletionAck,
+                        &proto::ProposeRunCompletionAck { completion_id },
+                    );
+                } else {
+                    out.put_entry(entry);
+                }
+            }
+            ToAttempt::CommandAck { command_index } => {
+                out.put_message(
+                    MessageType::CommandAck,
+                    &proto::CommandAck { command_index },
+                );
+            }
+            ToAttempt::StateValue { completion, value } => {
+                use proto::get_state_ephemeral_notification::Result;
+                let result = match value {
+                    Some(content) => Result::Value(proto::Value { content }),
+                    None => Result::Void(proto::Void {}),
+                };
+                out.put_message(
+                    MessageType::GetStateEphemeralNotification,
+                    &proto::GetStateEphemeralNotification {
+                        ephemeral_completion_id: completion,
+                        result: Some(result),
+                    },
+                );
+            }
+        }
+    }
+
+    fn ack_of(&mut self, entry: &RawEntry) -> Option<u32> {
+        if entry.ty != MessageType::RunCompletion.code() || self.wants_ack.is_empty() {
+            return None;
+        }
+        match Notification::decode(entry).ok()?.id {
+            NotificationId::Completion(id) => self.wants_ack.remove(&id).then_some(id),
+            NotificationId::Signal(_) | NotificationId::NamedSignal(_) => None,
+        }
+    }
+
+    fn on_command(&mut self, ty: MessageType, frame: Frame) -> Result<Effect, AttemptError> {
+        let mut entry = RawEntry {
+            ty: frame.ty,
+            payload: frame.payload,
+        };
+        let related = |name: String| RelatedCommand {
+            index: Some(self.commands),
+            name: Some(name).filter(|name| !name.is_empty()),
+            ty: Some(ty.code()),
+        };
+        let callee = Command::decode(&entry)
+            .map_err(|error| AttemptError::coded(error.code(), error.to_string()))
+            .and_then(|command| {
+                self.check_permission(ty)?;
+                self.callee(&command)
+            })
+            .map_err(|error| error.related_to(related(entry.command_name())))?;
+        if callee.is_some() {
+            self.secret_headers.seal_call(&mut entry);
+        }
+        self.commands += 1;
+        self.has_output |= ty == MessageType::Output;
+        self.open_runs += usize::from(ty == MessageType::Run);
+        Ok(Effect::Command {
+            entry,
+            callee,
+            ack: frame.requested_ack,
+        })
+    }
+
+    fn check_permission(&self, ty: MessageType) -> Result<(), AttemptError> {
+        use MessageType as T;
+        let refuse = |reason: &str| {
+            Err(AttemptError::coded(
+                ErrorCode::Rt0017,
+                format!("{ty}: {reason}"),
+            ))
+        };
+        match ty {
+            T::GetLazyState
+            | T::GetLazyStateKeys
+            | T::GetEagerState
+            | T::GetEagerStateKeys
+            | T::GetStateEphemeral
+                if !self.service_kind.is_keyed() =>
+            {
+                refuse("a plain service has no state")
+            }
+            T::SetState | T::ClearState | T::ClearAllState if !self.handler_kind.writes_state() => {
+                refuse(if self.service_kind.is_keyed() {
+                    "a shared handler cannot change state"
+                } else {
+                    "a plain service has no state"
+                })
+            }
+            T::GetPromise | T::PeekPromise | T::CompletePromise
+                if self.service_kind != ServiceKind::Workflow =>
+            {
+                refuse("only workflows have promises")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn callee(&self, command: &Command) -> Result<Option<ResolvedTarget>, AttemptError> {
+        let (service, handler, key, idempotent, scope) = match command {
+            Command::Call(call) => (
+                &call.service,
+                &call.handler,
+                &call.key,
+                call.idempotency_key.is_some(),
+                &call.scope,
+            ),
+            Command::OneWayCall(call) => (
+                &call.service,
+                &call.handler,
+                &call.key,
+                call.idempotency_key.is_some(),
+                &call.scope,
+            ),
+            Command::AttachInvocation { target, .. }
+            | Command::GetInvocationOutput { target, .. } => {
+                self.check_scope(match target {
+                    AttachTarget::Idempotent { scope, .. }
+                    | AttachTarget::Workflow { scope, .. } => scope,
+                    AttachTarget::Invocation(_) => &None,
+                })?;
+                return Ok(None);
+            }
+            _ => return Ok(None),
+        };
+        self.check_scope(scope)?;
+        let schema = self.schema.borrow();
+        let resolved = schema
+            .resolve(service, handler)
+            .map_err(|error| AttemptError::coded(ErrorCode::Rt0018, error.to_string()))?;
+        if scope.is_some() && resolved.service_kind == ServiceKind::VirtualObject {
+            return Err(AttemptError::coded(
+                ErrorCode::Rt0017,
+                format!("cannot call {service} within a scope: it is a virtual object"),
+            ));
+        }
+        let key = if resolved.service_kind.is_keyed() {
+            Some(key.clone())
+        } else if key.is_empty() {
+            None
+        } else {
+            return Err(AttemptError::coded(
+                ErrorCode::Rt0017,
+                format!("cannot call {service} with key '{key}': it is a plain service"),
+            ));
+        };
+        Ok(Some(ResolvedTarget {
+            target: resolved.target(key),
+            retention: resolved.retention(idempotent),
+        }))
+    }
+
+    fn check_scope(&self, scope: &Option<String>) -> Result<(), AttemptError> {
+        match scope {
+            Some(scope) if !self.limits.scopes => Err(AttemptError::coded(
+                ErrorCode::Rt0024,
+                format!("cannot use scope '{scope}': scopes are not enabled on this server"),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn on_proposal(&mut self, frame: Frame) -> Result<ProposalResult, AttemptError> {
+        use proto::propose_run_completion::Result;
+        let proposal: proto::ProposeRunCompletion = decode(&frame)?;
+        let id = proposal.result_completion_id;
+        let outcome = match proposal.result {
+            Some(Result::Value(value)) => Outcome::Value(value),
+            Some(Result::Failure(failure)) => Outcome::Failure(failure.into()),
+            None => {
+                return Err(AttemptError::protocol(format!(
+                    "ProposeRunCompletion for {id} lacks its result"
+                )));
+            }
+        };
+        if !self.proposed.insert(id) {
+            // Keep the first result, which may already be stored.
+            return Ok(ProposalResult::Nothing);
+        }
+        self.open_runs = self.open_runs.saturating_sub(1);
+        if frame.requested_ack && self.version.has_await_trees() {
+            self.wants_ack.insert(id);
+        }
+        let entry = Notification::run(id, outcome).into_entry();
+        Ok(ProposalResult::Effect(Effect::RunProposal { entry }))
+    }
+
+    fn on_suspension(&self, frame: Frame) -> Result<Effect, AttemptError> {
+        let suspension: proto::Suspension = decode(&frame)?;
+        let awaiting = if self.version.has_await_trees() {
+            Await::decode_within(suspension.awaiting_on, self.limits.await_depth_max)
+        } else {
+            let completions = suspension.waiting_completions.into_iter();
+            let signals = suspension.waiting_signals.into_iter();
+            let named = suspension.waiting_named_signals.into_iter();
+            Await::any_of(
+                completions
+                    .map(NotificationId::Completion)
+                    .chain(signals.map(NotificationId::Signal))
+                    .chain(named.map(NotificationId::NamedSignal)),
+            )
+        };
+        Ok(Effect::Suspended {
+            awaiting: awaiting
+                .map_err(|error| await_error("Suspension", &error))?
+                .into_bytes(),
+        })
+    }
+
+    fn on_ephemeral_read(&self, frame: Frame) -> Result<Effect, AttemptError> {
+        if !self.version.has_ephemeral_reads() {
+            return Err(self.too_new(MessageType::GetStateEphemeral));
+        }
+        self.check_permission(MessageType::GetStateEphemeral)?;
+        let read: proto::GetStateEphemeral = decode(&frame)?;
+        Ok(Effect::ReadState {
+            completion: read.ephemeral_completion_id,
+            name: read.key,
+        })
+    }
+
+    /// The error for a message that the protocol version of the attempt does not have.
+    fn too_new(&self, ty: MessageType) -> AttemptError {
+        let version = self.version;
+        AttemptError::protocol(format!(
+            "unexpected message {ty} in service protocol {version}"
+        ))
+    }
+
+    /// Validates a hint about awaited futures, which is not used otherwise.
+    fn on_awaiting(&self, frame: Frame) -> Result<(), AttemptError> {
+        if !self.version.has_await_trees() {
+            return Err(self.too_new(MessageType::AwaitingOn));
+        }
+        let awaiting: proto::AwaitingOn = decode(&frame)?;
+        Await::decode_within(awaiting.awaiting_on, self.limits.await_depth_max)
+            .map_err(|error| await_error("AwaitingOn", &error))
+            .map(|_| ())
+    }
+
+    fn on_end(&self) -> Result<Effect, AttemptError> {
+        if self.has_output {
+            Ok(Effect::End)
+        } else {
+            Err(AttemptError::protocol("End without an Output"))
+        }
+    }
+
+    fn on_error(&self, frame: Frame) -> AttemptError {
+        let error: proto::Error = match decode(&frame) {
+            Ok(error) => error,
+            Err(error) => return error,
+        };
+        let behavior = error.behavior();
+        let failure = Failure {
+            stacktrace: Some(error.stacktrace).filter(|stacktrace| !stacktrace.is_empty()),
+            ..Failure::from(proto::Failure {
+                code: error.code,
+                message: error.message,
+                metadata: Vec::new(),
+            })
+        };
+        AttemptError::new(Details {
+            code: Some(match failure.code {
+                invocation_code::JOURNAL_MISMATCH => ErrorCode::Rt0016,
+                _ => ErrorCode::Rt0007,
+            }),
+            failure,
+            retry: match (behavior, error.next_retry_delay) {
+                (proto::ErrorBehavior::Pause, _) => Retry::Pause,
+                (proto::ErrorBehavior::Fail, _) => Retry::Fail,
+                (proto::ErrorBehavior::Retry, Some(delay)) => {
+                    Retry::After(std::time::Duration::from_millis(delay))
+                }
+                (proto::ErrorBehavior::Retry, None) => Retry::Policy,
+            },
+            related: RelatedCommand {
+                index: error.related_command_index,
+                name: error.related_command_name.filter(|name| !name.is_empty()),
+                ty: error
+                    .related_command_type
+                    .and_then(|ty| u16::try_from(ty).ok()),
+            },
+            bumps_retry_count: true,
+        })
+    }
+}
+
+/// Converts a framing error.
+pub(crate) fn frame_error(error: &FrameError) -> AttemptError {
+    match error {
+        FrameError::TooLong { .. } => AttemptError::coded(ErrorCode::Rt0003, error.to_string()),
+        FrameError::Truncated { .. } => AttemptError::internal(error.to_string()),
+    }
+}
+
+fn await_error(what: &str, error: &AwaitError) -> AttemptError {
+    let message = format!("{what}: {error}");
+    match error {
+        AwaitError::TooDeep(_) => AttemptError::coded(ErrorCode::Rt0025, message).pausing(),
+        AwaitError::Malformed(_) | AwaitError::TooLong(_) | AwaitError::Empty => {
+            AttemptError::protocol(message)
+        }
+    }
+}
+
+fn decode<M: Message + Default>(frame: &Frame) -> Result<M, AttemptError> {
+    let name = MessageType::from_code(frame.ty).map_or("message", MessageType::name);
+    abide_service_protocol::decode_control(frame)
+        .map_err(|reason| AttemptError::protocol(format!("cannot decode {name}: {reason}")))
+}

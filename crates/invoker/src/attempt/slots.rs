@@ -1,0 +1,245 @@
+//! The slots for concurrent attempts, and the memory that their start needs.
+//!
+//! An attempt keeps its slot while its handler waits for other invocations, which may need one themselves. While a leader
+//! waits for a slot, handlers that only wait are therefore asked to suspend. They resume with their journal when a result
+//! arrives. Start at [`Slots::acquire`].
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Context;
+use std::time::Duration;
+
+use abide_clock::{Instant, timeout};
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::api::Attempt;
+
+/// A handler that runs no step counts as waiting after this time without a message. Lower values interrupt handlers that
+/// compute, which costs a replay.
+pub(crate) const QUIET_AFTER: Duration = Duration::from_millis(200);
+/// How long a leader waits for a slot before it asks for one. Most attempts end sooner.
+const SUSPEND_AFTER: Duration = Duration::from_millis(20);
+/// The number of handlers that are asked to suspend at a time.
+const SUSPENDED_MAX: usize = 64;
+/// The size of a journal with its state that does not count towards the memory limit.
+const START_FREE_BYTES: usize = 64 * 1024;
+
+/// Bytes per permit of the memory budgets.
+pub(crate) const MEMORY_UNIT: usize = 1024;
+
+/// The slots and the memory for starting attempts.
+pub(crate) struct Slots {
+    slots: Arc<Semaphore>,
+    slots_max: usize,
+    /// For journals and states until the endpoint has read them.
+    memory: Arc<Semaphore>,
+    memory_max: usize,
+    long_running: Mutex<LongRunning>,
+    begun: Instant,
+}
+
+/// The attempts that did not end soon.
+#[derive(Default)]
+struct LongRunning {
+    next: u64,
+    attempts: BTreeMap<u64, Arc<Progress>>,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// When the handler sent or received the last message, in milliseconds after [`Slots::begun`]; [`BUSY`] if it cannot
+    /// suspend now.
+    active_at: AtomicU64,
+    /// Whether the handler is asked to suspend.
+    is_asked: AtomicBool,
+    waker: AtomicWaker,
+}
+
+const BUSY: u64 = u64::MAX;
+
+impl Slots {
+    pub(crate) fn new(slots_max: usize, memory_bytes_max: usize) -> Self {
+        let slots_max = slots_max.min(Semaphore::MAX_PERMITS);
+        let memory_max = memory_units(memory_bytes_max).max(1);
+        Self {
+            slots: Arc::new(Semaphore::new(slots_max)),
+            slots_max,
+            memory: Arc::new(Semaphore::new(memory_max)),
+            memory_max,
+            long_running: Mutex::default(),
+            begun: abide_clock::now(),
+        }
+    }
+
+    /// Returns a free slot, if there is one and the memory is not exhausted.
+    pub(crate) fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
+        if self.memory.available_permits() == 0 {
+            return None;
+        }
+        self.slots.clone().try_acquire_owned().ok()
+    }
+
+    /// Waits for a slot, and asks handlers that only wait to suspend. `None` if the invoker has stopped.
+    pub(crate) async fn acquire(&self) -> Option<OwnedSemaphorePermit> {
+        drop(self.memory.acquire().await.ok()?);
+        let mut slot = pin!(self.slots.clone().acquire_owned());
+        let mut count = 1;
+        loop {
+            if let Ok(slot) = timeout(SUSPEND_AFTER, slot.as_mut()).await {
+                return slot.ok();
+            }
+            self.suspend(count, abide_clock::now());
+            count = (2 * count).min(SUSPENDED_MAX);
+        }
+    }
+
+    /// Asks up to `count` handlers to suspend: those that have waited longest.
+    fn suspend(&self, count: usize, now: Instant) {
+        let Some(quiet_since) = self.millis(now).checked_sub(millis(QUIET_AFTER)) else {
+            return;
+        };
+        let long_running = self.long_running.lock();
+        let mut waiting: Vec<_> = (long_running.attempts.values())
+            .map(|progress| (progress.active_at.load(Ordering::Relaxed), progress))
+            .filter(|(active_at, _)| *active_at <= quiet_since)
+            .collect();
+        waiting.sort_unstable_by_key(|(active_at, _)| *active_at);
+        for (_, progress) in waiting.into_iter().take(count) {
+            progress.active_at.store(BUSY, Ordering::Relaxed);
+            progress.is_asked.store(true, Ordering::Release);
+            progress.waker.wake();
+        }
+    }
+
+    /// Waits for the memory that the start of an attempt needs. `None` if it needs little.
+    pub(crate) async fn reserve_memory(&self, attempt: &Attempt) -> Option<OwnedSemaphorePermit> {
+        let journal: usize = (attempt.journal.iter())
+            .map(|entry| entry.payload.len())
+            .sum();
+        let state: usize = (attempt.state.iter())
+            .map(|(key, value)| key.len() + value.len())
+            .sum();
+        self.memory_for(journal + state).await
+    }
+
+    async fn memory_for(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        if bytes <= START_FREE_BYTES {
+            return None;
+        }
+        // A single attempt can need more than the memory of all.
+        let units = bytes.div_ceil(MEMORY_UNIT).min(self.memory_max);
+        let units = u32::try_from(units).unwrap_or(u32::MAX);
+        self.memory.clone().acquire_many_owned(units).await.ok()
+    }
+
+    /// Adds an attempt that can be asked to suspend.
+    pub(crate) fn add_long_running(&self) -> LongRunningAttempt<'_> {
+        let progress = Arc::<Progress>::default();
+        progress.active_at.store(BUSY, Ordering::Relaxed);
+        let mut long_running = self.long_running.lock();
+        let number = long_running.next;
+        long_running.next += 1;
+        long_running.attempts.insert(number, progress.clone());
+        LongRunningAttempt {
+            slots: self,
+            number,
+            progress,
+        }
+    }
+
+    /// The number of used slots.
+    pub(crate) fn used(&self) -> usize {
+        self.slots_max
+            .saturating_sub(self.slots.available_permits())
+    }
+
+    /// The size of the journals and states that are being sent.
+    pub(crate) fn memory_used(&self) -> usize {
+        (self.memory_max).saturating_sub(self.memory.available_permits()) * MEMORY_UNIT
+    }
+
+    fn millis(&self, at: Instant) -> u64 {
+        millis(at.saturating_duration_since(self.begun))
+    }
+}
+
+/// An attempt that can be asked to suspend, until it is dropped.
+pub(crate) struct LongRunningAttempt<'a> {
+    slots: &'a Slots,
+    number: u64,
+    progress: Arc<Progress>,
+}
+
+impl LongRunningAttempt<'_> {
+    /// Notes when the handler sent or received the last message; `None` while it cannot suspend.
+    pub(crate) fn set_active_at(&self, at: Option<Instant>) {
+        let at = at.map_or(BUSY, |at| self.slots.millis(at));
+        self.progress.active_at.store(at, Ordering::Relaxed);
+    }
+
+    /// Whether the handler has to suspend. Wakes the task when that changes.
+    pub(crate) fn poll_asked(&self, cx: &Context<'_>) -> bool {
+        self.progress.waker.register(cx.waker());
+        self.progress.is_asked.load(Ordering::Acquire)
+    }
+}
+
+impl Drop for LongRunningAttempt<'_> {
+    fn drop(&mut self) {
+        let mut long_running = self.slots.long_running.lock();
+        long_running.attempts.remove(&self.number);
+    }
+}
+
+/// Converts bytes to permits of a memory budget.
+pub(crate) fn memory_units(bytes: usize) -> usize {
+    (bytes / MEMORY_UNIT).min(Semaphore::MAX_PERMITS)
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(BUSY - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    #[test]
+    fn those_suspend_first_that_have_waited_longest() {
+        let slots = Slots::new(1, MEMORY_UNIT);
+        let at = |seconds| slots.begun + Duration::from_secs(seconds);
+        let attempts = [None, Some(at(3)), Some(at(2)), Some(at(9))].map(|active_at| {
+            let attempt = slots.add_long_running();
+            attempt.set_active_at(active_at);
+            attempt
+        });
+        let asked = |count, seconds| {
+            slots.suspend(count, at(seconds));
+            let context = Context::from_waker(Waker::noop());
+            attempts
+                .each_ref()
+                .map(|attempt| attempt.poll_asked(&context))
+        };
+        assert_eq!(asked(1, 9), [false, false, true, false]);
+        assert_eq!(asked(9, 9), [false, true, true, false]);
+        assert_eq!(asked(9, 99), [false, true, true, true]);
+        drop(attempts);
+        assert!(slots.long_running.lock().attempts.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_start_that_exceeds_the_memory_delays_the_next_ones() {
+        let slots = Slots::new(9, MEMORY_UNIT);
+        assert!(slots.memory_for(START_FREE_BYTES).await.is_none());
+        let memory = slots.memory_for(START_FREE_BYTES + 1).await;
+        assert!(slots.try_acquire().is_none());
+        drop(memory);
+        assert!(slots.try_acquire().is_some());
+    }
+}

@@ -1,0 +1,36 @@
+//! Errors of calls.
+
+use http::StatusCode;
+
+/// Why a function did not respond.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum LambdaError {
+    /// The node has no valid credentials.
+    #[error("cannot get AWS credentials: {0}")]
+    Credentials(String),
+    /// The role was not assumed.
+    #[error("cannot assume the role {role}: {reason}")]
+    Role {
+        /// The ARN of the role.
+        role: String,
+        /// The cause.
+        reason: String,
+    },
+    /// AWS did not respond.
+    #[error("cannot reach AWS Lambda: {0}")]
+    Unreachable(String),
+    /// AWS has rejected the request, for example because the function does not exist.
+    #[error("AWS Lambda answered {status}: {message}")]
+    Rejected {
+        /// The status.
+        status: StatusCode,
+        /// The explanation.
+        message: String,
+    },
+    /// The function has failed or timed out.
+    #[error("the function failed: {0}")]
+    Function(String),
+    /// The result of the function is not a response. The function may not contain an endpoint.
+    #[error("the function returned an invalid response: {0}")]
+    Response(String),
+}

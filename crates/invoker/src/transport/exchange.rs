@@ -1,0 +1,210 @@
+//! One exchange over HTTP/2 or HTTP/1.1, with independent request and response bodies, or with an
+//! AWS Lambda function.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use abide_schema::HttpVersion;
+use bytes::Bytes;
+use h2::client::ResponseFuture;
+use h2::{Reason, RecvStream, SendStream};
+use http::{Request, Response};
+
+use crate::connection::error::ExchangeError;
+use crate::transport::function::FunctionExchange;
+use crate::transport::http1::Http1;
+use crate::transport::outgoing::{Outgoing, PIECE_MAX};
+use crate::transport::pool::{Lease, Remote};
+
+/// A request and its response, which can start before the request has ended. Dropping it resets the
+/// stream.
+pub(crate) enum Exchange {
+    Http2(Http2),
+    Http1(Box<Http1>),
+    Function(Box<FunctionExchange>),
+}
+
+pub(crate) struct Http2 {
+    request: SendStream<Bytes>,
+    request_ended: bool,
+    /// `None` once received, because h2 panics if it is polled again.
+    response: Option<ResponseFuture>,
+    body: Option<RecvStream>,
+    _lease: Lease,
+}
+
+impl Exchange {
+    /// Sends the head of the request.
+    pub(crate) async fn start(
+        remote: &std::sync::Arc<Remote>,
+        version: HttpVersion,
+        mut request: Request<()>,
+    ) -> Result<Self, ExchangeError> {
+        if let Some(key) = &remote.address.id_token {
+            let tokens = remote.id_tokens();
+            tokens.authorize(key, request.headers_mut()).await?;
+        }
+        if let Some(function) = remote.address.function.clone() {
+            let exchange = FunctionExchange::start(remote.lambda(), function, request);
+            return Ok(Self::Function(Box::new(exchange)));
+        }
+        match version {
+            HttpVersion::Http2 => Http2::start(remote, request).await.map(Self::Http2),
+            HttpVersion::Http11 => {
+                let exchange = Http1::start(remote, request).await?;
+                Ok(Self::Http1(Box::new(exchange)))
+            }
+        }
+    }
+
+    /// The head of the response. Pending after it was returned once.
+    pub(crate) fn poll_head(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Response<()>, ExchangeError>> {
+        match self {
+            Self::Http2(exchange) => {
+                let Some(response) = &mut exchange.response else {
+                    return Poll::Pending;
+                };
+                let response = ready!(Pin::new(response).poll(cx));
+                exchange.response = None;
+                let (parts, body) = response?.into_parts();
+                exchange.body = Some(body);
+                Poll::Ready(Ok(Response::from_parts(parts, ())))
+            }
+            Self::Http1(exchange) => exchange.poll_head(cx),
+            Self::Function(exchange) => exchange.poll_head(cx),
+        }
+    }
+
+    /// The next piece of the response's body. Pending before its head was returned.
+    pub(crate) fn poll_data(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Bytes, ExchangeError>>> {
+        match self {
+            Self::Http2(exchange) => exchange.poll_data(cx),
+            Self::Http1(exchange) => exchange.poll_data(cx),
+            Self::Function(exchange) => exchange.poll_data(),
+        }
+    }
+
+    /// Sends `outgoing`, and the end of the body if `end` is set. Ready when everything is sent.
+    pub(crate) fn poll_send(
+        &mut self,
+        cx: &mut Context<'_>,
+        outgoing: &mut Outgoing,
+        end: bool,
+    ) -> Poll<Result<(), ExchangeError>> {
+        match self {
+            Self::Http2(exchange) => exchange.poll_send(cx, outgoing, end),
+            Self::Http1(exchange) => exchange.poll_send(cx, outgoing, end),
+            Self::Function(exchange) => exchange.poll_send(outgoing, end),
+        }
+    }
+
+    /// Resets the stream, so that the endpoint notices immediately.
+    pub(crate) fn reset(self) {
+        if let Self::Http2(mut exchange) = self {
+            exchange.request.send_reset(Reason::CANCEL);
+        }
+    }
+}
+
+impl Http2 {
+    async fn start(
+        remote: &std::sync::Arc<Remote>,
+        request: Request<()>,
+    ) -> Result<Self, ExchangeError> {
+        let mut attempts = 0;
+        loop {
+            let (sender, lease) = remote.stream().await?;
+            // Fails if the connection has just ended. Nothing was sent, so another one can be used.
+            let sent = match sender.ready().await {
+                Ok(mut sender) => sender.send_request(clone_head(&request), false),
+                Err(error) => Err(error),
+            };
+            match sent {
+                Ok((response, request)) => {
+                    return Ok(Self {
+                        request,
+                        request_ended: false,
+                        response: Some(response),
+                        body: None,
+                        _lease: lease,
+                    });
+                }
+                Err(error) => {
+                    lease.retire_connection();
+                    attempts += 1;
+                    if attempts == 3 {
+                        return Err(error.into());
+                    }
+                }
+            }
+        }
+    }
+
+    fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ExchangeError>>> {
+        let Some(body) = &mut self.body else {
+            return Poll::Pending;
+        };
+        match ready!(body.poll_data(cx)) {
+            Some(Ok(data)) => {
+                // Release the window immediately; back-pressure comes from not polling.
+                let _ = body.flow_control().release_capacity(data.len());
+                Poll::Ready(Some(Ok(data)))
+            }
+            // A server that has completed its response may reset the request with NO_ERROR.
+            Some(Err(error)) if error.reason() == Some(Reason::NO_ERROR) => Poll::Ready(None),
+            Some(Err(error)) => Poll::Ready(Some(Err(error.into()))),
+            None => Poll::Ready(None),
+        }
+    }
+
+    fn poll_send(
+        &mut self,
+        cx: &mut Context<'_>,
+        outgoing: &mut Outgoing,
+        end: bool,
+    ) -> Poll<Result<(), ExchangeError>> {
+        if self.request_ended {
+            outgoing.clear();
+            return Poll::Ready(Ok(()));
+        }
+        while !outgoing.is_empty() {
+            self.request.reserve_capacity(outgoing.len().min(PIECE_MAX));
+            let capacity = self.request.capacity();
+            if capacity == 0 {
+                match ready!(self.request.poll_capacity(cx)) {
+                    Some(Ok(_)) => continue,
+                    Some(Err(error)) => return Poll::Ready(Err(error.into())),
+                    None => {
+                        let reason = "the endpoint closed the stream".to_owned();
+                        return Poll::Ready(Err(ExchangeError::Broken(reason)));
+                    }
+                }
+            }
+            if let Some(piece) = outgoing.take(capacity) {
+                let last = end && outgoing.is_empty();
+                self.request.send_data(piece, last)?;
+                self.request_ended = last;
+            }
+        }
+        if end && !self.request_ended {
+            self.request_ended = true;
+            self.request.send_data(Bytes::new(), true)?;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+fn clone_head(request: &Request<()>) -> Request<()> {
+    let mut clone = Request::new(());
+    *clone.method_mut() = request.method().clone();
+    *clone.uri_mut() = request.uri().clone();
+    *clone.headers_mut() = request.headers().clone();
+    clone
+}

@@ -1,0 +1,114 @@
+//! HTTP/1.1 connections to one deployment.
+//!
+//! A connection carries one exchange at a time. Afterwards it waits in [`IdleConnections`] for the
+//! next one, until the endpoint closes it or it times out.
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use abide_schema::HttpVersion;
+use bytes::Bytes;
+use futures::Stream as _;
+use futures::channel::mpsc;
+use hyper::body::{Body, Frame};
+use hyper::client::conn::http1::SendRequest;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::connection::address::Address;
+use crate::connection::connect::{Transport, connect};
+use crate::connection::error::{ConnectError, ExchangeError};
+
+/// Maximum number of idle connections per deployment.
+const IDLE_MAX: usize = 256;
+
+/// The idle connections of one deployment.
+#[derive(Default)]
+pub(crate) struct IdleConnections(Mutex<Vec<IdleConnection>>);
+
+struct IdleConnection {
+    connection: Connection,
+    until: Instant,
+}
+
+impl IdleConnections {
+    pub(crate) fn is_empty(&self) -> bool {
+        let now = Instant::now();
+        let mut idle = self.0.lock();
+        idle.retain(|entry| now < entry.until && !entry.connection.sender.is_closed());
+        idle.is_empty()
+    }
+
+    /// The most recently used connection, which the endpoint is least likely to close.
+    pub(crate) fn take(&self) -> Option<Connection> {
+        let now = Instant::now();
+        let mut idle = self.0.lock();
+        idle.retain(|entry| now < entry.until && !entry.connection.sender.is_closed());
+        idle.pop().map(|entry| entry.connection)
+    }
+
+    pub(crate) fn put(&self, connection: Connection, keep: Duration) {
+        let mut idle = self.0.lock();
+        if idle.len() < IDLE_MAX && !connection.sender.is_closed() {
+            let until = Instant::now() + keep;
+            idle.push(IdleConnection { connection, until });
+        }
+    }
+}
+
+/// An open connection, which carries one exchange at a time.
+pub(crate) struct Connection {
+    pub(crate) sender: SendRequest<RequestBody>,
+    /// Sends and receives the bytes. Aborted with the connection.
+    _driver: AbortOnDropHandle<()>,
+}
+
+impl Connection {
+    pub(crate) async fn open(address: &Address, limit: Duration) -> Result<Self, ExchangeError> {
+        let opening = async {
+            match connect(address, &[HttpVersion::Http11]).await? {
+                Transport::Plain(stream) => Self::over(TokioIo::new(stream)).await,
+                Transport::Tls(stream) => Self::over(TokioIo::new(stream)).await,
+            }
+        };
+        timeout(limit, opening)
+            .await
+            .unwrap_or(Err(ConnectError::TimedOut(limit).into()))
+    }
+
+    async fn over<T>(io: T) -> Result<Self, ExchangeError>
+    where
+        T: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
+    {
+        let (sender, connection) = hyper::client::conn::http1::handshake(io).await?;
+        let driver = tokio::spawn(async move {
+            if let Err(error) = connection.await {
+                tracing::debug!(%error, "connection to a deployment ended");
+            }
+        });
+        Ok(Self {
+            sender,
+            _driver: AbortOnDropHandle::new(driver),
+        })
+    }
+}
+
+/// A request body that is sent piece by piece.
+pub(crate) struct RequestBody(pub(crate) mpsc::Receiver<Bytes>);
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        let piece = ready!(Pin::new(&mut self.0).poll_next(cx));
+        Poll::Ready(piece.map(|piece| Ok(Frame::data(piece))))
+    }
+}

@@ -1,0 +1,9 @@
+//! Exchanges with endpoints over pooled connections. Start at [`exchange::Exchange`].
+
+pub(crate) mod exchange;
+mod function;
+pub(crate) mod health;
+pub(crate) mod http1;
+mod http1_pool;
+pub(crate) mod outgoing;
+pub(crate) mod pool;
