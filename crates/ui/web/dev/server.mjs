@@ -2,7 +2,7 @@
 import { watch } from "node:fs";
 import http from "node:http";
 import { fileURLToPath } from "node:url";
-import { bundle } from "../build.mjs";
+import { bundle } from "./bundle.mjs";
 import { createMock } from "./mock.mjs";
 
 function option(options, name, otherwise) {

@@ -730,3 +730,6 @@ export const en = {
         cut: (shown: string) => `Showing the first ${shown}. Download the file to see all of it.`,
     },
 };
+
+/** `zh.ts` must have this type, so the compiler finds a missing translation. */
+export type Messages = typeof en;

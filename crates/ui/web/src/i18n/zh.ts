@@ -1,4 +1,4 @@
-import type { Messages } from ".";
+import type { Messages } from "./en";
 import { zhInstances } from "./instances";
 import { zhSchedules } from "./schedules";
 

@@ -10,7 +10,7 @@ import { messages } from "../../i18n";
 import { formatDateTime, formatDuration } from "../../lib/format";
 import { navigate, to } from "../../lib/router";
 import { announceNew } from "./actions";
-import { kindOf } from "./timeline";
+import { kindOf } from "./step-kind";
 
 export function StepDetails({ owner, step, failing }: { owner: Invocation; step: Step; failing: boolean }) {
     const t = messages.value.invocation;

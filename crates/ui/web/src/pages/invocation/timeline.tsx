@@ -25,6 +25,7 @@ import { criticalPath, longestStep } from "./critical-path";
 import { FailoverList, FailoverMarks, useFailovers } from "./failovers";
 import { type Callees, type Recorded, type Row, type StepRow, busyTimes, spanOf, toRows } from "./rows";
 import { StepDetails } from "./step-details";
+import { kindOf } from "./step-kind";
 
 /** Calls that were opened, so that the way back shows them again. */
 const openedBefore = new Map<string, ReadonlyMap<string, string>>();
@@ -386,11 +387,6 @@ const icons: Record<string, IconName> = {
 
 export function iconOf(kind: string): IconName {
     return icons[kind] ?? (/State/.test(kind) ? "state" : "signal");
-}
-
-export function kindOf(step: Step): string {
-    const kinds: Record<string, string> = messages.value.invocation.kinds;
-    return kinds[step.kind] ?? step.kind;
 }
 
 const waits = ["Sleep", "GetPromise", "AttachInvocation", "GetInvocationOutput"];
