@@ -1,9 +1,15 @@
-//! Monotonic time, as in `tokio::time`, except that the simulation can replace the clock.
+//! Time, as in `tokio::time`, and [`random`] numbers. The simulation can replace both.
 //!
 //! Code that is simulated uses [`now`], [`sleep`] and [`timeout`] instead of tokio's functions. They
 //! follow the simulated clock on threads that have one (see [`simulated`]) and tokio's clock on all
 //! others. Tokio's own paused clock would have to be compiled into the server.
+//!
+//! [`Backoff`] spaces retries, and [`Bucket`] limits rates. A [`probe`] counts the rare paths that a simulation reaches.
 
+mod backoff;
+mod bucket;
+pub mod probe;
+pub mod random;
 pub mod simulated;
 
 use std::pin::Pin;
@@ -12,6 +18,9 @@ use std::time::{Duration, SystemTime};
 
 use pin_project_lite::pin_project;
 pub use tokio::time::Instant;
+
+pub use self::backoff::{Backoff, jittered};
+pub use self::bucket::{Bucket, Pace};
 
 pin_project! {
     /// Completes at a given time. Created by [`sleep`].

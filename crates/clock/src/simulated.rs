@@ -98,6 +98,12 @@ pub fn next_timer() -> Option<Instant> {
     change(|clock| clock.timers.keys().next().map(|(deadline, _)| *deadline)).flatten()
 }
 
+/// Whether this thread has a simulated clock. Checks that are too expensive for a server depend on it.
+#[inline]
+pub fn is_active() -> bool {
+    EXISTS.load(Ordering::Relaxed) && change(|_| ()).is_some()
+}
+
 /// The simulated time; `None` if this thread has no simulated clock.
 pub(crate) fn now() -> Option<Instant> {
     if !EXISTS.load(Ordering::Relaxed) {

@@ -1,14 +1,13 @@
 //! Limits the rate of requests, in total and for each client. Start at [`RateLimiter::admit`].
 //!
-//! Each rate is one number: the time at which all requests so far would have been spread evenly (the generic cell rate
-//! algorithm). A request may be ahead of it by the burst. This needs no timers, and a client that has been silent for the
-//! duration of the burst needs no memory.
+//! Each rate has a [`Bucket`]. A client that has been silent for the duration of the burst needs no memory.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use abide_clock::{Bucket, Instant, Pace};
 use parking_lot::Mutex;
 
 /// Clients with a limit of their own. If more send requests at the same time, the others share one.
@@ -36,89 +35,84 @@ impl Default for RateOptions {
 }
 
 pub(crate) struct RateLimiter {
-    options: RateOptions,
-    start: Instant,
-    state: Mutex<State>,
+    /// `None` without limits.
+    buckets: Option<Mutex<Buckets>>,
 }
 
-/// The time at which the requests so far would have been spread evenly, since the start of the limiter.
-type Spread = Duration;
+struct Buckets {
+    total: Option<Bucket>,
+    clients: Option<Clients>,
+}
 
-#[derive(Default)]
-struct State {
-    total: Spread,
-    clients: HashMap<IpAddr, Spread>,
+struct Clients {
+    pace: Pace,
+    known: HashMap<IpAddr, Bucket>,
     /// Of all clients without an entry, while the table is full.
-    others: Spread,
-    /// When to look for silent clients again.
-    next_cleanup: Duration,
+    others: Bucket,
+    /// When to look for silent clients again, and the time between two searches.
+    next_cleanup: Instant,
+    cleanup_interval: Duration,
 }
 
 impl RateLimiter {
     pub(crate) fn new(options: RateOptions) -> Self {
-        Self {
-            options,
-            start: Instant::now(),
-            state: Mutex::default(),
-        }
+        let is_limited = options.total.is_some() || options.per_client.is_some();
+        let buckets = is_limited.then(|| Mutex::new(Buckets::new(options, abide_clock::now())));
+        Self { buckets }
     }
 
     /// Counts a request, or returns the time after which it will be admitted if no other request arrives.
     pub(crate) fn admit(&self, client: Option<IpAddr>) -> Result<(), Duration> {
-        if self.options.total.is_none() && self.options.per_client.is_none() {
-            return Ok(());
+        match &self.buckets {
+            Some(buckets) => buckets.lock().admit(client, abide_clock::now()),
+            None => Ok(()),
         }
-        let now = self.start.elapsed();
-        self.state.lock().admit(&self.options, client, now)
     }
 }
 
-impl State {
-    fn admit(
-        &mut self,
-        options: &RateOptions,
-        client: Option<IpAddr>,
-        now: Duration,
-    ) -> Result<(), Duration> {
-        let total = match options.total {
-            Some(rate) => next(self.total, rate, options.burst, now)?,
-            None => self.total,
-        };
-        if let (Some(rate), Some(client)) = (options.per_client, client) {
-            let spread = self.client(network(client), now, options.burst);
-            *spread = next(*spread, rate, options.burst, now)?;
+impl Buckets {
+    fn new(options: RateOptions, now: Instant) -> Self {
+        let pace = |rate: NonZeroU32| Pace::new(Duration::from_secs(1) / rate.get(), options.burst);
+        Self {
+            total: options.total.map(|rate| Bucket::full(pace(rate), now)),
+            clients: options.per_client.map(pace).map(|pace| Clients {
+                pace,
+                known: HashMap::new(),
+                others: Bucket::full(pace, now),
+                next_cleanup: now,
+                cleanup_interval: options.burst,
+            }),
+        }
+    }
+
+    fn admit(&mut self, client: Option<IpAddr>, now: Instant) -> Result<(), Duration> {
+        if let Some(total) = &self.total {
+            total.check(now)?;
+        }
+        if let (Some(clients), Some(client)) = (&mut self.clients, client) {
+            let bucket = clients.bucket(network(client), now);
+            bucket.check(now)?;
+            bucket.take(now);
         }
         // A request that the limit of its client rejects does not count for others.
-        self.total = total;
+        if let Some(total) = &mut self.total {
+            total.take(now);
+        }
         Ok(())
-    }
-
-    fn client(&mut self, client: IpAddr, now: Duration, burst: Duration) -> &mut Spread {
-        if CLIENTS_MAX <= self.clients.len() && self.next_cleanup <= now {
-            self.clients.retain(|_, spread| now < *spread);
-            self.next_cleanup = now + burst;
-        }
-        if CLIENTS_MAX <= self.clients.len() && !self.clients.contains_key(&client) {
-            return &mut self.others;
-        }
-        self.clients.entry(client).or_default()
     }
 }
 
-/// The spread after another request, or how long the request is early.
-fn next(
-    spread: Spread,
-    rate: NonZeroU32,
-    burst: Duration,
-    now: Duration,
-) -> Result<Spread, Duration> {
-    let interval = Duration::from_secs(1) / rate.get();
-    let next = spread.max(now) + interval;
-    // At least one request is always possible.
-    let latest = now + burst.max(interval);
-    match next.checked_sub(latest) {
-        None | Some(Duration::ZERO) => Ok(next),
-        Some(early) => Err(early),
+impl Clients {
+    fn bucket(&mut self, client: IpAddr, now: Instant) -> &mut Bucket {
+        if CLIENTS_MAX <= self.known.len() && self.next_cleanup <= now {
+            self.known.retain(|_, bucket| now < bucket.full_at());
+            self.next_cleanup = now + self.cleanup_interval;
+        }
+        if CLIENTS_MAX <= self.known.len() && !self.known.contains_key(&client) {
+            return &mut self.others;
+        }
+        let entry = self.known.entry(client);
+        entry.or_insert_with(|| Bucket::full(self.pace, now))
     }
 }
 
@@ -136,12 +130,19 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn options(total: u32, per_client: u32) -> RateOptions {
-        RateOptions {
+    /// The buckets, and the time of their creation.
+    fn buckets(total: u32, per_client: u32) -> (Buckets, Instant) {
+        let options = RateOptions {
             total: NonZeroU32::new(total),
             per_client: NonZeroU32::new(per_client),
             burst: 500 * MS,
-        }
+        };
+        let start = abide_clock::now();
+        (Buckets::new(options, start), start)
+    }
+
+    fn known(buckets: &Buckets) -> Option<usize> {
+        Some(buckets.clients.as_ref()?.known.len())
     }
 
     fn client(number: u32) -> Option<IpAddr> {
@@ -150,50 +151,46 @@ mod tests {
 
     #[test]
     fn a_client_gets_its_rate_after_a_burst_and_is_told_when_to_retry() {
-        let (mut state, options) = (State::default(), options(0, 10));
+        let (mut state, start) = buckets(0, 10);
         for _ in 0..5 {
-            assert_eq!(state.admit(&options, client(1), Duration::ZERO), Ok(()));
+            assert_eq!(state.admit(client(1), start), Ok(()));
         }
-        let refused = state.admit(&options, client(1), 30 * MS);
+        let refused = state.admit(client(1), start + 30 * MS);
         assert_eq!(refused, Err(70 * MS));
-        assert_eq!(state.admit(&options, client(2), 30 * MS), Ok(()));
-        assert_eq!(state.admit(&options, client(1), 99 * MS), Err(MS));
-        assert_eq!(state.admit(&options, client(1), 100 * MS), Ok(()));
+        assert_eq!(state.admit(client(2), start + 30 * MS), Ok(()));
+        assert_eq!(state.admit(client(1), start + 99 * MS), Err(MS));
+        assert_eq!(state.admit(client(1), start + 100 * MS), Ok(()));
         let admitted = (0..10_000).filter(|ms| {
             let now = 100 * MS + MS * *ms;
-            state.admit(&options, client(1), now).is_ok()
+            state.admit(client(1), start + now).is_ok()
         });
         assert_eq!(admitted.count(), 99, "ten in each second");
     }
 
     #[test]
     fn one_client_does_not_use_the_total_rate_of_others() {
-        let (mut state, options) = (State::default(), options(10, 2));
+        let (mut state, start) = buckets(10, 2);
         for _ in 0..100 {
-            let _ = state.admit(&options, client(1), Duration::ZERO);
+            let _ = state.admit(client(1), start);
         }
-        let others = (2..100).filter(|number| {
-            state
-                .admit(&options, client(*number), Duration::ZERO)
-                .is_ok()
-        });
+        let others = (2..100).filter(|number| state.admit(client(*number), start).is_ok());
         assert_eq!(others.count(), 4, "one of five requests was the client's");
     }
 
     #[test]
     fn further_clients_share_a_limit_while_the_table_is_full() {
-        let (mut state, options) = (State::default(), options(0, 2));
+        let (mut state, start) = buckets(0, 2);
         let most = u32::try_from(CLIENTS_MAX).unwrap_or_default();
         for number in 0..most {
-            assert_eq!(state.admit(&options, client(number), MS), Ok(()));
+            assert_eq!(state.admit(client(number), start + MS), Ok(()));
         }
-        assert_eq!(state.admit(&options, client(most), MS), Ok(()));
-        assert!(state.admit(&options, client(most + 1), MS).is_err());
-        assert_eq!(state.clients.len(), CLIENTS_MAX);
+        assert_eq!(state.admit(client(most), start + MS), Ok(()));
+        assert!(state.admit(client(most + 1), start + MS).is_err());
+        assert_eq!(known(&state), Some(CLIENTS_MAX));
         // The first ones are silent by now.
         let later = 600 * MS;
-        assert_eq!(state.admit(&options, client(most + 1), later), Ok(()));
-        assert_eq!(state.clients.len(), 1);
+        assert_eq!(state.admit(client(most + 1), start + later), Ok(()));
+        assert_eq!(known(&state), Some(1));
     }
 
     #[test]

@@ -7,13 +7,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::{now, sleep, timeout};
+use abide_clock::probe::{self, Probe};
+use abide_clock::{Backoff, now, random, sleep, time_of_day, timeout};
 use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
 use abide_rpc::{CallError, Fabric, Service};
 use abide_service_protocol::{Failure, NotificationId, NotificationResult, RawEntry};
-use abide_state_machine::proto as state;
+use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
-    HandlerKind, InvocationId, NodeId, PartitionId, PartitionKey, QueueId, ServiceKind,
+    HandlerKind, InvocationId, NodeId, PartitionId, PartitionKey, QueueId, ServiceKind, Timestamp,
     partition_of,
 };
 use bytes::Bytes;
@@ -36,10 +37,10 @@ use crate::source::Batch;
 /// Timeout of one attempt. Longer than a leader holds a waiting request:
 /// [`WAIT_MAX`](crate::protocol::WAIT_MAX).
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
-/// The first and the longest pause between two attempts.
-const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
-/// The first and the longest pause before a batch of messages is sent again.
-const REDELIVER_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
+/// The pauses between two attempts.
+const RETRY_AFTER: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
+/// The pauses before a batch of messages is sent again.
+const REDELIVER_AFTER: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 
 /// The partitions of this process. Requests to them do not use the network.
 pub trait LocalPartitions: Send + Sync + 'static {
@@ -223,7 +224,7 @@ impl PartitionClient {
         producer: Option<&Producer>,
         batch: &Batch<Produced>,
     ) -> IngestOutcome {
-        let mut pause = REDELIVER_AFTER.0;
+        let mut backoff = REDELIVER_AFTER;
         loop {
             match self
                 .ingest(batch.to, producer, batch.messages.clone())
@@ -231,9 +232,9 @@ impl PartitionClient {
             {
                 Ok(outcome) => return outcome,
                 Err(error) => {
+                    let pause = backoff.next_pause();
                     tracing::warn!(partition = %batch.to, %error, retry_in = ?pause, "cannot deliver records; retrying");
                     sleep(pause).await;
-                    pause = (pause * 2).min(REDELIVER_AFTER.1);
                 }
             }
         }
@@ -283,7 +284,7 @@ impl PartitionClient {
             NotificationResult::Void => None,
             _ => Some(abide_state_machine::outcome_to_stored(outcome)),
         };
-        let request = Request::Signal(state::Signal {
+        let command = Kind::Signal(state::Signal {
             id: Bytes::from(id),
             signal: Some(signal),
             outcome,
@@ -291,24 +292,18 @@ impl PartitionClient {
             // duplicates.
             request_id: request_id(),
         });
-        match self.ask(partition, request).await? {
-            Response::Done => Ok(()),
-            other => Err(unexpected(partition, &other)),
-        }
+        self.propose(partition, command).await
     }
 
     /// Pauses or resumes a queue of invocations with a scope. Returns when the change is durable.
     /// Running invocations continue.
     pub async fn pause_queue(&self, queue: QueueId, paused: bool) -> Result<(), RouteError> {
         let partition = partition_of(queue.partition_key, self.inner.partitions);
-        let request = Request::PauseQueue(state::PauseQueue {
+        let command = Kind::PauseQueue(state::PauseQueue {
             id: Bytes::from(queue),
             paused,
         });
-        match self.ask(partition, request).await? {
-            Response::Done => Ok(()),
-            other => Err(unexpected(partition, &other)),
-        }
+        self.propose(partition, command).await
     }
 
     /// Queues and counters of the concurrency scopes of all partitions.
@@ -361,14 +356,14 @@ impl PartitionClient {
             Operation::Purge => state::Operation::Purge,
             Operation::PurgeJournal => state::Operation::PurgeJournal,
         };
-        let request = Request::Operate(state::Operate {
+        let command = Kind::Operate(state::Operate {
             id: Bytes::from(id),
             operation: operation as i32,
             // Stays the same when the request is retried; see `signal`.
             request_id: request_id(),
             ..Default::default()
         });
-        match self.ask(partition, request).await? {
+        match self.ask(partition, Request::Propose(command)).await? {
             Response::OperateOutcome(operated) => Ok(operated),
             other => Err(unexpected(partition, &other)),
         }
@@ -397,8 +392,9 @@ impl PartitionClient {
         deployment: DeploymentChoice,
     ) -> Result<(InvocationId, RestartOutcome), ResumeError> {
         let partition = self.partition_of(&id);
-        let uuid = ulid::Ulid::generate().0.to_be_bytes();
-        let new_id = InvocationId::new(id.partition_key(), uuid);
+        let millis = Timestamp::from_system(time_of_day()).0;
+        let ulid = ulid::Ulid::from_parts(millis, u128::from_be_bytes(random::bytes()));
+        let new_id = InvocationId::new(id.partition_key(), ulid.0.to_be_bytes());
         let request = Request::Restart(Restart {
             id,
             new_id,
@@ -418,7 +414,7 @@ impl PartitionClient {
     pub async fn mutate_state(&self, change: StateChange) -> Result<(), RouteError> {
         let key = PartitionKey::of_key(&change.key);
         let partition = partition_of(key, self.inner.partitions);
-        let request = Request::MutateState(state::MutateState {
+        let command = Kind::MutateState(state::MutateState {
             service: change.service,
             key: change.key,
             scope: None,
@@ -436,10 +432,7 @@ impl PartitionClient {
             // Set by the leader.
             expires: false,
         });
-        match self.ask(partition, request).await? {
-            Response::Done => Ok(()),
-            other => Err(unexpected(partition, &other)),
-        }
+        self.propose(partition, command).await
     }
 
     /// Describes one invocation.
@@ -465,6 +458,14 @@ impl PartitionClient {
         }
     }
 
+    /// Proposes a command without a reply. Returns when it is applied.
+    async fn propose(&self, partition: PartitionId, command: Kind) -> Result<(), RouteError> {
+        match self.ask(partition, Request::Propose(command)).await? {
+            Response::Done => Ok(()),
+            other => Err(unexpected(partition, &other)),
+        }
+    }
+
     /// Retries the request until a leader answers it.
     pub(crate) async fn ask(
         &self,
@@ -473,7 +474,7 @@ impl PartitionClient {
     ) -> Result<Response, RouteError> {
         let start = now();
         let mut leaders = self.inner.leaders.clone();
-        let mut pause = RETRY_AFTER.0;
+        let mut backoff = RETRY_AFTER;
         loop {
             let leader = leaders.borrow_and_update().node_of(partition);
             let response = match leader {
@@ -502,8 +503,9 @@ impl PartitionClient {
                 changed = leaders.changed() => if changed.is_err() {
                     return Err(RouteError::ShuttingDown);
                 },
-                () = sleep(pause) => pause = (pause * 2).min(RETRY_AFTER.1),
+                () = backoff.wait() => {}
             }
+            probe::reached(Probe::RequestRetried);
         }
     }
 
@@ -548,7 +550,7 @@ pub(crate) fn unexpected(partition: PartitionId, response: &Response) -> RouteEr
 
 /// Random, and the same when the request is retried, so that the state machine ignores duplicates.
 pub(crate) fn request_id() -> Bytes {
-    Bytes::copy_from_slice(&abide_random::bytes::<16>())
+    Bytes::copy_from_slice(&random::bytes::<16>())
 }
 
 fn into_command(invocation: NewInvocation) -> state::Invoke {

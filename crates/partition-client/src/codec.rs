@@ -9,7 +9,7 @@ mod summary;
 use std::time::Duration;
 
 use abide_rpc::proto::partition as wire;
-use abide_state_machine::proto as state;
+use abide_state_machine::proto::{self as state, command::Kind as Command};
 use abide_types::{DeploymentId, InvocationId, InvocationTarget, PartitionId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
@@ -40,8 +40,7 @@ impl Request {
             }),
             Self::Attach(invocation) => Kind::Attach(invocation.into()),
             Self::Output(invocation) => Kind::Output(invocation.into()),
-            Self::Signal(signal) => Kind::Signal(signal.encode_to_vec().into()),
-            Self::Operate(operate) => Kind::Operate(operate.encode_to_vec().into()),
+            Self::Propose(command) => command_to_wire(command),
             Self::Resume(invocation, deployment) => Kind::Resume(wire::Resume {
                 id: invocation.into(),
                 deployment: Some(deployment_choice_to_wire(deployment)),
@@ -52,9 +51,6 @@ impl Request {
                 from: restart.from,
                 deployment: Some(deployment_choice_to_wire(restart.deployment)),
             }),
-            Self::MutateState(change) => Kind::MutateState(change.encode_to_vec().into()),
-            Self::PauseQueue(pause) => Kind::PauseQueue(pause.encode_to_vec().into()),
-            Self::ChangeSchedule(change) => Kind::ChangeSchedule(change.encode_to_vec().into()),
             Self::ChangeInstance(change) => Kind::ChangeInstance(change),
             Self::ConcurrencyState => Kind::ConcurrencyState(wire::Empty {}),
             Self::Summarize(filter) => Kind::Summarize(filter.into_wire()),
@@ -91,12 +87,15 @@ impl Request {
             }
             Kind::Attach(bytes) => Self::Attach(id(bytes)?),
             Kind::Output(bytes) => Self::Output(id(bytes)?),
-            Kind::Signal(bytes) => {
-                Self::Signal(state::Signal::decode(bytes).map_err(|_| Malformed("signal"))?)
+            Kind::Propose(bytes) => {
+                let command = decode::<state::Command>(bytes)?.kind;
+                Self::Propose(command.ok_or(Malformed("command"))?)
             }
-            Kind::Operate(bytes) => {
-                Self::Operate(state::Operate::decode(bytes).map_err(|_| Malformed("operation"))?)
-            }
+            Kind::Signal(bytes) => Self::Propose(Command::Signal(decode(bytes)?)),
+            Kind::Operate(bytes) => Self::Propose(Command::Operate(decode(bytes)?)),
+            Kind::MutateState(bytes) => Self::Propose(Command::MutateState(decode(bytes)?)),
+            Kind::PauseQueue(bytes) => Self::Propose(Command::PauseQueue(decode(bytes)?)),
+            Kind::ChangeSchedule(bytes) => Self::Propose(Command::ChangeSchedule(decode(bytes)?)),
             Kind::Resume(resume) => Self::Resume(
                 id(resume.id)?,
                 deployment_choice_from_wire(resume.deployment)?,
@@ -107,15 +106,6 @@ impl Request {
                 from: restart.from,
                 deployment: deployment_choice_from_wire(restart.deployment)?,
             }),
-            Kind::MutateState(bytes) => Self::MutateState(
-                state::MutateState::decode(bytes).map_err(|_| Malformed("change of state"))?,
-            ),
-            Kind::PauseQueue(bytes) => {
-                Self::PauseQueue(state::PauseQueue::decode(bytes).map_err(|_| Malformed("queue"))?)
-            }
-            Kind::ChangeSchedule(bytes) => Self::ChangeSchedule(
-                state::ChangeSchedule::decode(bytes).map_err(|_| Malformed("schedule"))?,
-            ),
             Kind::ChangeInstance(change) => Self::ChangeInstance(change),
             Kind::ConcurrencyState(_) => Self::ConcurrencyState,
             Kind::Summarize(filter) => Self::Summarize(SummaryFilter::from_wire(filter)?),
@@ -127,6 +117,24 @@ impl Request {
         };
         Ok((partition, request))
     }
+}
+
+/// Older leaders accept their commands only in the fields that they know. A later command needs no field: a client sends it
+/// when the version of the state machine shows that all nodes support it.
+fn command_to_wire(command: Command) -> wire::request::Kind {
+    use wire::request::Kind;
+    match command {
+        Command::Signal(signal) => Kind::Signal(signal.encode_to_vec().into()),
+        Command::Operate(operate) => Kind::Operate(operate.encode_to_vec().into()),
+        Command::MutateState(change) => Kind::MutateState(change.encode_to_vec().into()),
+        Command::PauseQueue(pause) => Kind::PauseQueue(pause.encode_to_vec().into()),
+        Command::ChangeSchedule(change) => Kind::ChangeSchedule(change.encode_to_vec().into()),
+        later => Kind::Propose(state::Command { kind: Some(later) }.encode_to_vec().into()),
+    }
+}
+
+fn decode<M: prost::Message + Default>(command: Bytes) -> Result<M, Malformed> {
+    M::decode(command).map_err(|_| Malformed("command"))
 }
 
 impl Response {
@@ -453,6 +461,25 @@ mod tests {
             }
             bytes.into()
         })
+    }
+
+    #[test]
+    fn commands_of_released_versions_keep_their_fields() {
+        let commands = [
+            (5, Command::Signal(Default::default())),
+            (6, Command::Operate(Default::default())),
+            (32, Command::MutateState(Default::default())),
+            (42, Command::PauseQueue(Default::default())),
+            (45, Command::ChangeSchedule(Default::default())),
+            (47, Command::Purge(Default::default())),
+        ];
+        for (field, command) in commands {
+            let encoded = Request::Propose(command.clone()).encode(PartitionId(0));
+            let key = prost::encoding::decode_key(&mut encoded.clone());
+            assert_eq!(key.expect("a field").0, field);
+            let decoded = Request::from_wire(wire::Request::decode(encoded).expect("a request"));
+            assert!(matches!(decoded, Ok((_, Request::Propose(same))) if same == command));
+        }
     }
 
     proptest! {

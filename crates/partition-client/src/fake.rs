@@ -347,7 +347,7 @@ impl LocalPartitions for FakePartitions {
                 execute_at: None,
             }),
             Request::Ingest(invokes) => self.ingest(invokes),
-            Request::Signal(signal) => {
+            Request::Propose(state::command::Kind::Signal(signal)) => {
                 self.state().signals.push(read_signal(signal));
                 Response::Done
             }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use abide_clock::Backoff;
 use abide_rpc::proto::partition::{InstanceChange, InstancesPosition};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -24,7 +25,7 @@ const UPDATES_MAX: usize = 64;
 /// a message about each of them.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 /// The first and the longest pause after an error.
-const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+const RETRY_AFTER: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 /// Follows the instances of services. Cheap to clone.
 #[derive(Clone)]
@@ -239,20 +240,19 @@ fn difference(before: &[Arc<Instance>], after: &[Arc<Instance>]) -> InstanceUpda
 /// Keeps a service up to date until it is dropped, which aborts this.
 async fn follow(partitions: PartitionClient, name: String, service: Weak<Service>) {
     let mut known = InstancesPosition::default();
-    let mut pause = RETRY_AFTER.0;
+    let mut backoff = RETRY_AFTER;
     loop {
         match update(&partitions, &name, &service, known).await {
             Ok(position) => {
                 known = position;
-                pause = RETRY_AFTER.0;
+                backoff.reset();
                 // The changes of this time arrive together.
                 abide_clock::sleep(UPDATE_INTERVAL).await;
             }
             Err(error) => {
                 tracing::debug!(service = name, %error, "cannot follow the instances of a service");
                 known = InstancesPosition::default();
-                abide_clock::sleep(pause).await;
-                pause = (pause * 2).min(RETRY_AFTER.1);
+                backoff.wait().await;
             }
         }
     }

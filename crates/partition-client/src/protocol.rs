@@ -35,20 +35,13 @@ pub enum Request {
     Attach(InvocationId),
     /// Answer with the result if the invocation has completed.
     Output(InvocationId),
-    /// Deliver a signal.
-    Signal(state::Signal),
-    /// Cancel, kill, pause or purge an invocation.
-    Operate(state::Operate),
+    /// Propose a command, such as a signal or the change of a schedule. Answer with the reply of the state machine, or with
+    /// [`Response::Done`] if it has none. The leader decides which commands it accepts from clients.
+    Propose(state::command::Kind),
     /// Let an invocation run again.
     Resume(InvocationId, DeploymentChoice),
     /// Start a new invocation with the input, and optionally the journal, of another one.
     Restart(Restart),
-    /// Replace the state of a key.
-    MutateState(state::MutateState),
-    /// Pause or resume a queue.
-    PauseQueue(state::PauseQueue),
-    /// Create, replace, delete, pause or resume a schedule.
-    ChangeSchedule(state::ChangeSchedule),
     /// Register or remove an instance of a service, record its heartbeat, or follow all of them.
     ChangeInstance(wire::InstanceRequest),
     /// Describe the queues and counters of concurrency scopes.
@@ -99,11 +92,11 @@ pub enum Response {
     Pending,
     /// Durably done.
     Done,
-    /// The result of [`Request::Operate`] or [`Request::Resume`].
+    /// The result of an operation on an invocation.
     OperateOutcome(OperateOutcome),
     /// The result of [`Request::Restart`].
     RestartOutcome(RestartOutcome),
-    /// The result of [`Request::ChangeSchedule`].
+    /// The result of the change of a schedule.
     ScheduleOutcome(ScheduleOutcome),
     /// Not done: the invocation cannot run at the chosen deployment.
     Unsuitable(Unsuitable),

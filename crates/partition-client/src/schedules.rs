@@ -111,13 +111,14 @@ impl PartitionClient {
         change: Change,
     ) -> Result<ScheduleOutcome, RouteError> {
         let partition = self.partition_of_key(name);
-        let request = Request::ChangeSchedule(state::ChangeSchedule {
+        let change = state::ChangeSchedule {
             name: name.to_owned(),
             expected_version,
             // Stays the same when the request is retried.
             request_id: request_id(),
             change: Some(change),
-        });
+        };
+        let request = Request::Propose(state::command::Kind::ChangeSchedule(Box::new(change)));
         match self.ask(partition, request).await? {
             Response::ScheduleOutcome(outcome) => Ok(outcome),
             other => Err(unexpected(partition, &other)),

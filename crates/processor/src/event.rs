@@ -9,7 +9,10 @@ use abide_rpc::proto::partition as wire;
 use abide_types::{InvocationId, NodeId, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::limits::{EVENTS_MAX, SNAPSHOT_REQUESTS_MAX};
+use crate::limits::ProcessorOptions;
+
+/// Requests about snapshots that wait for a partition's task.
+const SNAPSHOT_REQUESTS_MAX: usize = 16;
 
 /// A message to the task of a partition.
 #[allow(
@@ -59,8 +62,8 @@ pub(crate) struct Incoming {
 }
 
 /// Creates the queues of one partition.
-pub(crate) fn queues() -> (Senders, Incoming) {
-    let (events, event_receiver) = mpsc::channel(EVENTS_MAX);
+pub(crate) fn queues(options: &ProcessorOptions) -> (Senders, Incoming) {
+    let (events, event_receiver) = mpsc::channel(options.events_max);
     let (snapshot_requests, snapshot_request_receiver) = mpsc::channel(SNAPSHOT_REQUESTS_MAX);
     let senders = Senders {
         events,

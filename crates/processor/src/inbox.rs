@@ -3,9 +3,10 @@
 //! Each partition has queues for its task, and a reader of its store for what is served beside the task: scans and the
 //! transfer of its state to other replicas. Start at [`Inbox::ask`] for requests and [`Inbox::post`] for messages.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
+use abide_clock::probe::{self, Probe};
+use abide_clock::random::HashMap;
 use abide_partition_client::protocol::{Malformed, Request, Response};
 use abide_partition_client::scan::ScanRequest;
 use abide_partition_client::{LocalPartitions, Responder};
@@ -84,6 +85,7 @@ impl Inbox {
             Ok(()) => {}
             Err(TrySendError::Full(event)) => {
                 self.refused.increment(1);
+                probe::reached(Probe::EventQueueFull);
                 event.refuse(Response::Overloaded);
             }
             Err(TrySendError::Closed(event)) => event.refuse(Response::NotLeader),
@@ -141,6 +143,7 @@ impl Inbox {
             && let Err(TrySendError::Full(_)) = sender.try_send(event)
         {
             self.refused.increment(1);
+            probe::reached(Probe::EventQueueFull);
         }
     }
 

@@ -29,6 +29,7 @@ mod snapshots;
 mod status;
 mod store_writes;
 
+pub use abide_log::SequencerLimits;
 pub use abide_partition_client::{PartitionClient as Router, api};
 /// The version of the state machine that this program computes.
 pub use abide_state_machine::VERSION as STATE_MACHINE_VERSION;

@@ -1,29 +1,19 @@
-//! The limits of a partition: queue lengths, and what a node can configure.
+//! The limits of a partition: the sizes of its windows and queues, and its intervals.
 
 use std::time::Duration;
 
+use abide_log::SequencerLimits;
 use abide_telemetry::Tracer;
 
-/// Events that wait for a partition's task.
-pub(crate) const EVENTS_MAX: usize = 4096;
-/// Requests about snapshots that wait for it.
-pub(crate) const SNAPSHOT_REQUESTS_MAX: usize = 16;
-/// Messages of attempts that wait for the leader.
-pub(crate) const EFFECTS_MAX: usize = 1024;
-/// Commands that wait for a record. While there are more, the leader takes in no events and no effects.
-pub(crate) const PROPOSALS_MAX: usize = 4096;
-/// The same limit in bytes.
-pub(crate) const PROPOSALS_BYTES_MAX: usize = 32 << 20;
-/// Records that are appended and not committed. A small number: commands gather while these are written, so that one
-/// fsync serves more of them.
-pub(crate) const RECORDS_IN_FLIGHT_MAX: usize = 3;
+use crate::status::PartitionLoad;
 
 /// Records that are put into one message between nodes, before the last one.
 const RECORDS_BYTES_MAX: usize = 4 << 20;
 /// The headers and metadata of such a message and of its records.
 const HEADERS_BYTES_MAX: usize = 1 << 20;
 
-/// Limits and intervals of partitions.
+/// Limits and intervals of partitions. All are greater than zero. A node configures some of them; the simulation chooses
+/// small values for the others as well, so that windows and queues overflow.
 #[derive(Debug, Clone)]
 pub struct ProcessorOptions {
     /// Bytes of state that are sent with the start of an attempt; the rest is fetched on demand.
@@ -32,8 +22,48 @@ pub struct ProcessorOptions {
     pub eager_state: bool,
     /// Timers that are kept in memory; later ones stay in the store until they are due soon.
     pub timers_in_memory_max: usize,
-    /// How often completed invocations are searched for expired ones.
+    /// Timers that fire in one pass of the leader's loop.
+    pub timers_fired_max: usize,
+    /// Events that wait for a partition's task. Further requests are refused.
+    pub events_max: usize,
+    /// Messages of attempts that wait for the leader.
+    pub effects_max: usize,
+    /// Clients that wait for results in one partition.
+    pub waiters_max: usize,
+    /// Commands that wait for a record. While there are more, the leader takes in no events and no effects.
+    pub proposals_max: usize,
+    /// The same limit in bytes.
+    pub proposals_bytes_max: usize,
+    /// Commands in one record.
+    pub record_commands_max: usize,
+    /// Their size in bytes; a single command may be larger.
+    pub record_bytes_max: usize,
+    /// Records that are appended and not committed. A small number: commands gather while these are written, so that one
+    /// fsync serves more of them.
+    pub records_in_flight_max: usize,
+    /// The records that a leader keeps in memory and has on their way to log servers.
+    pub sequencer: SequencerLimits,
+    /// Bytes of the log that a replica reads at a time.
+    pub read_bytes_max: usize,
+    /// How often a follower reports its progress, on which trimming depends.
+    pub progress_interval: Duration,
+    /// Messages to one other partition that are in memory; later ones stay in the store.
+    pub outbox_window_max: usize,
+    /// Their size in bytes; the last one may exceed it.
+    pub outbox_window_bytes_max: usize,
+    /// After this time without an acknowledgement, they are sent again.
+    pub outbox_resend_after: Duration,
+    /// The pause between two searches for expired invocations, and between two searches for expired state.
     pub cleanup_interval: Duration,
+    /// The pause between two steps of such a search. Long enough that the searches of all partitions together need a small
+    /// part of a core.
+    pub cleanup_step_interval: Duration,
+    /// Rows that one step examines. The partition does nothing else meanwhile.
+    pub cleanup_rows_max: usize,
+    /// Rows that one step deletes.
+    pub cleanup_deleted_rows_max: u32,
+    /// The pause after a snapshot or a look-up in their repository has failed.
+    pub snapshot_retry_after: Duration,
     /// The largest message between nodes.
     pub message_bytes_max: usize,
     /// How long a request looks for a leader before it fails.
@@ -55,7 +85,26 @@ impl Default for ProcessorOptions {
             eager_state_bytes_max: 1 << 20,
             eager_state: true,
             timers_in_memory_max: 10_000,
+            timers_fired_max: 256,
+            events_max: PartitionLoad::EVENTS_MAX,
+            effects_max: PartitionLoad::EFFECTS_MAX,
+            waiters_max: 100_000,
+            proposals_max: PartitionLoad::PROPOSALS_MAX,
+            proposals_bytes_max: PartitionLoad::PROPOSALS_BYTES_MAX,
+            record_commands_max: 1024,
+            record_bytes_max: 1 << 20,
+            records_in_flight_max: PartitionLoad::RECORDS_MAX,
+            sequencer: SequencerLimits::default(),
+            read_bytes_max: 1 << 20,
+            progress_interval: Duration::from_secs(5),
+            outbox_window_max: 4096,
+            outbox_window_bytes_max: 256 << 10,
+            outbox_resend_after: Duration::from_secs(1),
             cleanup_interval: Duration::from_secs(3600),
+            cleanup_step_interval: Duration::from_millis(100),
+            cleanup_rows_max: 500,
+            cleanup_deleted_rows_max: 10_000,
+            snapshot_retry_after: Duration::from_secs(30),
             message_bytes_max: 64 << 20,
             give_up_after: Duration::from_secs(30),
             tracer: Tracer::off(),

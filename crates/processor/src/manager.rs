@@ -269,7 +269,7 @@ impl Placement {
             }
         };
         context.metrics.placed();
-        let (senders, incoming) = queues();
+        let (senders, incoming) = queues(&context.options);
         (context.inbox).insert(partition, senders, store.reader());
         let stop = self.stop.child_token();
         let replica = Replica::new(

@@ -7,8 +7,6 @@ use abide_clock::Instant;
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use parking_lot::Mutex;
 
-use crate::limits;
-
 /// The state of a partition on this node.
 #[derive(Debug, Clone)]
 pub struct PartitionStatus {
@@ -151,18 +149,18 @@ pub struct PartitionLoad {
     pub outbox_sent: usize,
 }
 
-/// The limits of the queues.
+/// The limits of the queues in a server.
 impl PartitionLoad {
     /// The limit of [`Self::events`].
-    pub const EVENTS_MAX: usize = limits::EVENTS_MAX;
+    pub const EVENTS_MAX: usize = 4096;
     /// The limit of [`Self::effects`].
-    pub const EFFECTS_MAX: usize = limits::EFFECTS_MAX;
+    pub const EFFECTS_MAX: usize = 1024;
     /// The limit of [`Self::proposals`].
-    pub const PROPOSALS_MAX: usize = limits::PROPOSALS_MAX;
+    pub const PROPOSALS_MAX: usize = 4096;
     /// The limit of [`Self::proposals_bytes`].
-    pub const PROPOSALS_BYTES_MAX: usize = limits::PROPOSALS_BYTES_MAX;
+    pub const PROPOSALS_BYTES_MAX: usize = 32 << 20;
     /// The limit of [`Self::records`].
-    pub const RECORDS_MAX: usize = limits::RECORDS_IN_FLIGHT_MAX;
+    pub const RECORDS_MAX: usize = 3;
 }
 
 /// The state of a partition's scheduled snapshots.

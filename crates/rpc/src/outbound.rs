@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use abide_clock::{now, sleep, timeout};
+use abide_clock::{Backoff, now, sleep, timeout};
 use abide_types::{Generation, NodeId};
 use tokio::io::AsyncWriteExt;
 
@@ -51,7 +51,7 @@ impl DialError {
 
 /// Connects and reconnects until the link is stopped.
 pub(crate) async fn keep_connected(shared: Arc<Shared>, link: Arc<Link>) {
-    let mut failures = 0;
+    let mut backoff = Backoff::new(shared.options.redial_min, shared.options.redial_max);
     while !link.is_stopped() {
         let dialled = tokio::select! {
             biased;
@@ -67,11 +67,10 @@ pub(crate) async fn keep_connected(shared: Arc<Shared>, link: Arc<Link>) {
         };
         // Reconnect immediately after a failure, except if the connection was short-lived.
         if shared.options.redial_max < lasted {
-            failures = 0;
+            backoff.reset();
             continue;
         }
-        let wait = backoff(&shared, failures);
-        failures = failures.saturating_add(1);
+        let wait = backoff.next_pause();
         tokio::select! {
             () = link.stop.cancelled() => break,
             () = link.kick.notified() => {}
@@ -79,16 +78,6 @@ pub(crate) async fn keep_connected(shared: Arc<Shared>, link: Arc<Link>) {
         }
     }
     link.outbox.close();
-}
-
-fn backoff(shared: &Shared, failures: u32) -> Duration {
-    let longest = shared.options.redial_max;
-    let wait = shared
-        .options
-        .redial_min
-        .saturating_mul(1 << failures.min(16));
-    wait.min(longest)
-        .mul_f64(0.5 + abide_random::fraction() / 2.0)
 }
 
 fn note_failure(shared: &Shared, link: &Link, error: &DialError) {

@@ -169,7 +169,8 @@ pub struct BackedUpDocument {
 /// An id for a snapshot or a backup. Later ones sort after earlier ones.
 pub fn new_id() -> String {
     let millis = Timestamp::from_system(abide_clock::time_of_day()).0;
-    let random = u128::from(abide_random::bits()) << 64 | u128::from(abide_random::bits());
+    let random =
+        u128::from(abide_clock::random::bits()) << 64 | u128::from(abide_clock::random::bits());
     Ulid::from_parts(millis, random).to_string()
 }
 

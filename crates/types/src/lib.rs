@@ -31,3 +31,6 @@ pub use role::{Role, RoleError};
 pub use target::{HandlerKind, InvocationTarget, ServiceKind};
 pub use time::Timestamp;
 pub use trace::TraceContext;
+
+/// The version of the HTTP and SQL interfaces, not of this server. Tools select the form of their requests by it.
+pub const INTERFACE_VERSION: &str = "1.8.1";

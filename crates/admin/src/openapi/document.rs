@@ -9,9 +9,6 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-/// The version of the interface, not of this server. Tools select the form of their requests by it.
-pub(crate) const INTERFACE_VERSION: &str = "1.8.1";
-
 const BASE: &str = include_str!("../../openapi/document.json");
 
 /// The groups of routes, in the order of the tags in the document.
@@ -44,7 +41,7 @@ pub(crate) fn document() -> Value {
         merge(&mut document, parse(part));
     }
     let mut document = Value::Object(document);
-    document["info"]["version"] = INTERFACE_VERSION.into();
+    document["info"]["version"] = abide_types::INTERFACE_VERSION.into();
     document
 }
 

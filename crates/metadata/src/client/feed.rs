@@ -5,9 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::Backoff;
 use abide_rpc::proto::metadata as pb;
 
-use super::route::{Route, jittered};
+use super::route::Route;
 use crate::documents::Versioned;
 use crate::identify::{identify_at, superseded_by, was_recovered_without};
 use crate::server::Core;
@@ -55,19 +56,18 @@ pub(crate) fn advance(route: &Route, core: &Core) {
 
 /// Updates the cache from other servers, one at a time.
 pub(crate) async fn from_remote(route: Arc<Route>) {
-    let mut pause = route.options.retry_pause_min;
+    let mut backoff = Backoff::new(route.options.retry_pause_min, route.options.retry_pause_max);
     loop {
         for address in route.addresses() {
             match follow(&route, &address).await {
-                Ok(()) => pause = route.options.retry_pause_min,
+                Ok(()) => backoff.reset(),
                 Err(detail) => {
                     tracing::debug!(address, detail, "cannot watch metadata server");
                     check_superseded(&route, &address).await;
                 }
             }
         }
-        abide_clock::sleep(jittered(pause)).await;
-        pause = (pause * 2).min(route.options.retry_pause_max);
+        backoff.wait().await;
     }
 }
 

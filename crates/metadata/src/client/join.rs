@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::jittered;
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::join_refusal::Reason;
 use abide_types::NodeId;
 
 use super::operations::{Join, Joined};
-use super::route::{CallError, Route, jittered};
+use super::route::{CallError, Route};
 use crate::errors::JoinError;
 use crate::options::NodeDescription;
 use crate::server::Core;
@@ -52,7 +53,7 @@ pub(super) async fn join_with_retries(
             }
             Err(CallError::NotDone(detail) | CallError::Unknown(detail)) => {
                 tracing::warn!(detail, "waiting for the cluster");
-                abide_clock::sleep(jittered(route.options.retry_pause_max)).await;
+                abide_clock::sleep(jittered(route.options.retry_pause_max, 0.5..1.0)).await;
             }
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::connector::Channel;
+use abide_clock::Backoff;
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
 use abide_types::Role;
@@ -243,7 +244,7 @@ impl Route {
         let deadline = abide_clock::now() + timeout;
         let mut search = Search::new(self.round());
         let mut attempts = FuturesUnordered::new();
-        let mut pause = self.options.retry_pause_min;
+        let mut backoff = Backoff::new(self.options.retry_pause_min, self.options.retry_pause_max);
         let mut next_at = abide_clock::now();
         loop {
             tokio::select! {
@@ -274,8 +275,7 @@ impl Route {
                         next_at = if O::REPEATABLE { now + self.options.hedge_after } else { deadline };
                     } else {
                         search.begin(self.round())?;
-                        next_at = now + jittered(pause);
-                        pause = (pause * 2).min(self.options.retry_pause_max);
+                        next_at = now + backoff.next_pause();
                     }
                 }
             }
@@ -419,12 +419,6 @@ impl Route {
             }
         }
     }
-}
-
-/// A random duration between half of `pause` and `pause`, so that clients do not retry at the same
-/// time.
-pub(crate) fn jittered(pause: Duration) -> Duration {
-    pause.mul_f64(0.5 + abide_random::fraction() / 2.0)
 }
 
 #[cfg(test)]

@@ -39,8 +39,8 @@ pub(crate) enum Proposed {
 /// A random ID, with which a repeated transaction is recognized.
 pub(crate) fn new_transaction_id() -> Bytes {
     let id = [
-        abide_random::bits().to_le_bytes(),
-        abide_random::bits().to_le_bytes(),
+        abide_clock::random::bits().to_le_bytes(),
+        abide_clock::random::bits().to_le_bytes(),
     ];
     id.concat().into()
 }

@@ -39,7 +39,7 @@ impl Core {
         if let Some(fingerprint) = self.cluster_at_addresses().await {
             return Err(already(fingerprint));
         }
-        let fingerprint = abide_random::bits().max(1);
+        let fingerprint = abide_clock::random::bits().max(1);
         identity.node = FIRST.0;
         identity.fingerprint = fingerprint;
         identity.provisioning = Some(pb::ProvisionSpec {

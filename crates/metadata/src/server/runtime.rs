@@ -129,16 +129,16 @@ impl TryRng for Randomness {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok((abide_random::bits() >> 32) as u32)
+        Ok((abide_clock::random::bits() >> 32) as u32)
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(abide_random::bits())
+        Ok(abide_clock::random::bits())
     }
 
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         for part in bytes.chunks_mut(8) {
-            part.copy_from_slice(&abide_random::bits().to_le_bytes()[..part.len()]);
+            part.copy_from_slice(&abide_clock::random::bits().to_le_bytes()[..part.len()]);
         }
         Ok(())
     }

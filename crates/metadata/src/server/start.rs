@@ -166,7 +166,7 @@ async fn next_identity(
             identity
         }
         None => pb::IdentityRecord {
-            directory: abide_random::bits().max(1),
+            directory: abide_clock::random::bits().max(1),
             name: description.name.clone(),
             node: 0,
             fingerprint: 0,

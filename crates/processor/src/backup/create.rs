@@ -143,7 +143,7 @@ async fn one_attempt(
     let cluster = view.cluster.as_ref().ok_or(BackupError::NoCluster)?;
     let cluster_id = ClusterId::new(&cluster.name, cluster.fingerprint);
     let partitions: Vec<_> = (0..cluster.partitions).map(PartitionId).collect();
-    let hold: u64 = abide_random::bits();
+    let hold: u64 = abide_clock::random::bits();
     let begun = now();
     let created_at = Timestamp::from_system(time_of_day());
     let cuts = cuts(router, &partitions, hold, url).await;

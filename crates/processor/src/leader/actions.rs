@@ -1,5 +1,6 @@
 //! Acts on what is committed and applied: starts and notifies attempts, answers clients, sets timers, sends messages.
 
+use abide_clock::probe::{self, Probe};
 use abide_invoker::api::ToAttempt;
 use abide_partition_client::api::Finished;
 use abide_partition_client::protocol::Response;
@@ -80,8 +81,7 @@ pub(super) fn act(state: &mut LeaderState<'_>, action: Action) {
             from,
             to,
         } => (state.index).change(service, Listed { created_at, id }, from, to),
-        // Only counted.
-        Action::StateExpired => {}
+        Action::StateExpired => probe::reached(Probe::StateExpired),
         Action::ArmTimer { key, .. } => state.timers.arm(key),
         Action::DisarmTimer { key, .. } => state.timers.disarm(&key),
         Action::Send {
@@ -141,6 +141,7 @@ pub(super) fn notify(attempts: &mut Attempts, id: &InvocationId, message: ToAtte
     if let Phase::Running { handle, .. } = &running.phase
         && let Err(TrySendError::Full(_)) = handle.sender.try_send(message)
     {
+        probe::reached(Probe::NotificationQueueFull);
         attempts.restart(id);
     }
 }

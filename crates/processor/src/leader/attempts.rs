@@ -3,12 +3,14 @@
 //! This only keeps track. `start_attempts` starts what [`Attempts::pop_ready`] returns, and `effects` reports how an attempt
 //! ended.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
+use abide_clock::random::HashMap;
 use abide_invoker::api::{AttemptFailure, AttemptHandle, AttemptId};
 use abide_partition_client::scan::AttemptInfo;
 use abide_partition_client::summary::Listed;
@@ -105,7 +107,7 @@ pub(super) struct Attempts {
 impl Attempts {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            running: HashMap::new(),
+            running: HashMap::default(),
             ready: VecDeque::new(),
             queues: Queues::new(now),
             scoped_first: false,
@@ -506,7 +508,10 @@ impl Attempts {
             let id = self.ready.pop_front()?;
             match self.running.get(&id) {
                 Some(running) if !matches!(running.phase, Phase::Ready) => {}
-                Some(running) if running.unapplied > 0 => self.ready.push_back(id),
+                Some(running) if running.unapplied > 0 => {
+                    probe::reached(Probe::WaitedForEffects);
+                    self.ready.push_back(id);
+                }
                 Some(_) => return Some(id),
                 None => {}
             }

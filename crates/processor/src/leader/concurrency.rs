@@ -15,11 +15,12 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_clock::random::HashMap;
 use abide_schema::RuleBook;
 use abide_types::{InvocationId, QueueId, Timestamp};
 
@@ -61,7 +62,7 @@ pub(super) struct Queues {
     asking: BTreeSet<String>,
     /// Whether rules limit the concurrency of subjects that all partitions run.
     has_shared_concurrency: bool,
-    paused: HashSet<QueueId>,
+    paused: BTreeSet<QueueId>,
 }
 
 /// Attempts that a request to the keeper asks for at most.
@@ -78,8 +79,8 @@ impl Queues {
                 clock: (now, Timestamp::default()),
                 begun: now,
             },
-            queues: HashMap::new(),
-            levels: HashMap::new(),
+            queues: HashMap::default(),
+            levels: HashMap::default(),
             turns: BTreeMap::new(),
             next_place: 0,
             has_subjects: false,
@@ -87,7 +88,7 @@ impl Queues {
             alarms: BTreeSet::new(),
             asking: BTreeSet::new(),
             has_shared_concurrency: false,
-            paused: HashSet::new(),
+            paused: BTreeSet::new(),
         }
     }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use abide_clock::probe::{self, Probe};
 use abide_schema::EagerState;
 use abide_state_machine::keys;
 use abide_state_machine::{Store, StoreError};
@@ -48,6 +49,7 @@ fn read_all(store: &impl Store, prefix: &[u8], bytes_max: usize) -> Result<Prelo
         let name = &key[prefix.len()..];
         bytes += name.len() + value.len();
         if bytes > bytes_max {
+            probe::reached(Probe::EagerStatePartial);
             preloaded.is_partial = true;
             return ControlFlow::Break(());
         }

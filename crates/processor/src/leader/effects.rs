@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use abide_clock::probe::{self, Probe};
 use abide_invoker::api::{AttemptFailure, Effect, Effects, Retry};
 use abide_partition_client::millis;
 use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
@@ -23,6 +24,7 @@ use super::state_reads::{self, StateRead};
 pub(super) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Result<(), StoreError> {
     let id = effects.invocation;
     let Some(running) = state.attempts.of_attempt(&id, effects.attempt) else {
+        probe::reached(Probe::SupersededEffectsIgnored);
         return Ok(());
     };
     (state.context.metrics).attempt_did(state.partition, &effects);
@@ -146,7 +148,11 @@ fn on_failure(
             running.failures = running.failures.saturating_add(1);
             let schema = state.context.schema.borrow();
             let policy = retry_policy(&schema, failure.deployment, &target);
-            match (policy.delay(running.failures), policy.on_max_attempts) {
+            let delay = policy.delay(running.failures);
+            if delay.is_none() {
+                probe::reached(Probe::RetriesExhausted);
+            }
+            match (delay, policy.on_max_attempts) {
                 (Some(delay), _) => Next::RetryAfter(with_jitter(delay)),
                 (None, OnMaxAttempts::Pause) => Next::Pause,
                 (None, OnMaxAttempts::Kill) => Next::Fail,
@@ -188,7 +194,7 @@ fn retry_policy(
 
 /// Adds up to a third, so that invocations that failed together are not retried together.
 fn with_jitter(delay: Duration) -> Duration {
-    delay.mul_f64(1.0 + abide_random::fraction() / 3.0)
+    abide_clock::jittered(delay, 1.0..4.0 / 3.0)
 }
 
 /// An effect without a stored form.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use abide_clock::probe::{self, Probe};
 use abide_partition_store::PartitionStore;
 use abide_rpc::proto::partition as wire;
 use abide_state_machine::proto::{self as state, command::Kind};
@@ -48,7 +49,7 @@ impl Inbound {
         &mut self,
         deliveries: wire::Deliveries,
         store: &PartitionStore,
-        proposals: &mut Proposals,
+        proposals: &mut Proposals<'_>,
     ) -> Result<(), StoreError> {
         let Ok(from) = u16::try_from(deliveries.from) else {
             return Ok(());
@@ -73,6 +74,7 @@ impl Inbound {
                     );
                 }
                 Arrival::Known => {
+                    probe::reached(Probe::DuplicateMessageDropped);
                     if let Some(position) = position
                         && stored.is_some_and(|stored| position <= stored)
                     {
@@ -80,6 +82,7 @@ impl Inbound {
                     }
                 }
                 Arrival::Gap => {
+                    probe::reached(Probe::MessageOutOfOrder);
                     self.acknowledgements.entry(from).or_default().resend = true;
                     break;
                 }

@@ -3,9 +3,10 @@
 //! A node asks for the changes after those that it knows, and gets an answer as soon as there are any. Start at
 //! [`InstanceChanges::follow`].
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use abide_clock::Instant;
+use abide_clock::random::HashMap;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Response, WAIT_MAX};
 use abide_rpc::proto::partition::{self as wire, InstanceChange, InstancesPosition};
@@ -45,7 +46,7 @@ impl InstanceChanges {
             epoch: epoch.0,
             last: 0,
             recent: VecDeque::new(),
-            followers: HashMap::new(),
+            followers: HashMap::default(),
             count: 0,
             next_expiry: None,
         }

@@ -25,11 +25,10 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
+use abide_clock::{Bucket, Instant, Pace};
 use abide_schema::{Limits, Rate};
 use abide_types::PartitionId;
-
-use super::bucket::Bucket;
 
 /// How long starts and keepers are valid. Higher values tolerate slower nodes. Lower ones leave more of the burst, and shorten
 /// the pause after a keeper has failed.
@@ -240,13 +239,14 @@ impl Keeper {
 }
 
 impl Leases {
-    /// The burst of the keeper's bucket. Starts can be late by a lease, so that more of them can fall into a period than were
-    /// granted in it.
-    fn burst(self, rate: Rate, burst: Option<NonZeroU32>) -> NonZeroU32 {
+    /// The pace of the keeper's bucket. Its burst is smaller: starts can be late by a lease, so that more of them can fall into
+    /// a period than were granted in it.
+    fn pace(self, rate: Rate, burst: Option<NonZeroU32>) -> Pace {
         let burst = burst.unwrap_or_else(|| rate.default_burst());
         let late = self.start.as_nanos() / rate.interval().as_nanos().max(1);
         let late = u32::try_from(late).unwrap_or(u32::MAX);
-        NonZeroU32::new(burst.get().saturating_sub(late)).unwrap_or(NonZeroU32::MIN)
+        let burst = NonZeroU32::new(burst.get().saturating_sub(late));
+        Pace::with_starts(rate.interval(), burst.unwrap_or(NonZeroU32::MIN))
     }
 }
 
@@ -258,10 +258,10 @@ impl Subject {
         }
         self.rate = wanted;
         self.bucket = wanted.map(|(rate, burst)| {
-            let burst = Some(leases.burst(rate, burst));
+            let pace = leases.pace(rate, burst);
             match &self.bucket {
-                Some(bucket) => bucket.adjusted(rate, burst, now),
-                None => Bucket::new(rate, burst, begun),
+                Some(bucket) => bucket.adjusted(pace, now),
+                None => Bucket::empty(pace, begun),
             }
         });
     }
@@ -270,7 +270,7 @@ impl Subject {
     fn is_unused(&self, leases: Leases, begun: Instant, now: Instant) -> bool {
         let is_full = match (&self.bucket, self.rate) {
             (Some(bucket), Some((rate, burst))) => {
-                let new = Bucket::new(rate, Some(leases.burst(rate, burst)), begun);
+                let new = Bucket::empty(leases.pace(rate, burst), begun);
                 bucket.full_at().max(new.full_at()) <= now
             }
             _ => true,
@@ -291,6 +291,12 @@ impl Subject {
         let others = u32::try_from(others).unwrap_or(u32::MAX);
         let allowed = (self.bucket.as_ref()).map_or(u32::MAX, |bucket| bucket.available(now));
         let available = allowed.min(free.unwrap_or(u32::MAX));
+        if allowed < wanted {
+            probe::reached(Probe::HeldByRate);
+        }
+        if free.is_some_and(|free| free < wanted) {
+            probe::reached(Probe::HeldByConcurrency);
+        }
         let share = (available / (others + 1)).max(1);
         let starts = available.saturating_sub(earlier).min(share).min(wanted);
         if let Some(bucket) = &mut self.bucket {

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use abide_clock::Instant;
 use abide_partition_client::instances::LEASE;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, ChangeInstances, RemovedInstance};
 use abide_state_machine::{Store, StoreError};
 use prost::Message as _;
-use tokio::time::Instant;
 
 /// The pause between two searches for silent instances.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

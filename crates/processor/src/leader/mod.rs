@@ -14,7 +14,6 @@
 
 mod actions;
 mod attempts;
-mod bucket;
 mod budgets;
 mod concurrency;
 mod eager_state;
@@ -65,7 +64,6 @@ use self::state::LeaderState;
 use crate::context::Context;
 use crate::error::PartitionError;
 use crate::event::{Event, Incoming};
-use crate::limits::EFFECTS_MAX;
 use crate::status::{PartitionLoad, PartitionRole};
 use crate::store_writes;
 
@@ -96,7 +94,7 @@ pub(crate) struct Leader<'a> {
     state: LeaderState<'a>,
     machine: StateMachine,
     metadata: AppliedMetadata,
-    maintenance: Maintenance,
+    maintenance: Maintenance<'a>,
     /// Set when the announcement of this leader is applied. Before, the leader takes in nothing and does not act.
     active: bool,
     begun: Instant,
@@ -116,7 +114,7 @@ impl<'a> Leader<'a> {
         incoming: &'a mut Incoming,
         term: Term,
     ) -> Self {
-        let (effects_sender, effects) = mpsc::channel(EFFECTS_MAX);
+        let (effects_sender, effects) = mpsc::channel(context.options.effects_max);
         let state = LeaderState::new(context, term.epoch, store);
         Self {
             machine: StateMachine::new(state.partition, context.partitions),

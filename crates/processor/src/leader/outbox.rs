@@ -8,9 +8,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
-use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
 use abide_rpc::proto::partition as wire;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::{OutboxPosition, Store, StoreError};
@@ -19,15 +19,7 @@ use bytes::Bytes;
 
 use super::inbound::{from_wire, to_wire};
 use crate::context::Context;
-
-/// After this time without an acknowledgement, all unacknowledged messages are sent again.
-const RESEND_AFTER: Duration = Duration::from_secs(1);
-/// Messages in the window of one partition.
-const WINDOW_MAX: usize = 4096;
-/// Their size in bytes; the last one may exceed it.
-const WINDOW_BYTES_MAX: usize = 256 << 10;
-/// Approximate size of one post in bytes.
-const POST_BYTES_MAX: usize = 1 << 20;
+use crate::limits::ProcessorOptions;
 
 struct Waiting {
     position: OutboxPosition,
@@ -48,18 +40,21 @@ struct Destination {
 }
 
 impl Destination {
-    fn is_full(&self) -> bool {
-        WINDOW_MAX <= self.window.len() || WINDOW_BYTES_MAX <= self.window_bytes
+    fn is_full(&self, options: &ProcessorOptions) -> bool {
+        options.outbox_window_max <= self.window.len()
+            || options.outbox_window_bytes_max <= self.window_bytes
     }
 
     /// Whether to read more messages from the table. Not for each acknowledgement, because each read is a search.
-    fn is_half_empty(&self) -> bool {
-        self.window.len() <= WINDOW_MAX / 2 && self.window_bytes <= WINDOW_BYTES_MAX / 2
+    fn is_half_empty(&self, options: &ProcessorOptions) -> bool {
+        self.window.len() <= options.outbox_window_max / 2
+            && self.window_bytes <= options.outbox_window_bytes_max / 2
     }
 
     /// Adds a message that follows all others, if it fits.
-    fn push(&mut self, position: OutboxPosition, message: Bytes) {
-        if self.has_more || self.is_full() {
+    fn push(&mut self, position: OutboxPosition, message: Bytes, options: &ProcessorOptions) {
+        if self.has_more || self.is_full(options) {
+            probe::reached(Probe::OutboxWindowFull);
             self.has_more = true;
             return;
         }
@@ -69,7 +64,13 @@ impl Destination {
     }
 
     /// Reads the messages that follow the window from the table.
-    fn refill(&mut self, to: PartitionId, store: &dyn Store) -> Result<(), StoreError> {
+    fn refill(
+        &mut self,
+        to: PartitionId,
+        store: &dyn Store,
+        options: &ProcessorOptions,
+    ) -> Result<(), StoreError> {
+        probe::reached(Probe::OutboxWindowRefilled);
         self.has_more = false;
         store.scan(
             &keys::outbox(to, self.last),
@@ -78,7 +79,7 @@ impl Destination {
                 if let Some((_, position)) = keys::parse_outbox(key)
                     && self.last < position
                 {
-                    self.push(position, value.clone());
+                    self.push(position, value.clone(), options);
                 }
                 match self.has_more {
                     true => ControlFlow::Break(()),
@@ -90,15 +91,21 @@ impl Destination {
 }
 
 /// The unacknowledged messages to all other partitions.
-#[derive(Default)]
-pub(super) struct Outbox {
+pub(super) struct Outbox<'a> {
+    options: &'a ProcessorOptions,
     destinations: BTreeMap<PartitionId, Destination>,
 }
 
-impl Outbox {
+impl<'a> Outbox<'a> {
+    pub(super) fn new(options: &'a ProcessorOptions) -> Self {
+        Self {
+            options,
+            destinations: BTreeMap::new(),
+        }
+    }
+
     /// Finds the partitions to which former leaders left messages. [`Self::refill`] loads the messages.
-    pub(super) fn load(store: &dyn Store) -> Result<Self, StoreError> {
-        let mut outbox = Self::default();
+    pub(super) fn load(&mut self, store: &dyn Store) -> Result<(), StoreError> {
         let mut from = keys::table_start(Table::Outbox);
         loop {
             let mut first = None;
@@ -110,9 +117,9 @@ impl Outbox {
                 }
             })?;
             let Some((to, _)) = first else {
-                return Ok(outbox);
+                return Ok(());
             };
-            outbox.destinations.entry(to).or_default().has_more = true;
+            self.destinations.entry(to).or_default().has_more = true;
             from = keys::outbox_end(to);
         }
     }
@@ -120,17 +127,17 @@ impl Outbox {
     /// Adds a message that is stored.
     pub(super) fn add(&mut self, to: PartitionId, position: OutboxPosition, message: Bytes) {
         let destination = self.destinations.entry(to).or_default();
-        destination.push(position, message);
+        destination.push(position, message, self.options);
     }
 
     /// Loads further messages where many have been acknowledged.
     pub(super) fn refill(&mut self, store: &dyn Store) -> Result<(), StoreError> {
         let needs_more = |(_, destination): &(&PartitionId, &mut Destination)| {
-            destination.has_more && destination.is_half_empty()
+            destination.has_more && destination.is_half_empty(self.options)
         };
         while let Some((to, destination)) = self.destinations.iter_mut().find(needs_more) {
             let to = *to;
-            destination.refill(to, store)?;
+            destination.refill(to, store, self.options)?;
             if destination.window.is_empty() {
                 self.destinations.remove(&to);
             }
@@ -151,14 +158,12 @@ impl Outbox {
         let mut posts = Vec::new();
         for (to, destination) in &mut self.destinations {
             let mut messages = Vec::new();
-            let mut bytes = 0;
-            while destination.sent < destination.window.len() && bytes < POST_BYTES_MAX {
+            while destination.sent < destination.window.len() {
                 let next = &destination.window[destination.sent];
                 let previous = destination
                     .sent
                     .checked_sub(1)
                     .map(|index| to_wire(destination.window[index].position));
-                bytes += next.message.len();
                 messages.push(wire::Delivered {
                     position: Some(to_wire(next.position)),
                     previous,
@@ -240,7 +245,7 @@ impl Outbox {
             .values()
             .filter_map(|destination| destination.last_progress)
             .min()
-            .map(|progress| progress + RESEND_AFTER)
+            .map(|progress| progress + self.options.outbox_resend_after)
     }
 
     /// Marks messages without a timely acknowledgement as not sent.
@@ -248,8 +253,9 @@ impl Outbox {
         for destination in self.destinations.values_mut() {
             if destination
                 .last_progress
-                .is_some_and(|progress| progress + RESEND_AFTER <= now)
+                .is_some_and(|progress| progress + self.options.outbox_resend_after <= now)
             {
+                probe::reached(Probe::OutboxResent);
                 destination.sent = 0;
                 destination.last_progress = None;
             }
@@ -285,8 +291,8 @@ mod tests {
         }
     }
 
-    fn outbox(lsns: &[u64]) -> Outbox {
-        let mut outbox = Outbox::default();
+    fn outbox<'a>(options: &'a ProcessorOptions, lsns: &[u64]) -> Outbox<'a> {
+        let mut outbox = Outbox::new(options);
         for lsn in lsns {
             outbox.add(TO, position(*lsn), Bytes::new());
         }
@@ -296,7 +302,8 @@ mod tests {
     #[test]
     fn a_receiver_that_missed_one_takes_none_behind_it() {
         let now = abide_clock::now();
-        let mut sender = outbox(&[5, 6]);
+        let options = ProcessorOptions::default();
+        let mut sender = outbox(&options, &[5, 6]);
         let first = sender.poll_send(FROM, now).remove(0);
         sender.add(TO, position(7), Bytes::new());
         let second = sender.poll_send(FROM, now).remove(0);
@@ -322,7 +329,8 @@ mod tests {
     #[test]
     fn a_new_receiver_knows_what_is_stored_and_takes_what_follows() {
         let now = abide_clock::now();
-        let mut sender = outbox(&[5, 6]);
+        let options = ProcessorOptions::default();
+        let mut sender = outbox(&options, &[5, 6]);
         let post = sender.poll_send(FROM, now).remove(0);
         let mut receiver = Inbound::default();
         let stored = || Some(position(5));
@@ -339,7 +347,8 @@ mod tests {
     #[test]
     fn acks_forget_and_silence_sends_again() {
         let now = abide_clock::now();
-        let mut sender = outbox(&[5, 6, 7]);
+        let options = ProcessorOptions::default();
+        let mut sender = outbox(&options, &[5, 6, 7]);
         assert_eq!(sender.poll_send(FROM, now).len(), 1);
         assert!(sender.poll_send(FROM, now).is_empty());
         assert_eq!(
@@ -347,7 +356,7 @@ mod tests {
             [position(5), position(6)]
         );
         assert!(sender.poll_send(FROM, now).is_empty());
-        sender.resend_lost(now + RESEND_AFTER);
+        sender.resend_lost(now + sender.options.outbox_resend_after);
         let again = sender.poll_send(FROM, now).remove(0);
         assert_eq!(again.messages.len(), 1);
         assert_eq!(again.messages[0].previous, None);
@@ -357,13 +366,14 @@ mod tests {
     /// The next leader reads what it needs, and the window moves with the acknowledgements.
     #[test]
     fn only_the_first_messages_are_in_memory() {
-        const BYTES: usize = WINDOW_BYTES_MAX / 8;
+        let options = ProcessorOptions::default();
         let mut rows = Rows::default();
         for lsn in 1..=30 {
-            let message = Bytes::from(vec![0; BYTES]);
+            let message = Bytes::from(vec![0; options.outbox_window_bytes_max / 8]);
             rows.put(keys::outbox(TO, position(lsn)), message);
         }
-        let mut sender = Outbox::load(&rows).expect("a map cannot fail");
+        let mut sender = Outbox::new(&options);
+        sender.load(&rows).expect("a map cannot fail");
         let mut received = Vec::new();
         loop {
             sender.refill(&rows).expect("a map cannot fail");

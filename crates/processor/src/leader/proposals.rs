@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
 use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
 use abide_log::Sequencer;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Request, Response};
@@ -19,13 +20,8 @@ use prost::Message as _;
 
 use super::attempts::Start;
 use crate::context::Clock;
-use crate::limits::{PROPOSALS_BYTES_MAX, PROPOSALS_MAX, RECORDS_IN_FLIGHT_MAX};
+use crate::limits::ProcessorOptions;
 use crate::metrics::Appended;
-
-/// Commands in one record.
-const RECORD_COMMANDS_MAX: usize = 1024;
-/// Size of the commands in one record in bytes; a single command may be larger.
-const RECORD_BYTES_MAX: usize = 1 << 20;
 
 /// What to do when a command is applied.
 pub(super) enum Callback {
@@ -45,10 +41,8 @@ pub(super) enum Callback {
         known: Arc<AtomicU32>,
         responder: Option<Responder>,
     },
-    /// Confirm that the command is durable.
-    Done(Responder),
-    /// Return the outcome of an operator's command.
-    Operate(Responder),
+    /// Return the reply of the state machine, or confirm that the command is durable if it has none.
+    Reply(Responder),
     /// Answer a query again, now that this leader is confirmed.
     Read(Box<Request>, Responder),
     /// The journal of this invocation contains the effects of an attempt of this start.
@@ -64,8 +58,7 @@ impl Callback {
     fn refuse(self, response: Response) {
         match self {
             Self::Invoke { responder, .. }
-            | Self::Done(responder)
-            | Self::Operate(responder)
+            | Self::Reply(responder)
             | Self::Read(_, responder)
             | Self::Ingest {
                 responder: Some(responder),
@@ -95,23 +88,23 @@ struct Proposal {
 }
 
 /// The leader's commands that are not applied.
-pub(super) struct Proposals {
+pub(super) struct Proposals<'a> {
+    options: &'a ProcessorOptions,
     waiting: VecDeque<Proposal>,
     waiting_bytes: usize,
     in_flight: VecDeque<Record>,
     last_at: Timestamp,
-    command_bytes_max: usize,
 }
 
-impl Proposals {
-    /// Creates an empty queue for commands of limited size.
-    pub(super) fn new(command_bytes_max: usize) -> Self {
+impl<'a> Proposals<'a> {
+    /// Creates an empty queue.
+    pub(super) fn new(options: &'a ProcessorOptions) -> Self {
         Self {
+            options,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             in_flight: VecDeque::new(),
             last_at: Timestamp::default(),
-            command_bytes_max,
         }
     }
 
@@ -120,8 +113,8 @@ impl Proposals {
     pub(super) fn propose(&mut self, kind: Kind, callback: Callback) {
         let command = state::Command { kind: Some(kind) };
         let bytes = command.encoded_len();
-        if self.command_bytes_max < bytes {
-            let limit = self.command_bytes_max;
+        let limit = self.options.command_bytes_max();
+        if limit < bytes {
             tracing::error!(
                 bytes,
                 limit,
@@ -137,16 +130,21 @@ impl Proposals {
             bytes,
             callback,
         });
+        if !self.has_room() {
+            probe::reached(Probe::ProposalsFull);
+        }
     }
 
     /// Whether more commands may be queued.
     pub(super) fn has_room(&self) -> bool {
-        self.waiting.len() < PROPOSALS_MAX && self.waiting_bytes < PROPOSALS_BYTES_MAX
+        self.waiting.len() < self.options.proposals_max
+            && self.waiting_bytes < self.options.proposals_bytes_max
     }
 
     /// Appends the queued commands to the log, in as few records as possible.
     pub(super) fn append(&mut self, sequencer: &mut Sequencer, clock: Clock) {
-        while !self.waiting.is_empty() && self.in_flight.len() < RECORDS_IN_FLIGHT_MAX {
+        while !self.waiting.is_empty() && self.in_flight.len() < self.options.records_in_flight_max
+        {
             let (commands, callbacks) = self.take_record();
             // Time must not go back when the clock does: the keys of timers sort by it.
             self.last_at = self.last_at.max(clock());
@@ -172,19 +170,26 @@ impl Proposals {
 
     /// Removes the commands of the next record.
     fn take_record(&mut self) -> (Vec<state::Command>, Vec<Callback>) {
-        let mut commands = Vec::with_capacity(self.waiting.len().min(RECORD_COMMANDS_MAX));
+        let (commands_max, bytes_max) = (
+            self.options.record_commands_max,
+            self.options.record_bytes_max,
+        );
+        let mut commands = Vec::with_capacity(self.waiting.len().min(commands_max));
         let mut callbacks = Vec::with_capacity(commands.capacity());
         let mut bytes = 0;
-        while commands.len() < RECORD_COMMANDS_MAX
+        while commands.len() < commands_max
             && let Some(next) = self
                 .waiting
-                .pop_front_if(|next| commands.is_empty() || bytes + next.bytes <= RECORD_BYTES_MAX)
+                .pop_front_if(|next| commands.is_empty() || bytes + next.bytes <= bytes_max)
         {
             bytes += next.bytes;
             commands.push(next.command);
             callbacks.push(next.callback);
         }
         self.waiting_bytes -= bytes;
+        if !self.waiting.is_empty() {
+            probe::reached(Probe::RecordSplit);
+        }
         (commands, callbacks)
     }
 
@@ -227,7 +232,8 @@ mod tests {
 
     #[test]
     fn a_record_exceeds_its_limit_only_with_a_single_command() {
-        let mut proposals = Proposals::new(usize::MAX);
+        let options = ProcessorOptions::default();
+        let mut proposals = Proposals::new(&options);
         for bytes in [600_000, 500_000, 400_000, 2_000_000, 1] {
             proposals.propose(fail(bytes), Callback::None);
         }
@@ -241,9 +247,16 @@ mod tests {
 
     #[test]
     fn a_command_that_is_too_large_for_the_log_is_rejected() {
-        let mut proposals = Proposals::new(1_000);
+        let options = ProcessorOptions {
+            message_bytes_max: 6 << 20,
+            ..ProcessorOptions::default()
+        };
+        let mut proposals = Proposals::new(&options);
         let (sender, mut receiver) = tokio::sync::oneshot::channel();
-        proposals.propose(fail(1_000), Callback::Done(Responder::Local(sender)));
+        proposals.propose(
+            fail(options.command_bytes_max()),
+            Callback::Reply(Responder::Local(sender)),
+        );
         assert!(matches!(receiver.try_recv(), Ok(Response::Stopped(_))));
         assert!(proposals.waiting.is_empty());
     }

@@ -3,6 +3,7 @@
 //! "Not found" and "not ready" need a leader that is [`Leadership::Confirmed`]: a deposed leader does not know what its
 //! successor has accepted. Start at [`answer`].
 
+use abide_clock::probe::{self, Probe};
 use abide_partition_client::Responder;
 use abide_partition_client::api::{Finished, InvocationInfo, InvocationStatus};
 use abide_partition_client::describe as describe_row;
@@ -66,6 +67,7 @@ pub(super) fn answer(
     match response {
         Some(response) => responder.answer(response),
         None => {
+            probe::reached(Probe::LeadershipConfirmed);
             // An empty purge changes nothing. It only has to be committed.
             let command = Kind::Purge(state::Purge::default());
             let callback = Callback::Read(Box::new(request), responder);

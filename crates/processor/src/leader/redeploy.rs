@@ -53,7 +53,7 @@ pub(super) fn resume(
         waits: state.waits_in_scope(&id),
         ..Default::default()
     };
-    (state.proposals).propose(Kind::Operate(command), Callback::Operate(responder));
+    (state.proposals).propose(Kind::Operate(command), Callback::Reply(responder));
     Ok(())
 }
 
@@ -82,7 +82,7 @@ pub(super) fn restart(
         deployment,
         waits: state.waits_in_scope(&restart.id),
     };
-    (state.proposals).propose(Kind::RestartAsNew(command), Callback::Operate(responder));
+    (state.proposals).propose(Kind::RestartAsNew(command), Callback::Reply(responder));
     Ok(())
 }
 

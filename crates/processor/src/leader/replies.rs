@@ -46,16 +46,12 @@ pub(super) fn on_applied(
                 }));
             }
         }
-        (Callback::Operate(responder), Reply::OperateOutcome(outcome)) => {
-            responder.answer(Response::OperateOutcome(outcome));
-        }
-        (Callback::Operate(responder), Reply::RestartOutcome(outcome)) => {
-            responder.answer(Response::RestartOutcome(outcome));
-        }
-        (Callback::Operate(responder), Reply::ScheduleOutcome(outcome)) => {
-            responder.answer(Response::ScheduleOutcome(outcome));
-        }
-        (Callback::Done(responder), _) => responder.answer(Response::Done),
+        (Callback::Reply(responder), reply) => responder.answer(match reply {
+            Reply::OperateOutcome(outcome) => Response::OperateOutcome(outcome),
+            Reply::RestartOutcome(outcome) => Response::RestartOutcome(outcome),
+            Reply::ScheduleOutcome(outcome) => Response::ScheduleOutcome(outcome),
+            Reply::None | Reply::Invoked(_) => Response::Done,
+        }),
         (Callback::Read(request, responder), _) => {
             queries::answer(state, *request, responder, Leadership::Confirmed)?;
         }
@@ -67,7 +63,7 @@ pub(super) fn on_applied(
             }
         }
         // The state machine ignored an invalid command. Clients of this version do not send any.
-        (Callback::Invoke { responder, .. } | Callback::Operate(responder), _) => {
+        (Callback::Invoke { responder, .. }, _) => {
             responder.answer(Response::Stopped("invalid command".to_owned()));
         }
         (Callback::None, _) => {}

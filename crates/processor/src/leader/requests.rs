@@ -51,32 +51,17 @@ pub(super) fn on_request(
             ingest(state, invokes, responder);
             return Ok(());
         }
-        Request::Signal(signal) => (Kind::Signal(signal), Callback::Done(responder)),
-        Request::Operate(mut operate) => {
-            let id = InvocationId::from_bytes(&operate.id);
-            if operate.operation() == state::Operation::Pause {
-                operate.last_failure = id.and_then(|id| backing_off_after(state, &id));
+        Request::Propose(mut command) => {
+            if !prepare(state, &mut command) {
+                responder.answer(Response::Stopped("invalid command".to_owned()));
+                return Ok(());
             }
-            operate.waits = id.is_some_and(|id| match operate.operation() {
-                state::Operation::Cancel | state::Operation::Kill => state.waits_to_start(&id),
-                _ => state.waits_in_scope(&id),
-            });
-            (Kind::Operate(operate), Callback::Operate(responder))
+            (command, Callback::Reply(responder))
         }
         Request::Resume(id, deployment) => {
             return redeploy::resume(state, id, deployment, responder);
         }
         Request::Restart(restart) => return redeploy::restart(state, &restart, responder),
-        Request::MutateState(mut change) => {
-            let limits = state_limits(&state.context.schema.borrow(), &change.service);
-            change.expires = limits.is_some_and(|limits| limits.expires);
-            (Kind::MutateState(change), Callback::Done(responder))
-        }
-        Request::PauseQueue(pause) => (Kind::PauseQueue(pause), Callback::Done(responder)),
-        Request::ChangeSchedule(change) => (
-            Kind::ChangeSchedule(Box::new(change)),
-            Callback::Operate(responder),
-        ),
         Request::ChangeInstance(request) => {
             change_instance(state, request, responder);
             return Ok(());
@@ -102,6 +87,29 @@ pub(super) fn on_request(
     };
     state.proposals.propose(command, callback);
     Ok(())
+}
+
+/// Adds what only the leader knows to the command of a client. Returns false if clients must not propose it.
+fn prepare(state: &LeaderState<'_>, command: &mut Kind) -> bool {
+    match command {
+        Kind::Operate(operate) => {
+            let id = InvocationId::from_bytes(&operate.id);
+            if operate.operation() == state::Operation::Pause {
+                operate.last_failure = id.and_then(|id| backing_off_after(state, &id));
+            }
+            operate.waits = id.is_some_and(|id| match operate.operation() {
+                state::Operation::Cancel | state::Operation::Kill => state.waits_to_start(&id),
+                _ => state.waits_in_scope(&id),
+            });
+        }
+        Kind::MutateState(change) => {
+            let limits = state_limits(&state.context.schema.borrow(), &change.service);
+            change.expires = limits.is_some_and(|limits| limits.expires);
+        }
+        Kind::Signal(_) | Kind::PauseQueue(_) | Kind::ChangeSchedule(_) => {}
+        _ => return false,
+    }
+    true
 }
 
 /// Registers or removes an instance, records its heartbeat, which is not in the log, or returns changes.
@@ -140,7 +148,7 @@ fn change_instance(
     match command {
         Some(command) => (state.proposals).propose(
             Kind::ChangeInstances(Box::new(command)),
-            Callback::Done(responder),
+            Callback::Reply(responder),
         ),
         None => responder.answer(Response::NotFound),
     }

@@ -4,6 +4,7 @@
 //! start a run a second time. Start at [`step`].
 
 use abide_calendar::{Calendar, text_of};
+use abide_clock::probe::{self, Probe};
 use abide_partition_client::millis;
 use abide_partition_client::schedules::{Run, RunError};
 use abide_schema::Schema;
@@ -98,6 +99,7 @@ fn plan(
     } else if let Some(next) = next.filter(|next| calendar.due(*next) <= now) {
         step.nominal = next.0;
         if calendar.due(next) < earliest {
+            probe::reached(Probe::ScheduleMissedTimes);
             // One step for all times that an outage has made too late.
             step.done_until = next.0.max(earliest.0.saturating_sub(1));
         } else {

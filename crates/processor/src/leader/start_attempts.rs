@@ -1,5 +1,6 @@
 //! Starts attempts of the invocations that are ready, as far as the invoker has slots.
 
+use abide_clock::probe::{self, Probe};
 use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
 use abide_log::BoxFuture;
 use abide_partition_client::deployment_of;
@@ -30,6 +31,7 @@ pub(super) fn start_ready(
     }
     while state.attempts.has_ready() {
         let Some(permit) = state.context.invoker.try_slot() else {
+            probe::reached(Probe::WaitedForSlot);
             return Ok(Some(state.context.invoker.slot()));
         };
         if !start_next(state, effects, permit)? {

@@ -30,10 +30,10 @@ pub(super) struct LeaderState<'a> {
     pub(super) store: &'a mut PartitionStore,
     /// The version of the state machine that this leader has announced; 0 before. Commands must not use later features.
     pub(super) version: u32,
-    pub(super) proposals: Proposals,
+    pub(super) proposals: Proposals<'a>,
     pub(super) attempts: Attempts,
     pub(super) timers: Timers,
-    pub(super) outbox: Outbox,
+    pub(super) outbox: Outbox<'a>,
     pub(super) inbound: Inbound,
     pub(super) waiters: Waiters,
     pub(super) index: StatusIndex,
@@ -72,12 +72,12 @@ impl<'a> LeaderState<'a> {
             epoch,
             store,
             version: 0,
-            proposals: Proposals::new(context.options.command_bytes_max()),
+            proposals: Proposals::new(&context.options),
             attempts: Attempts::new(abide_clock::now()),
             timers: Timers::default(),
-            outbox: Outbox::default(),
+            outbox: Outbox::new(&context.options),
             inbound: Inbound::default(),
-            waiters: Waiters::default(),
+            waiters: Waiters::new(context.options.waiters_max),
             index: StatusIndex::new(abide_clock::now()),
             leases: Leases::default(),
             instance_changes: InstanceChanges::new(epoch),
@@ -95,7 +95,7 @@ impl<'a> LeaderState<'a> {
     /// Loads what the former leader left: timers, messages, instances, and the invocations that it was running.
     pub(super) fn load(&mut self) -> Result<(), PartitionError> {
         self.timers = Timers::load(self.store, self.context.options.timers_in_memory_max)?;
-        self.outbox = Outbox::load(self.store)?;
+        self.outbox.load(self.store)?;
         self.leases = Leases::load(self.store, abide_clock::now())?;
         self.inbound
             .ask_for_messages(self.context.partitions, self.partition);

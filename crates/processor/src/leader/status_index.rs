@@ -3,11 +3,12 @@
 //! Every change of a status updates the counts. A new leader counts the invocations that it finds by a walk over all
 //! rows, some at a time. Start at [`StatusIndex::change`] and [`StatusIndex::summarize`].
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_clock::random::HashMap;
 use abide_partition_client::api::InvocationStatus;
 use abide_partition_client::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use abide_state_machine::keys::{self, Table};

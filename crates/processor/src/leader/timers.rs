@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use abide_clock::probe::{self, Probe};
 use abide_state_machine::keys::{self, Table, TimerKind};
 use abide_state_machine::proto::{FireTimer, command::Kind};
 use abide_state_machine::{Store, StoreError};
@@ -15,9 +16,6 @@ use bytes::Bytes;
 use super::proposals::{Callback, Proposals};
 use super::schedules;
 use crate::context::Context;
-
-/// Timers that fire in one pass of the leader's loop.
-const FIRED_MAX: usize = 256;
 
 /// The next timers of a partition. Keys sort by due time.
 #[derive(Default)]
@@ -45,6 +43,7 @@ impl Timers {
         store.scan(&from, &keys::table_end(Table::Timer), &mut |key, _| {
             let key = Bytes::copy_from_slice(key);
             if self.near.len() >= self.in_memory_max {
+                probe::reached(Probe::TimerWindowFull);
                 self.horizon = Some(key);
                 return ControlFlow::Break(());
             }
@@ -59,6 +58,7 @@ impl Timers {
         }
         self.near.insert(key);
         if self.near.len() > 2 * self.in_memory_max {
+            probe::reached(Probe::TimerWindowFull);
             self.horizon = self.near.pop_last();
         }
     }
@@ -82,10 +82,10 @@ impl Timers {
         &mut self,
         context: &Context,
         store: &dyn Store,
-        proposals: &mut Proposals,
+        proposals: &mut Proposals<'_>,
     ) -> Result<(), StoreError> {
         let now = context.now();
-        for _ in 0..FIRED_MAX {
+        for _ in 0..context.options.timers_fired_max {
             if !proposals.has_room() {
                 break;
             }
@@ -112,6 +112,7 @@ impl Timers {
         if self.near.is_empty()
             && let Some(horizon) = self.horizon.take()
         {
+            probe::reached(Probe::TimerWindowRefilled);
             self.read_from(horizon, store)?;
         }
         if self

@@ -1,28 +1,35 @@
 //! Clients that wait for the result of an invocation.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use abide_clock::Instant;
+use abide_clock::random::HashMap;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Response, WAIT_MAX};
 use abide_types::InvocationId;
 
-/// Clients that may wait in one partition.
-const WAITERS_MAX: usize = 100_000;
-
 /// The waiting clients, by invocation. They are not durable: clients repeat their requests to the next leader.
-#[derive(Default)]
 pub(super) struct Waiters {
     waiting: HashMap<InvocationId, Vec<(u64, Responder)>>,
     /// When each client began to wait, the oldest first.
     by_age: BTreeMap<u64, (Instant, InvocationId)>,
     next: u64,
+    waiters_max: usize,
 }
 
 impl Waiters {
+    pub(super) fn new(waiters_max: usize) -> Self {
+        Self {
+            waiting: HashMap::default(),
+            by_age: BTreeMap::new(),
+            next: 0,
+            waiters_max,
+        }
+    }
+
     /// Answers the client when the invocation ends or [`WAIT_MAX`] has passed.
     pub(super) fn wait(&mut self, id: InvocationId, responder: Responder) {
-        if self.by_age.len() >= WAITERS_MAX {
+        if self.by_age.len() >= self.waiters_max {
             responder.answer(Response::Overloaded);
             return;
         }

@@ -4,11 +4,11 @@
 //! partition's task is not involved. A transfer ends with its last piece, after a pause without calls, or when the same
 //! node starts another transfer of the partition. Start at [`Transfers::serve`]; `replica::rebuild` has the receiver.
 
-use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::random::HashMap;
 use abide_partition_client::protocol::Malformed;
 use abide_partition_store::{PartitionReader, View};
 use abide_rpc::Reply;
@@ -59,8 +59,8 @@ impl Default for Transfers {
         Self {
             running: Mutex::new(Running {
                 // Random, so that a call for a transfer from before this node's restart does not match a new one.
-                next: abide_random::bits() >> 1,
-                transfers: HashMap::new(),
+                next: abide_clock::random::bits() >> 1,
+                transfers: HashMap::default(),
             }),
         }
     }

@@ -11,8 +11,6 @@ use crate::context::Context;
 use crate::error::PartitionError;
 use crate::store_writes;
 
-/// Bytes of the log that a replica reads at a time.
-pub(super) const READ_BYTES: usize = 1 << 20;
 /// Pause before a record is read again that no reachable log server had.
 pub(super) const READ_AGAIN_AFTER: Duration = Duration::from_millis(100);
 

@@ -11,7 +11,7 @@ use abide_partition_client::protocol::Response;
 use abide_state_machine::StateMachine;
 use abide_types::{Epoch, Lsn};
 
-use super::apply::{READ_AGAIN_AFTER, READ_BYTES, apply_found, check_history};
+use super::apply::{READ_AGAIN_AFTER, apply_found, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::progress;
 use super::state::Replica;
@@ -25,8 +25,6 @@ use crate::store_writes;
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a replica checks whether a full disk has room again.
 pub(super) const DISK_FULL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a follower reports its progress.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a node that failed to lead requests another epoch.
 const EPOCH_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -50,7 +48,7 @@ pub(super) async fn follow(
         .without_removed(move |node| nodes.borrow().nodes.is_removed(node));
     let now = abide_clock::now();
     let mut schedule = Schedule {
-        progress_at: now + PROGRESS_INTERVAL,
+        progress_at: now + context.options.progress_interval,
         request_epoch_at: (assignment.as_ref())
             .filter(|assignment| assignment.leader == Some(context.node) && assignment.epoch == led)
             .map(|_| now + EPOCH_REQUEST_INTERVAL),
@@ -110,7 +108,7 @@ async fn read(
     while (context.disk_full)() {
         abide_clock::sleep(DISK_FULL_INTERVAL).await;
     }
-    reader.read(from, READ_BYTES).await
+    reader.read(from, context.options.read_bytes_max).await
 }
 
 /// What a follower does from time to time.
@@ -138,7 +136,7 @@ impl Schedule {
             self.request_epoch_at = Some(now + EPOCH_REQUEST_INTERVAL);
         }
         if self.progress_at <= now {
-            self.progress_at = now + PROGRESS_INTERVAL;
+            self.progress_at = now + context.options.progress_interval;
             store_writes::maintain(&mut replica.store)?;
             // The leader trims records on nodes that left the replica set as soon as they are durable everywhere.
             let abandoned = abandoned_end(&context.view(), partition);

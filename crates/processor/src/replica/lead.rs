@@ -6,6 +6,7 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
 use abide_log::{
     LogChain, LogReader, ReadError, Record, Refused, SegmentWriter, TakeOverError, TakeOverRequest,
     Taken, take_over,
@@ -14,7 +15,7 @@ use abide_metadata::{PartitionEntry, View};
 use abide_state_machine::StateMachine;
 use abide_types::{Epoch, Lsn, error_chain};
 
-use super::apply::{READ_AGAIN_AFTER, READ_BYTES, apply, apply_found, check_history};
+use super::apply::{READ_AGAIN_AFTER, apply, apply_found, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::restore::origin;
 use super::state::Replica;
@@ -46,6 +47,7 @@ pub(super) async fn lead(
         assignment.replicas.clone(),
         assignment.write_quorum,
     );
+    request.limits = context.options.sequencer;
     if let Some(origin) = origin(&context, partition) {
         request.origin = Lsn(origin.snapshot.lsn).next();
     }
@@ -73,6 +75,7 @@ pub(super) async fn lead(
         ) => {
             context.metrics.took_over(abide_clock::now() - begun, false);
             tracing::warn!(%partition, %epoch, error = %error_chain(&error), "takeover failed; requesting another epoch");
+            probe::reached(Probe::TakeoverRepeated);
             abide_clock::sleep(TAKE_OVER_AFTER).await;
             request_epoch(&context, &replica.metadata, partition, epoch, |_| ()).await;
         }
@@ -150,11 +153,12 @@ async fn catch_up(
     check_history(store, chain)?;
     let mut machine = StateMachine::new(partition, context.partitions);
     let base = suffix.first().map_or(tail, Record::lsn);
+    let bytes_max = context.options.read_bytes_max;
     let mut progress_at = abide_clock::now();
     while store.applied().next() < base {
         let from = store.applied().next();
         let read =
-            LogReader::read_chain(&context.log, partition, chain, from, base, READ_BYTES).await;
+            LogReader::read_chain(&context.log, partition, chain, from, base, bytes_max).await;
         match read {
             Ok(found) => {
                 apply_found(context, &mut machine, store, found)?;

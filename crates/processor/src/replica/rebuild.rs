@@ -7,6 +7,8 @@
 
 use std::time::Duration;
 
+use abide_clock::Backoff;
+use abide_clock::probe::{self, Probe};
 use abide_log::ReadError;
 use abide_partition_client::protocol::Malformed;
 use abide_partition_store::{PartitionStore, is_corruption};
@@ -116,7 +118,7 @@ pub(super) async fn rebuild(
     cause: &Cause,
 ) -> Result<(), PartitionError> {
     let partition = store.partition();
-    let mut pause = RETRY_AFTER.0;
+    let mut backoff = Backoff::new(RETRY_AFTER.0, RETRY_AFTER.1);
     let mut warn_at = abide_clock::now();
     may_block(|| store.clear())?;
     // The leader must not trim the records that this replica needs next.
@@ -144,8 +146,7 @@ pub(super) async fn rebuild(
             warn_at = abide_clock::now() + WARN_INTERVAL;
             tracing::warn!(%partition, ?failures, "no state from a snapshot or another replica; trying again");
         }
-        abide_clock::sleep(pause).await;
-        pause = (pause * 2).min(RETRY_AFTER.1);
+        backoff.wait().await;
     }
 }
 
@@ -183,6 +184,7 @@ async fn fetch_from_any(
         match fetch(context, store, *node, first).await {
             Ok(Fetched { applied, rows }) => {
                 context.metrics.rebuilt();
+                probe::reached(Probe::RebuiltFromPeer);
                 tracing::info!(%partition, %applied, rows, from = %node, "partition store rebuilt from another replica");
                 return Ok(true);
             }

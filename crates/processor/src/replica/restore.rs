@@ -1,5 +1,6 @@
 //! Fills an empty store from a snapshot: the latest one, or the backup that the cluster was restored from.
 
+use abide_clock::probe::{self, Probe};
 use abide_metadata::keys;
 use abide_partition_store::{ExportError, Exported, PartitionStore};
 use abide_snapshots::{Backups, PartitionSnapshots, SnapshotRef};
@@ -53,6 +54,7 @@ pub(super) async fn restore_latest(
         match restore(context, store, &snapshots, &snapshot, log).await {
             Ok(rows) => {
                 metrics::counter!("abide_partition_restores_total").increment(1);
+                probe::reached(Probe::RestoredFromSnapshot);
                 let applied = Lsn(snapshot.lsn);
                 tracing::info!(%partition, %applied, rows, snapshot = snapshot.folder, "partition store restored from a snapshot");
                 return Ok(true);

@@ -80,7 +80,7 @@ impl SnapshotRepository {
     /// its own. Later ids are higher.
     pub(crate) fn ticket(&self) -> u64 {
         let millis = Timestamp::from_system(abide_clock::time_of_day()).0;
-        millis << 20 | abide_random::bits() >> 44
+        millis << 20 | abide_clock::random::bits() >> 44
     }
 
     /// A permit to transfer files, if one is free.

@@ -22,9 +22,6 @@ use crate::lookup::{KeyShape, Lookup};
 use crate::provider::{Definition, PartitionTable, Tables, malformed};
 use crate::source::Sources;
 
-/// The version of the implemented interface; see `/version`.
-const INTERFACE_VERSION: &str = "1.8.1";
-
 /// An invocation and its attempts.
 pub(super) struct Row {
     pub(super) id: InvocationId,
@@ -451,7 +448,7 @@ fn durable() -> Vec<Column<Row>> {
             row.invocation.created_at.into()
         }),
         Column::new("created_using_restate_version", Ty::Text, |_| {
-            INTERFACE_VERSION.into()
+            abide_types::INTERFACE_VERSION.into()
         }),
         Column::new("modified_at", Ty::Time, |row| {
             row.invocation.modified_at.into()

@@ -29,7 +29,7 @@ pub(super) struct Takeover {
 impl Takeover {
     pub(super) async fn run(self) {
         let (partition, epoch) = (self.partition, self.entry.epoch);
-        sleep(Duration::from_millis(1 + abide_random::bits() % 20)).await;
+        sleep(Duration::from_millis(1 + abide_clock::random::bits() % 20)).await;
         for node in &self.entry.replicas {
             if let Err(promised) = self.checks.fence(*node, partition, epoch, self.own) {
                 tracing::info!(%partition, %epoch, %promised, "the log belongs to another leader");

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
+use abide_clock::{Bucket, Instant, Pace};
 use abide_schema::{Pattern, RuleBook};
 use abide_types::Timestamp;
 
 use super::queue::Queue;
-use crate::leader::bucket::Bucket;
 
 /// Which queues start first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,7 +99,11 @@ impl Rules {
         let closed_until = limits.closed_until.map(Timestamp);
         let is_shared = pattern.kind().spans_partitions()
             && (limits.rate.is_some() || limits.concurrency.is_some());
-        let starts = match (limits.rate, former.map(|former| &former.starts)) {
+        let pace = limits.rate.map(|rate| {
+            let burst = limits.burst.unwrap_or_else(|| rate.default_burst());
+            Pace::with_starts(rate.interval(), burst)
+        });
+        let starts = match (pace, former.map(|former| &former.starts)) {
             (_, Some(Starts::Granted(granted))) if is_shared => Starts::Granted(granted.clone()),
             _ if is_shared => Starts::Granted(Granted {
                 starts: 0,
@@ -109,10 +113,10 @@ impl Rules {
                 has_ended: false,
             }),
             (None, _) => Starts::Unlimited,
-            (Some(rate), Some(Starts::Counted(former))) => {
-                Starts::Counted(former.adjusted(rate, limits.burst, now))
+            (Some(pace), Some(Starts::Counted(former))) => {
+                Starts::Counted(former.adjusted(pace, now))
             }
-            (Some(rate), _) => Starts::Counted(Bucket::new(rate, limits.burst, self.begun)),
+            (Some(pace), _) => Starts::Counted(Bucket::empty(pace, self.begun)),
         };
         Some(Allowed {
             pattern: pattern.clone(),
@@ -157,10 +161,14 @@ impl Level {
             return pause;
         }
         if (allowed.concurrency).is_some_and(|limit| limit <= self.running) {
+            probe::reached(Probe::HeldByConcurrency);
             return Room::Full;
         }
         match &allowed.starts {
-            Starts::Counted(bucket) if now < bucket.opens_at() => Room::At(bucket.opens_at()),
+            Starts::Counted(bucket) if now < bucket.opens_at() => {
+                probe::reached(Probe::HeldByRate);
+                Room::At(bucket.opens_at())
+            }
             Starts::Granted(granted) if granted.starts == 0 || granted.until <= now => {
                 Room::Ask(granted.ask_at)
             }

@@ -9,12 +9,14 @@ mod backup;
 mod retention;
 mod snapshots;
 mod state_expiry;
+mod sweep;
 mod tickets;
 mod trim;
 
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
 use abide_log::Sequencer;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::Response;
@@ -22,15 +24,15 @@ use abide_rpc::proto::partition::{
     ArchiveRequest, Empty, Progress, archive_reply::Kind as Answer, archive_request::Kind as Ask,
 };
 use abide_state_machine::StoreError;
-use abide_state_machine::proto::{Purge, command::Kind};
+use abide_state_machine::keys::Table;
+use abide_state_machine::proto::command::Kind;
 use abide_types::{Lsn, NodeId};
 
 use self::background::BackgroundTasks;
 pub(super) use self::background::Outcome;
 use self::backup::{Backup, answer};
-use self::retention::{ROWS_DELETED_A_STEP, RetentionScan};
 use self::snapshots::SnapshotSchedule;
-use self::state_expiry::StateExpiryScan;
+use self::sweep::Sweep;
 use self::tickets::Tickets;
 use self::trim::Trimming;
 use super::proposals::Callback;
@@ -38,21 +40,21 @@ use super::state::LeaderState;
 use crate::status::SnapshotHealth;
 
 /// The leader's periodic and requested maintenance.
-pub(super) struct Maintenance {
+pub(super) struct Maintenance<'a> {
     tasks: BackgroundTasks,
     trimming: Trimming,
     snapshots: SnapshotSchedule,
     backup: Backup,
     tickets: Tickets,
-    retention: RetentionScan,
-    state_expiry: StateExpiryScan,
+    retention: Sweep<'a>,
+    state_expiry: Sweep<'a>,
     /// When trimming and snapshots are considered again.
     next_check: Instant,
 }
 
-impl Maintenance {
+impl<'a> Maintenance<'a> {
     /// The maintenance of a leader that begins now, with a log that begins at `first`.
-    pub(super) fn new(state: &LeaderState<'_>, first: Lsn) -> Self {
+    pub(super) fn new(state: &LeaderState<'a>, first: Lsn) -> Self {
         let (now, context) = (abide_clock::now(), state.context);
         Self {
             tasks: BackgroundTasks::default(),
@@ -60,8 +62,8 @@ impl Maintenance {
             snapshots: SnapshotSchedule::new(now, context.now()),
             backup: Backup::default(),
             tickets: Tickets::default(),
-            retention: RetentionScan::new(context.options.cleanup_interval, now),
-            state_expiry: StateExpiryScan::new(context.options.cleanup_interval, now),
+            retention: Sweep::new(Table::Invocation, &context.options, now),
+            state_expiry: Sweep::new(Table::State, &context.options, now),
             next_check: now + context.snapshots.options.check_interval,
         }
     }
@@ -73,20 +75,19 @@ impl Maintenance {
         state: &mut LeaderState<'_>,
         sequencer: &mut Sequencer,
     ) -> Result<(), StoreError> {
-        let expired = (self.retention).run(state.store, state.context.now(), now)?;
-        if !expired.is_empty() {
-            let purge = Purge {
-                expired,
-                rows_max: ROWS_DELETED_A_STEP,
-            };
-            (state.proposals).propose(Kind::Purge(purge), Callback::None);
+        let time = state.context.now();
+        if self.retention.next_step() <= now
+            && let Some(purge) = retention::step(&mut self.retention, state.store, time, now)?
+        {
+            probe::reached(Probe::RetentionPurged);
+            state.proposals.propose(Kind::Purge(purge), Callback::None);
         }
-        if self.state_expiry.next_run() <= now {
+        if self.state_expiry.next_step() <= now {
             let schema = state.context.schema.borrow().clone();
-            let expired =
-                (self.state_expiry).run(state.store, &schema, state.context.now(), now)?;
-            if let Some(expired) = expired {
-                (state.proposals).propose(Kind::ExpireState(expired), Callback::None);
+            let sweep = &mut self.state_expiry;
+            if let Some(expire) = state_expiry::step(sweep, state.store, &schema, time, now)? {
+                let command = Kind::ExpireState(expire);
+                state.proposals.propose(command, Callback::None);
             }
         }
         self.backup.update(now, state);
@@ -101,7 +102,10 @@ impl Maintenance {
 
     /// When [`Self::run`] has something to do.
     pub(super) fn next_wake(&self) -> Instant {
-        let scans = self.retention.next_run().min(self.state_expiry.next_run());
+        let scans = self
+            .retention
+            .next_step()
+            .min(self.state_expiry.next_step());
         let next = self.next_check.min(scans);
         self.backup.expiry().map_or(next, |expiry| next.min(expiry))
     }

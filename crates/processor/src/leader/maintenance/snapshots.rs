@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
 use abide_rpc::proto::partition::{
     ArchiveStatus, Begun, TakeSnapshot, archive_reply::Kind as Answer,
 };
@@ -18,8 +19,6 @@ use crate::leader::state::LeaderState;
 use crate::snapshots::{SnapshotAuthor, SnapshotError, read_pointer};
 use crate::status::SnapshotHealth;
 
-/// Pause after a snapshot or a look-up in the repository failed.
-const RETRY_AFTER: Duration = Duration::from_secs(30);
 /// A snapshot that is scheduled by records may be due for this time before that is a problem: it leaves room for a second
 /// attempt.
 const OVERDUE_MIN: Duration = Duration::from_secs(60);
@@ -245,6 +244,7 @@ impl SnapshotSchedule {
         match saved {
             Ok(saved) => {
                 metrics::counter!("abide_partition_snapshots_total").increment(1);
+                probe::reached(Probe::SnapshotUploaded);
                 metrics::counter!("abide_partition_snapshot_sent_bytes_total")
                     .increment(saved.sent_bytes);
                 tracing::info!(partition = %state.partition, lsn = saved.snapshot.lsn, bytes = saved.snapshot.bytes,
@@ -273,7 +273,7 @@ impl SnapshotSchedule {
         let reason = error_chain(error);
         tracing::warn!(partition = %state.partition, reason, "{what}");
         metrics::counter!("abide_partition_snapshot_failures_total").increment(1);
-        self.not_before = abide_clock::now() + RETRY_AFTER;
+        self.not_before = abide_clock::now() + state.context.options.snapshot_retry_after;
         self.problem = Some(reason);
     }
 

@@ -1,140 +1,99 @@
 //! Finds objects whose state has expired, some rows at a time.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_schema::{Schema, StateExpiry};
-use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{ExpireState, UnusedObject};
-use abide_state_machine::{Store, StoreError, last_state_use};
+use abide_state_machine::{Store, StoreError, keys, last_state_use};
 use abide_types::Timestamp;
-use bytes::Bytes;
 
-use super::retention::{
-    BYTES_A_STEP, FIRST_WALK_AFTER, ROWS_A_STEP, ROWS_DELETED_A_STEP, STEP_AFTER,
-};
+use super::sweep::Sweep;
 
-/// Repeatedly walks over the state of a partition, if the state of a service expires.
-pub(super) struct StateExpiryScan {
-    interval: Duration,
-    next_run: Instant,
-    /// Where the next step begins; `None` between two walks.
-    at: Option<Bytes>,
+/// Examines the next rows of state, and returns the command that deletes the expired state among them. Reads nothing unless
+/// the state of a service expires.
+pub(super) fn step(
+    sweep: &mut Sweep<'_>,
+    store: &dyn Store,
+    schema: &Schema,
+    time: Timestamp,
+    now: Instant,
+) -> Result<Option<ExpireState>, StoreError> {
+    let limits: BTreeMap<&str, Timestamp> = schema
+        .services()
+        .filter_map(|service| {
+            let used_before = |expiry: StateExpiry| expiry.used_before(time);
+            let limit = service.state_limits.expiry.and_then(used_before)?;
+            Some((service.name.as_str(), limit))
+        })
+        .collect();
+    if limits.is_empty() {
+        sweep.end_walk(now);
+        return Ok(None);
+    }
+    let objects = expired(sweep, store, &limits, now)?;
+    let rows_max = sweep.deleted_rows_max();
+    Ok((!objects.is_empty()).then_some(ExpireState { objects, rows_max }))
 }
 
-impl StateExpiryScan {
-    pub(super) fn new(interval: Duration, now: Instant) -> Self {
-        Self {
-            interval,
-            next_run: now + interval.min(FIRST_WALK_AFTER),
-            at: None,
-        }
-    }
-
-    /// When the next step is due.
-    pub(super) fn next_run(&self) -> Instant {
-        self.next_run
-    }
-
-    /// Examines the next rows, and returns the command that deletes the expired state among them.
-    pub(super) fn run(
-        &mut self,
-        store: &dyn Store,
-        schema: &Schema,
-        now: Timestamp,
-        instant: Instant,
-    ) -> Result<Option<ExpireState>, StoreError> {
-        let limits: HashMap<&str, Timestamp> = schema
-            .services()
-            .filter_map(|service| {
-                let used_before = |expiry: StateExpiry| expiry.used_before(now);
-                let limit = service.state_limits.expiry.and_then(used_before)?;
-                Some((service.name.as_str(), limit))
+fn expired(
+    sweep: &mut Sweep<'_>,
+    store: &dyn Store,
+    limits: &BTreeMap<&str, Timestamp>,
+    now: Instant,
+) -> Result<Vec<UnusedObject>, StoreError> {
+    let mut found: Vec<UnusedObject> = Vec::new();
+    sweep.step(store, now, |key, _| {
+        // The first row of each object that can have expired.
+        if let Some(object) = keys::parse_object(key)
+            && let Some(limit) = limits.get(keys::scope_and_service(object.service).1)
+            && found.last().is_none_or(|last| {
+                (last.service.as_str(), last.key.as_str()) != (object.service, object.key)
             })
-            .collect();
-        let from = self.at.take();
-        let objects = match limits.is_empty() {
-            true => Vec::new(),
-            false => self.expired(store, from, &limits)?,
-        };
-        self.next_run = instant
-            + match self.at {
-                Some(_) => STEP_AFTER,
-                None => self.interval,
-            };
-        Ok((!objects.is_empty()).then_some(ExpireState {
-            objects,
-            rows_max: ROWS_DELETED_A_STEP,
-        }))
-    }
-
-    fn expired(
-        &mut self,
-        store: &dyn Store,
-        from: Option<Bytes>,
-        limits: &HashMap<&str, Timestamp>,
-    ) -> Result<Vec<UnusedObject>, StoreError> {
-        let mut found: Vec<UnusedObject> = Vec::new();
-        let (mut rows, mut bytes) = (0, 0);
-        store.scan(
-            &from.unwrap_or_else(|| keys::table_start(Table::State)),
-            &keys::table_end(Table::State),
-            &mut |key, value| {
-                if rows == ROWS_A_STEP || BYTES_A_STEP <= bytes {
-                    self.at = Some(Bytes::copy_from_slice(key));
-                    return ControlFlow::Break(());
-                }
-                rows += 1;
-                bytes += value.len();
-                // The first row of each object that can have expired.
-                if let Some(object) = keys::parse_object(key)
-                    && let Some(limit) = limits.get(keys::scope_and_service(object.service).1)
-                    && found.last().is_none_or(|last| {
-                        (last.service.as_str(), last.key.as_str()) != (object.service, object.key)
-                    })
-                {
-                    found.push(UnusedObject {
-                        service: object.service.to_owned(),
-                        key: object.key.to_owned(),
-                        used_before: limit.0,
-                    });
-                }
-                ControlFlow::Continue(())
-            },
-        )?;
-        let mut expired = Vec::new();
-        for object in found {
-            let used = last_state_use(store, &object.service, &object.key)?;
-            if used.is_none_or(|used| used.0 <= object.used_before) {
-                expired.push(object);
-            }
+        {
+            found.push(UnusedObject {
+                service: object.service.to_owned(),
+                key: object.key.to_owned(),
+                used_before: limit.0,
+            });
         }
-        Ok(expired)
+        ControlFlow::Continue(())
+    })?;
+    let mut expired = Vec::new();
+    for object in found {
+        let used = last_state_use(store, &object.service, &object.key)?;
+        if used.is_none_or(|used| used.0 <= object.used_before) {
+            expired.push(object);
+        }
     }
+    Ok(expired)
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use abide_state_machine::keys::Table;
+    use bytes::Bytes;
+
     use super::*;
     use crate::leader::timers::tests::Rows;
+    use crate::limits::ProcessorOptions;
 
     const HOUR_MS: u64 = 60 * 60 * 1000;
 
-    fn scan_all(rows: &Rows, limits: &HashMap<&str, Timestamp>) -> Vec<String> {
-        let mut scan = StateExpiryScan::new(Duration::from_secs(60), abide_clock::now());
-        let (mut found, mut from) = (Vec::new(), None);
+    fn scan_all(rows: &Rows, limits: &BTreeMap<&str, Timestamp>) -> Vec<String> {
+        let (options, now) = (ProcessorOptions::default(), abide_clock::now());
+        let mut sweep = Sweep::new(Table::State, &options, now);
+        let mut found = Vec::new();
         loop {
-            let expired = scan.expired(rows, from, limits).unwrap();
+            let expired = expired(&mut sweep, rows, limits, now).unwrap();
             found.extend(
                 expired
                     .into_iter()
                     .map(|object| object.service + "/" + &object.key),
             );
-            from = scan.at.take();
-            if from.is_none() {
+            if !sweep.is_walking() {
                 return found;
             }
         }
@@ -151,7 +110,7 @@ mod tests {
             ("scope/Cart", "old"),
         ];
         for (service, key) in objects {
-            for entry in 0..ROWS_A_STEP {
+            for entry in 0..ProcessorOptions::default().cleanup_rows_max {
                 let name = format!("entry{entry}");
                 rows.put(keys::state(service, key, name.as_bytes()), Bytes::new());
             }
@@ -160,7 +119,7 @@ mod tests {
             let at = Bytes::copy_from_slice(&at.to_be_bytes());
             rows.put(keys::state_use(service, key), at);
         }
-        let limits = HashMap::from([("Cart", Timestamp(HOUR_MS))]);
+        let limits = BTreeMap::from([("Cart", Timestamp(HOUR_MS))]);
         let mut found = scan_all(&rows, &limits);
         found.sort_unstable();
         // An object can be found again in the next step, which begins among its rows.

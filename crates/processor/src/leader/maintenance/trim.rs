@@ -4,7 +4,6 @@
 //! [`Trimming::run`].
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_log::Sequencer;
@@ -19,9 +18,8 @@ use crate::leader::state::LeaderState;
 use crate::log_trim::{self, Bounds, Delay, DurabilityMode, Follower, abandoned_end};
 use crate::store_writes;
 
-/// A follower counts as unreachable if it has not reported its progress for this time, even if its node is connected. It
-/// reports every few seconds.
-const UNREACHABLE_AFTER: Duration = Duration::from_secs(30);
+/// A follower counts as unreachable if this many reports of its progress are missing, even if its node is connected.
+const MISSED_REPORTS_MAX: u32 = 6;
 
 /// What the leader knows of the log's beginning and of the replicas that may still need it.
 pub(super) struct Trimming {
@@ -193,6 +191,7 @@ impl Trimming {
         let peers = state.context.fabric.peers();
         let peers = peers.borrow();
         let connected = |node: &NodeId| peers.get(node).is_some_and(|peer| peer.connected);
+        let patience = state.context.options.progress_interval * MISSED_REPORTS_MAX;
         let others = self.replicas.iter().filter(|node| **node != own);
         let disks = others.map(|node| {
             // A new replica reports within moments. Until then it counts as reachable.
@@ -200,7 +199,7 @@ impl Trimming {
                 (self.durable.get(node).copied()).unwrap_or((Lsn::ZERO, self.since));
             let follower = Follower {
                 durable,
-                in_reach: connected(node) && now < at + UNREACHABLE_AFTER,
+                in_reach: connected(node) && now < at + patience,
             };
             (*node, follower)
         });

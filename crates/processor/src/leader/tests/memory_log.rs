@@ -1,6 +1,6 @@
 //! A log server and its chains in memory.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::mem;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub struct MemoryLog(Mutex<Logs>);
 
 #[derive(Default)]
 struct Logs {
-    logs: HashMap<PartitionId, Log>,
+    logs: BTreeMap<PartitionId, Log>,
     stalled: bool,
     replies: Vec<(Answer<AppendReply>, AppendReply)>,
 }
@@ -165,7 +165,7 @@ impl LocalLog for MemoryLog {
 
 /// Stores the chains of all logs.
 #[derive(Default)]
-pub struct MemoryChains(Mutex<HashMap<PartitionId, VersionedChain>>);
+pub struct MemoryChains(Mutex<BTreeMap<PartitionId, VersionedChain>>);
 
 type VersionedChain = (u64, watch::Sender<Arc<LogChain>>);
 

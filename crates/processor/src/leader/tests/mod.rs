@@ -316,3 +316,13 @@ fn running_attempts_count_toward_a_new_rule() {
         "#]],
     );
 }
+
+#[test]
+fn a_client_cannot_propose_the_commands_of_the_leader() {
+    check(
+        "propose purge",
+        expect![[r#"
+            1 client 1 receives Stopped("invalid command")
+        "#]],
+    );
+}

@@ -33,7 +33,8 @@ use abide_schema::{
 use abide_service_protocol::{
     Failure, MessageType, Notification, RawEntry, manifest, proto as protocol,
 };
-use abide_state_machine::{StateMachine, VERSION, proto as state};
+use abide_state_machine::proto::{self as state, command::Kind};
+use abide_state_machine::{StateMachine, VERSION};
 use abide_types::{
     DeploymentId, Epoch, Generation, HandlerKind, InvocationId, InvocationTarget, NodeId,
     NodeIncarnation, PartitionId, PartitionKey, ServiceKind, Timestamp,
@@ -161,10 +162,11 @@ impl World {
             started: Mutex::default(),
         });
         let views = watch::Sender::new(Arc::new(view(Epoch(1))));
+        let options = ProcessorOptions::default();
         let inbox = Arc::<Inbox>::default();
-        let (senders, incoming) = queues();
+        let (senders, incoming) = queues(&options);
         inbox.insert(PARTITION, senders, store.reader());
-        let (senders, peer) = queues();
+        let (senders, peer) = queues(&options);
         inbox.insert(PEER, senders, store.reader());
         let snapshots = SnapshotRepository::open(ArchiveOptions {
             staging: dir.path().join("staging"),
@@ -180,7 +182,7 @@ impl World {
             invoker: handlers.clone(),
             schema: watch::channel(Arc::new(schema())).1,
             inbox,
-            options: ProcessorOptions::default(),
+            options,
             snapshots: snapshots.expect("no destination"),
             disk_full: Arc::new(|| false),
             fatal: Arc::new(|reason| panic!("{reason}")),
@@ -266,6 +268,7 @@ impl World {
             ["schedule", "every", interval] => self.schedule(seconds(interval)),
             ["output", name] => self.ask(Request::Output(id(name))),
             ["finish", name, result] => self.finish(name, result).await,
+            ["propose", "purge"] => self.propose(Kind::Purge(state::Purge::default())),
             ["fail", name] => self.fail(name).await,
             ["write", name, count, "MiB"] => {
                 for number in 0..count.parse().expect("a number") {
@@ -351,11 +354,15 @@ impl World {
             catch_up_ms: 20_000,
             ..Default::default()
         };
-        self.ask(Request::ChangeSchedule(state::ChangeSchedule {
+        self.propose(Kind::ChangeSchedule(Box::new(state::ChangeSchedule {
             name: "k1".to_owned(),
             change: Some(state::change_schedule::Change::Put(definition)),
             ..Default::default()
-        }));
+        })));
+    }
+
+    fn propose(&mut self, command: Kind) {
+        self.ask(Request::Propose(command));
     }
 
     fn ask(&mut self, request: Request) {
@@ -366,7 +373,7 @@ impl World {
     }
 
     fn operate(&mut self, name: &str, operation: state::Operation) {
-        self.ask(Request::Operate(state::Operate {
+        self.propose(Kind::Operate(state::Operate {
             id: Bytes::copy_from_slice(&id(name).to_bytes()),
             operation: operation as i32,
             ..Default::default()

@@ -1,9 +1,10 @@
-//! Random numbers for identifiers and for delays.
+//! Random numbers for identifiers, delays and hash maps.
 //!
 //! A simulation replaces the operating system's random numbers of its thread, so that a run can be
 //! repeated.
 
 use std::cell::Cell;
+use std::hash::{BuildHasher, DefaultHasher, RandomState};
 
 thread_local! {
     /// The state of the generator of this thread, if it was seeded.
@@ -43,6 +44,30 @@ pub fn fraction() -> f64 {
     (bits() >> 11) as f64 / (1_u64 << 53) as f64
 }
 
+/// A hash map whose order repeats on a thread that was [seeded](seed). The order matters even without a loop: dropping a map
+/// drops its values, which can wake tasks.
+pub type HashMap<K, V> = std::collections::HashMap<K, V, HashKeys>;
+
+/// The keys of a [`HashMap`]: random, except on a thread that was [seeded](seed).
+#[derive(Debug, Clone)]
+pub struct HashKeys(Option<RandomState>);
+
+impl Default for HashKeys {
+    fn default() -> Self {
+        Self(STATE.get().is_none().then(RandomState::new))
+    }
+}
+
+impl BuildHasher for HashKeys {
+    type Hasher = DefaultHasher;
+
+    #[inline]
+    fn build_hasher(&self) -> DefaultHasher {
+        let keys = self.0.as_ref();
+        keys.map_or_else(DefaultHasher::new, RandomState::build_hasher)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,5 +81,16 @@ mod tests {
         assert_eq!(numbers(7), numbers(7));
         assert_ne!(numbers(7), numbers(8));
         assert!((0.0..1.0).contains(&fraction()));
+    }
+
+    #[test]
+    fn hash_maps_have_the_same_order_only_on_a_seeded_thread() {
+        let order = || {
+            let map: HashMap<u32, ()> = (0..100).map(|key| (key, ())).collect();
+            Vec::from_iter(map.into_keys())
+        };
+        assert_ne!(order(), order());
+        seed(7);
+        assert_eq!(order(), order());
     }
 }
