@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use abide_clock::probe::{self, Probe};
 use abide_log::{
     Answer, AppendOutcome, AppendReply, AppendRequest, BoxFuture, FenceReply, FenceRequest,
     LocalLog, PublishedChain, ReadOutcome, ReadReply, ReadRequest, Refusal, StorageId, TailReply,
@@ -253,6 +254,7 @@ impl LogServer {
             Err(on_disk) => on_disk,
         };
         self.metrics.reads_disk.increment(1);
+        probe::reached(Probe::LogReadFromDisk);
         let (partition, epoch, from) = (request.partition, request.epoch, request.from);
         let found = self
             .reader

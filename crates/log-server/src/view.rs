@@ -47,6 +47,40 @@ impl Views {
     pub(crate) fn partitions(&self) -> Vec<PartitionId> {
         self.0.read().keys().copied().collect()
     }
+
+    /// Checks each log between two batches, when the disk has everything that the rules have admitted.
+    pub(crate) fn check_invariants(&self) {
+        for (partition, view) in &*self.0.read() {
+            let state = view.lock();
+            let replica = &state.replica;
+            replica.check_invariants();
+            assert_eq!(
+                state.trimmed,
+                replica.trim_point(),
+                "the trim point of log {partition} is on disk"
+            );
+            for epoch in replica.segments().keys().chain(state.durable.keys()) {
+                assert_eq!(
+                    state.durable_tail(*epoch),
+                    replica.tail(*epoch),
+                    "the admitted records of log {partition} in {epoch} are on disk"
+                );
+            }
+            for (epoch, recent) in &state.recent {
+                let Some(first) = recent.front().map(Record::lsn) else {
+                    continue;
+                };
+                let end = first.advance(recent.len() as u64);
+                let positions = recent.iter().map(|record| (record.epoch(), record.lsn().0));
+                assert!(
+                    positions.eq((first.0..end.0).map(|lsn| (*epoch, lsn)))
+                        && state.trimmed <= first
+                        && Some(end) == state.durable_tail(*epoch),
+                    "the records of log {partition} in memory, [{first}, {end}) of {epoch}, are the last ones on disk: {replica:?}"
+                );
+            }
+        }
+    }
 }
 
 /// One log. The writer thread changes it. Connection tasks and readers use it and record commit

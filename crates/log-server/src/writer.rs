@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use abide_clock::now;
+use abide_clock::probe::{self, Probe};
 use abide_log::{
     Admission, Answer, AppendOutcome, AppendReply, AppendRequest, FenceReply, FenceRequest,
     PublishedChain, Record, Refusal, StorageId,
@@ -211,6 +212,9 @@ impl Writer {
                 self.admit(job, &mut after);
             }
             self.commit(&mut after).await?;
+            if cfg!(test) || abide_clock::simulated::is_active() {
+                self.views.check_invariants();
+            }
         }
         Ok(())
     }
@@ -260,6 +264,7 @@ impl Writer {
         };
         if 0 < count && self.space.is_full() {
             self.metrics.disk_full.increment(1);
+            probe::reached(Probe::LogDiskFull);
             let refused = AppendOutcome::Refused(Refusal::DiskFull);
             after.appends.push((reply, answer(refused)));
             return;
@@ -322,6 +327,7 @@ impl Writer {
         let point = state.replica.trim_point();
         if changed {
             self.metrics.trims.increment(1);
+            probe::reached(Probe::LogTrimmed);
             let epochs = state.replica.segments().keys().copied();
             self.store.trim(partition, trimmed, epochs, &dead);
             after.trims.push((view.clone(), trimmed, dead));

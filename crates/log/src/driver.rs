@@ -6,7 +6,8 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::{Instant, now, sleep, sleep_until, timeout, timeout_at};
+use abide_clock::probe::{self, Probe};
+use abide_clock::{Instant, now, simulated, sleep, sleep_until, timeout, timeout_at};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -329,6 +330,7 @@ impl Drive<'_> {
         while let Some(lost) = &known
             && lost.is_lost(version, &chain)
         {
+            probe::reached(Probe::LostChainRestored);
             tracing::warn!(
                 %partition, known = %chain.epoch(), restored = %lost.chain.epoch(),
                 "the metadata has lost segments or voters of the log; restoring them from the log servers"
@@ -467,6 +469,9 @@ impl Drive<'_> {
                 sequencer.tick();
             }
             self.client.send(sequencer, &mut out);
+            if simulated::is_active() {
+                sequencer.check_invariants();
+            }
             if sequencer.is_safe_to_publish() {
                 let until = *unrecorded_until.get_or_insert(now() + UNRECORDED_REPLICAS_WAIT);
                 if !has_unrecorded_replicas(sequencer) || until <= now() {
@@ -531,6 +536,9 @@ impl Drive<'_> {
                 wanted: "nothing",
             });
         };
+        if sequencer.base() < sequencer.next() {
+            probe::reached(Probe::SuffixCopied);
+        }
         tracing::info!(
             %partition, epoch = %sequencer.epoch(), base = %sequencer.base(), tail = %sequencer.next(),
             "log taken over"

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::probe::{self, Probe};
 use abide_clock::sleep;
 use abide_types::{Lsn, NodeId, PartitionId};
 use tokio::sync::watch;
@@ -196,6 +197,7 @@ impl LogReader {
     }
 
     fn trimmed(&self, first: Lsn) -> ReadError {
+        probe::reached(Probe::ReaderMetTrim);
         ReadError::Trimmed {
             partition: self.partition,
             first,
@@ -310,10 +312,7 @@ impl LogReader {
 
     fn check_trimmed(&self, chain: &LogChain, from: Lsn) -> Result<(), ReadError> {
         if !chain.segments().is_empty() && from < chain.first_lsn() {
-            return Err(ReadError::Trimmed {
-                partition: self.partition,
-                first: chain.first_lsn(),
-            });
+            return Err(self.trimmed(chain.first_lsn()));
         }
         Ok(())
     }
@@ -406,6 +405,9 @@ impl LogReader {
                     ReadOutcome::Records { records, .. } => {
                         let records = matching(&request, records);
                         if !records.is_empty() {
+                            if *node != sources[0] {
+                                probe::reached(Probe::ReaderUsedOtherReplica);
+                            }
                             let borrowed = client.local().is_some() && *node != client.node();
                             return Fetched::Records(Found { records, borrowed });
                         }

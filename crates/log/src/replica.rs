@@ -174,6 +174,23 @@ impl ReplicaLog {
         }
         (true, dead)
     }
+
+    /// Checks how the positions are ordered. Tests and the simulation call it after every step.
+    ///
+    /// # Panics
+    /// If an invariant does not hold.
+    pub fn check_invariants(&self) {
+        for (epoch, segment) in &self.segments {
+            assert!(
+                *epoch <= self.promised,
+                "storing a segment promises its epoch: {self:?}"
+            );
+            assert!(
+                [Lsn::FIRST, segment.base, segment.tail].is_sorted(),
+                "a segment grows from its base: {self:?}"
+            );
+        }
+    }
 }
 
 #[cfg(test)]
@@ -181,7 +198,9 @@ mod tests {
     use super::*;
 
     fn append(log: &mut ReplicaLog, epoch: u64, base: u64, first: u64, count: usize) -> String {
-        match log.append(Epoch(epoch), Lsn(base), Lsn(first), count, Lsn(base)) {
+        let admission = log.append(Epoch(epoch), Lsn(base), Lsn(first), count, Lsn(base));
+        log.check_invariants();
+        match admission {
             Admission::Answer(outcome) => format!("{outcome:?}"),
             Admission::Store { skip, tail, .. } => format!("skip {skip}, tail {tail}"),
         }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::{Instant, now, sleep, timeout};
+use abide_clock::{Instant, now, simulated, sleep, timeout};
 use abide_types::NodeId;
 use tokio::task::JoinSet;
 
@@ -130,6 +130,9 @@ impl SegmentWriter {
         }
         self.read_for_replicas();
         self.promote();
+        if simulated::is_active() {
+            self.sequencer.check_invariants();
+        }
     }
 
     /// When [`Self::send`] has something to do although no reply arrives.

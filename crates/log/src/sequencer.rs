@@ -8,9 +8,12 @@
 //! Nothing is committed before the segment is published. Until then the commit position stays at
 //! the base, because a higher epoch may still take over.
 
+mod invariants;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use abide_clock::probe::{self, Probe};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use bytes::Bytes;
 
@@ -64,7 +67,7 @@ pub struct CatchUp {
 
 /// Assigns LSNs, and streams and commits the records of one segment.
 ///
-/// Invariant: `base <= committed <= next`, and every record in `[committed, next)` is in the window.
+/// [`Self::check_invariants`] states how its positions are ordered.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Sequencer {
     partition: PartitionId,
@@ -97,6 +100,8 @@ struct Replica {
     voter: Option<StorageId>,
     /// The storage that replied last.
     met: Option<StorageId>,
+    /// Whether `met` has changed, so that records which it had acknowledged can be lost.
+    has_lost_disk: bool,
     link: Link,
     /// The connection that carries the stream, as of the last [`Sequencer::follow_connections`].
     connection: Option<u64>,
@@ -146,6 +151,7 @@ impl Sequencer {
             node: member.node,
             voter: member.storage,
             met: None,
+            has_lost_disk: false,
             link: Link::Up,
             connection: None,
             acked: base,
@@ -354,6 +360,7 @@ impl Sequencer {
             return;
         }
         replica.link = Link::Up;
+        probe::reached(Probe::ReplicaServedFromLog);
         replica.caught_up = Some(records.into());
     }
 
@@ -396,6 +403,7 @@ impl Sequencer {
         if replica.met != Some(reply.storage) {
             // The replica has a new disk: the records on the previous one are lost.
             if replica.met.is_some() {
+                replica.has_lost_disk = true;
                 replica.acked = base;
                 replica.gap = None;
             }
@@ -408,6 +416,7 @@ impl Sequencer {
         replica.confirmed |= !replica.probe;
         match reply.outcome {
             AppendOutcome::Fenced { promised } if epoch < promised => {
+                probe::reached(Probe::SequencerFenced);
                 return Err(Fenced {
                     partition,
                     promised,
@@ -431,6 +440,7 @@ impl Sequencer {
             AppendOutcome::Gap { tail } => {
                 replica.acked = replica.acked.max(tail);
                 if replica.gap != Some(tail) {
+                    probe::reached(Probe::GapRepaired);
                     replica.gap = Some(tail);
                     replica.sent = tail;
                     replica.caught_up = None;
@@ -542,6 +552,7 @@ impl Sequencer {
     pub fn on_enrolled(&mut self, voters: &[(NodeId, StorageId)]) -> bool {
         for (node, storage) in voters {
             if let Some(replica) = self.replica(*node) {
+                probe::reached(Probe::VoterPromoted);
                 replica.voter = Some(*storage);
             }
         }

@@ -44,7 +44,9 @@ fn stored(node: u32, tail: u64) -> (NodeId, AppendReply) {
 }
 
 fn ack(sequencer: &mut Sequencer, (node, reply): (NodeId, AppendReply)) -> bool {
-    sequencer.on_ack(node, reply).unwrap()
+    let has_advanced = sequencer.on_ack(node, reply).unwrap();
+    sequencer.check_invariants();
+    has_advanced
 }
 
 /// A published, empty segment with three replicas and a write quorum of two.
@@ -62,6 +64,7 @@ fn leader(limits: SequencerLimits) -> Sequencer {
 fn sent(sequencer: &mut Sequencer) -> Vec<(u32, u64, usize, u64)> {
     let mut out = Vec::new();
     sequencer.poll_send(&mut out);
+    sequencer.check_invariants();
     out.iter()
         .map(|(node, append)| {
             (
@@ -400,6 +403,8 @@ impl Simulation {
 
     /// Committed records are on two of three disks.
     fn check(&self) {
+        self.sequencer.check_invariants();
+        self.replicas.values().for_each(ReplicaLog::check_invariants);
         let tails = self.replicas.values().filter_map(|log| log.tail(EPOCH));
         let mut tails: Vec<Lsn> = tails.collect();
         let safe = quorum_tail(&mut tails, 2).unwrap_or(Lsn(5));

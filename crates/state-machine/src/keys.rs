@@ -443,6 +443,12 @@ pub fn inbound(from: PartitionId) -> Bytes {
     key.freeze()
 }
 
+/// Reads a key of [`Table::Inbound`].
+pub fn parse_inbound(key: &[u8]) -> Option<PartitionId> {
+    let from = key.strip_prefix(&[Table::Inbound as u8])?;
+    Some(PartitionId(u16::from_be_bytes(from.try_into().ok()?)))
+}
+
 /// Key of [`Table::Producer`].
 pub fn producer(id: &[u8]) -> Bytes {
     let mut key = start(Table::Producer, id.len());

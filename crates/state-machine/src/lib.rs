@@ -15,6 +15,7 @@
 //! - `events`: failures, pauses and suspensions, stored beside the journal
 //! - `trace`: the trace context of invocations
 //! - `term`: versions of the behaviour, and the term of the leader
+//! - `invariants`: what holds for the rows after every command
 //! - [`keys`]: the layout of the rows
 //!
 //! **Invariant:** no I/O, clock or randomness. Replicas that apply the same log have the same rows.
@@ -26,6 +27,7 @@ mod apply;
 mod convert;
 mod events;
 mod instances;
+mod invariants;
 mod journal;
 mod journal_commands;
 pub mod keys;
@@ -55,6 +57,7 @@ pub use action::{
 pub use apply::{Applied, ApplyError, StateMachine};
 pub use convert::{outcome_from_stored, outcome_to_stored};
 pub use events::EVENTS_MAX;
+pub use invariants::{CheckError, check_invariants};
 pub use journal::{is_notification, read_journal};
 pub use journal_commands::attach_target_id;
 pub use lifecycle::{expires_at, is_forgotten, listed_status};

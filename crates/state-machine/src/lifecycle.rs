@@ -548,7 +548,7 @@ fn is_same_request(existing: &Invocation, invoke: &proto::Invoke) -> bool {
 }
 
 /// The service and key that the invocation locks while it runs.
-fn exclusive_object(invocation: &Invocation) -> Option<(String, String)> {
+pub(crate) fn exclusive_object(invocation: &Invocation) -> Option<(String, String)> {
     let target = invocation.target.as_ref()?;
     if HandlerKind::Exclusive != InvocationTarget::from(target).handler_kind {
         return None;

@@ -162,6 +162,7 @@ impl World {
         let applied = self.machines[index]
             .apply(&mut self.stores[index], lsn, batch)
             .expect("applies");
+        assert_eq!(self.stores[index].check(), Ok(()), "after record {lsn}");
         for action in applied.actions {
             self.write_down(partition, action);
         }

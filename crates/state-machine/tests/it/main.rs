@@ -15,6 +15,7 @@ mod events;
 mod harness;
 mod hostile;
 mod instances;
+mod invariants;
 mod mutations;
 mod object_state;
 mod random;

@@ -152,6 +152,16 @@ impl Model for Space {
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         let mut next = state.clone();
         self.apply(&mut next, action)?;
+        if self.mutation == Mutation::None {
+            for writer in &next.writers {
+                if let Phase::Leading(sequencer) = &writer.phase {
+                    sequencer.check_invariants();
+                }
+            }
+            for replica in &next.replicas {
+                replica.log.check_invariants();
+            }
+        }
         (next != *state).then_some(next)
     }
 

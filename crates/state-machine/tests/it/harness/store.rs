@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use abide_state_machine::{Store, StoreError};
+use abide_state_machine::{Store, StoreError, check_invariants};
 use bytes::Bytes;
 
 /// What the stores of a test have done.
@@ -41,6 +41,16 @@ fn count(change: impl FnOnce(&mut Costs)) {
 /// A store backed by a map.
 #[derive(Default, Clone, PartialEq, Debug)]
 pub struct MapStore(pub BTreeMap<Bytes, Bytes>);
+
+impl MapStore {
+    /// Checks the invariants of the rows. This does not count as a cost.
+    pub fn check(&self) -> Result<(), String> {
+        let costs = COSTS.take();
+        let checked = check_invariants(self);
+        COSTS.set(costs);
+        checked.map(drop).map_err(|error| error.to_string())
+    }
+}
 
 impl Store for MapStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
