@@ -72,6 +72,8 @@ pub(crate) enum Failure {
     Unrecoverable { what: String },
     #[error("the recovery is not complete: {what}")]
     RecoveryPending { what: String },
+    #[error("{name} skips the recovery: a majority of the metadata servers has returned")]
+    RecoverySkipped { name: String },
     #[error("aborted: not confirmed")]
     NotConfirmed,
     #[error("cannot write to stdout: {0}")]
@@ -142,6 +144,11 @@ impl Failure {
             Self::NoChange { hint } => hint,
             Self::TimedOut { .. } => "run the same command again to continue waiting",
             Self::RecoveryPending { .. } => "run `abidectl recover` again to see the progress",
+            Self::RecoverySkipped { name } => {
+                return Some(format!(
+                    "start {name} again unless a supervisor does so, then run `abidectl status`"
+                ));
+            }
             Self::NotConfirmed => "use `--yes` to skip the confirmation",
             Self::ConfirmationMismatch
             | Self::NothingToRecover { .. }
@@ -186,6 +193,7 @@ impl Failure {
             | Self::NothingToRecover { .. }
             | Self::Unrecoverable { .. }
             | Self::RecoveryPending { .. }
+            | Self::RecoverySkipped { .. }
             | Self::Problems { .. }
             | Self::Output(_) => 1,
         }

@@ -225,7 +225,7 @@ pub enum RecoveryError {
     /// The server does not belong to a cluster.
     #[error("cannot recover the metadata: this server does not belong to a cluster")]
     NoMember,
-    /// The log has changed since the operator saw it.
+    /// A majority has changed the log since the operator saw it.
     #[error(
         "the last log entry is {actual}, not {expected}: the cluster has a leader; check its state again"
     )]

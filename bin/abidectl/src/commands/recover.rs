@@ -72,10 +72,6 @@ async fn wait_for_metadata(
     best: &MetadataHolding,
     fingerprint: u64,
 ) -> Result<(), Failure> {
-    let recovered = |survey: &MetadataSurvey| {
-        let mut servers = survey.servers.iter();
-        servers.any(|server| server.node == best.node && server.fingerprint == fingerprint)
-    };
     let deadline = Instant::now() + TIMEOUT;
     loop {
         // The connected node may be the recovered server, and the other nodes stop when they notice the recovery.
@@ -84,8 +80,11 @@ async fn wait_for_metadata(
             Ok(survivor) => survivor.survey_metadata().await,
             Err(_) => asked.survey_metadata().await,
         };
-        if surveyed.is_ok_and(|survey| recovered(&survey)) {
-            return Ok(());
+        if let Some(outcome) = surveyed
+            .ok()
+            .and_then(|survey| metadata_outcome(&survey, best, fingerprint))
+        {
+            return outcome;
         }
         if deadline < Instant::now() {
             return Err(Failure::RecoveryPending {
@@ -94,6 +93,28 @@ async fn wait_for_metadata(
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// How the recovery from `confirmed` has ended. `None` while it is pending.
+fn metadata_outcome(
+    survey: &MetadataSurvey,
+    confirmed: &MetadataHolding,
+    fingerprint: u64,
+) -> Option<Result<(), Failure>> {
+    let mut servers = survey.servers.iter();
+    let server = servers.find(|server| server.node == confirmed.node)?;
+    if server.fingerprint == fingerprint {
+        return Some(Ok(()));
+    }
+    // The server skips the recovery if an entry after the confirmed one is committed.
+    let (then, now) = (confirmed.last?, server.last?);
+    let committed = server.committed.max(server.applied);
+    let skipped = then.index < committed || (then.term < now.term && now.index <= committed);
+    skipped.then(|| {
+        Err(Failure::RecoverySkipped {
+            name: confirmed.name.clone(),
+        })
+    })
 }
 
 fn metadata_survey(survey: &MetadataSurvey, json: bool) -> String {
@@ -531,6 +552,37 @@ mod tests {
             {"address":"10.0.0.1:5122","applied":0,"committed":0,"documents":{},"fingerprint":null,"last":null,"last_term":null,"name":"","node":null,"term":0,"unreachable":"connection refused","voters":[]}
             {"address":"10.0.0.2:5122","applied":0,"committed":0,"documents":{},"fingerprint":null,"last":null,"last_term":null,"name":"","node":null,"term":0,"unreachable":"connection refused","voters":[]}
         "#]].assert_eq(&metadata_survey(&survey, true));
+    }
+
+    #[test]
+    fn a_skipped_recovery_is_reported_without_waiting() {
+        let outcome = |fingerprint, term, index, committed| {
+            let server = MetadataHolding {
+                fingerprint,
+                last: Some(LogPosition {
+                    term,
+                    node: 1,
+                    index,
+                }),
+                committed,
+                applied: 100,
+                ..survivor()
+            };
+            let survey = MetadataSurvey {
+                servers: vec![gone("10.0.0.1:5122"), server],
+                ..MetadataSurvey::default()
+            };
+            let outcome = metadata_outcome(&survey, &survivor(), 0xdef);
+            outcome.map(|outcome| outcome.map_err(|failure| failure.to_string()))
+        };
+        assert_eq!(outcome(0xdef, 5, 120, 120), Some(Ok(())));
+        assert_eq!(outcome(0xabc, 4, 118, 118), None);
+        assert_eq!(outcome(0xabc, 4, 119, 118), None);
+        assert_eq!(outcome(0xabc, 5, 119, 117), None);
+        let skipped = "node3 skips the recovery: a majority of the metadata servers has returned";
+        assert_eq!(outcome(0xabc, 4, 120, 119), Some(Err(skipped.to_owned())));
+        // A new leader has replaced the confirmed entry.
+        assert_eq!(outcome(0xabc, 5, 118, 118), Some(Err(skipped.to_owned())));
     }
 
     #[test]

@@ -66,6 +66,14 @@ impl LogPosition {
             index: id.index,
         }
     }
+
+    fn id(self) -> LogId {
+        let leader = LeaderId {
+            term: self.term,
+            node_id: self.node,
+        };
+        LogId::new(leader, self.index)
+    }
 }
 
 /// The state in the directory of one server. Available without a majority.
@@ -143,8 +151,8 @@ pub(crate) fn holdings(core: &Core) -> io::Result<Holdings> {
 }
 
 /// Orders this server to become the only voter at its next start. Returns the cluster's new
-/// fingerprint. `last` is the position that the operator confirmed. If the log has changed, now or
-/// at the next start, the order is rejected.
+/// fingerprint. `last` is the position that the operator confirmed. If a majority has committed a
+/// later entry, now or at the next start, the order is rejected.
 pub(crate) async fn order(core: &Core, last: LogPosition) -> Result<u64, RecoveryError> {
     let storage = |error: io::Error| RecoveryError::Storage(error.to_string());
     let mut identity = core.identity();
@@ -153,16 +161,17 @@ pub(crate) async fn order(core: &Core, last: LogPosition) -> Result<u64, Recover
     }
     let log = LogStore::new(Arc::clone(&core.database));
     let held = log.last().map_err(storage)?;
-    let position: LogPosition = held.map(LogPosition::of).unwrap_or_default();
-    if position != last {
+    let held = held.map(LogPosition::of).unwrap_or_default();
+    let applied = core.shared.read(|state| state.applied);
+    if held < last || majority_has_returned(&log, applied, last).map_err(storage)? {
         return Err(RecoveryError::Moved {
             expected: last.index,
-            actual: position.index,
+            actual: held.index,
         });
     }
-    let fingerprint = abide_random::bits().max(1);
+    let fingerprint = abide_clock::random::bits().max(1);
     identity.recovery = Some(pb::RecoveryOrder {
-        last: held.as_ref().map(log_id_to),
+        last: Some(log_id_to(&last.id())),
         fingerprint,
     });
     core.become_member(identity)
@@ -183,13 +192,13 @@ pub(crate) async fn execute_order(
         .map(log_id_from)
         .transpose()
         .map_err(|error| database.corrupt(error))?;
+    let ordered = ordered.map(LogPosition::of).unwrap_or_default();
     let last = log.last()?;
-    if last != ordered {
-        // A majority returned before this start, so its decisions remain valid.
+    if majority_has_returned(log, state.applied, ordered)? {
         tracing::error!(
             ?ordered,
             ?last,
-            "skipping the recovery: the log has changed since it was ordered"
+            "skipping the recovery: a majority has committed entries since it was ordered"
         );
         database.save_identity(&identity).await?;
         return Ok(identity);
@@ -241,6 +250,19 @@ pub(crate) async fn execute_order(
         "recovered the cluster from the metadata of this server"
     );
     Ok(identity)
+}
+
+/// Whether a majority has committed an entry after the `confirmed` one. Its decisions remain valid.
+///
+/// A longer log proves nothing: a leader appends entries until it notices that its followers are lost.
+fn majority_has_returned(
+    log: &LogStore,
+    applied: Option<LogId>,
+    confirmed: LogPosition,
+) -> io::Result<bool> {
+    let committed = log.committed()?.max(applied).map(LogPosition::of);
+    // A later leader can replace the confirmed entry and commit at a lower index.
+    Ok(committed.is_some_and(|entry| confirmed.index < entry.index || confirmed < entry))
 }
 
 /// The state after applying all entries of the log.

@@ -4,13 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use abide_metadata::{
-    LogPosition, PartitionEntry, PartitionTable, ProvisionSettings, RecoveryError, ServerFailure,
-    Txn,
+    CommitError, LogPosition, PartitionEntry, PartitionTable, ProvisionSettings, RecoveryError,
+    ServerFailure, Txn,
 };
 use abide_types::{Epoch, PartitionId};
 use tempfile::TempDir;
 
-use crate::cluster::{Node, Three, options, port, ports, soon, three, until};
+use crate::cluster::{Node, Three, options, port, ports, soon, three, three_with, until};
 
 const WAIT: Duration = Duration::from_secs(30);
 
@@ -190,6 +190,45 @@ async fn a_replaced_server_detects_the_recovered_cluster_and_stops() {
         panic!("unexpected failure");
     };
     assert!(said.contains("recovered without this node"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn entries_that_no_majority_committed_do_not_cancel_a_recovery() {
+    // The first server stays the leader, because it does not notice the loss during the test.
+    let mut three = three_with(|options| {
+        options.election_timeout_min = Duration::from_secs(600);
+        options.election_timeout_max = Duration::from_secs(1200);
+    })
+    .await;
+    for node in three.nodes.drain(1..) {
+        node.kill().await;
+    }
+    let leader = three.nodes.pop().unwrap();
+    let confirmed = leader.server.holdings().unwrap().last;
+    append_without_a_majority(&leader, "before the order").await;
+    let fingerprint = leader.server.order_recovery(confirmed).await.unwrap();
+    append_without_a_majority(&leader, "after the order").await;
+    leader.kill().await;
+
+    let survivor = start("n1", three.directories[0].path(), &three.addresses).await;
+    assert_eq!(survivor.server.holdings().unwrap().fingerprint, fingerprint);
+    let (client, _) = survivor.join().await;
+    soon("commit", client.commit(Txn::new().put("a", "1")))
+        .await
+        .unwrap();
+}
+
+async fn append_without_a_majority(leader: &Node, key: &str) {
+    let before = leader.server.holdings().unwrap().last;
+    let outcome = leader
+        .server
+        .commit_as_leader(Txn::new().put(key, "1"))
+        .await;
+    assert!(
+        matches!(outcome, Err(CommitError::Unknown { .. })),
+        "{outcome:?}"
+    );
+    assert!(before < leader.server.holdings().unwrap().last);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
