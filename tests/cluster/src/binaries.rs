@@ -18,6 +18,22 @@ pub(crate) fn rust_services() -> PathBuf {
     beside_the_test("conformance-services")
 }
 
+/// An official program that `scripts/bootstrap` has installed from npm, in a folder below `tests`. The start script of its
+/// package only searches for it.
+#[track_caller]
+pub fn installed_program(folder: &str, program: &str) -> PathBuf {
+    let packages = package_folder(&format!("../{folder}/node_modules/@restatedev"));
+    let entries = packages.read_dir().into_iter().flatten().flatten();
+    let mut paths = entries.map(|entry| entry.path().join("bin").join(program));
+    let Some(path) = paths.find(|path| path.is_file()) else {
+        panic!(
+            "{program} is missing in {}; run `scripts/bootstrap --tests` first",
+            packages.display()
+        );
+    };
+    path
+}
+
 /// A folder of this package.
 pub(crate) fn package_folder(relative: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(relative)

@@ -23,13 +23,17 @@ const SERVING_WITHIN: Duration = Duration::from_secs(60);
 /// How long a command of `abidectl` may wait for its effect.
 const DONE_WITHIN: Duration = Duration::from_secs(180);
 
-/// Options of a cluster.
+/// Options of a cluster. The default is that of the product.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// Additional lines at the top of every node's configuration file.
     pub config: String,
     /// Additional lines in the section `[ingress]`.
     pub ingress: String,
+    /// The value of `default-num-partitions`.
+    pub partitions: Option<u16>,
+    /// The value of `networking.failure-timeout`.
+    pub failure_timeout: Option<Duration>,
     /// The value of `default-replication`. If empty: 2 with three nodes or more, else 1.
     pub replication: String,
     /// The `location` of each node. The last one also applies to all further nodes.
@@ -40,6 +44,34 @@ pub struct Options {
     pub network: Option<Arc<Network>>,
     /// Additional environment variables of single nodes.
     pub environment: BTreeMap<usize, Vec<(String, String)>>,
+}
+
+impl Options {
+    /// The number of partitions in [`Options::small`].
+    pub const FEW_PARTITIONS: u16 = 4;
+
+    /// Options for tests that are not about failover. The cluster starts quickly, and a busy machine does not make its
+    /// nodes count as dead. A killed node is still detected at once.
+    pub fn small() -> Options {
+        Options {
+            partitions: Some(Options::FEW_PARTITIONS),
+            failure_timeout: Some(Duration::from_secs(10)),
+            ..Options::default()
+        }
+    }
+
+    /// The lines at the top of a configuration file.
+    fn top_lines(&self) -> String {
+        let mut lines = String::new();
+        if let Some(partitions) = self.partitions {
+            lines += &format!("default-num-partitions = {partitions}\n");
+        }
+        if let Some(timeout) = self.failure_timeout {
+            let millis = timeout.as_millis();
+            lines += &format!("networking.failure-timeout = \"{millis}ms\"\n");
+        }
+        lines + &self.config
+    }
 }
 
 struct Node {
@@ -295,7 +327,7 @@ impl Cluster {
              bind-port = {admin_port}\n\
              [metadata-client]\n\
              addresses = [{addresses}]\n",
-            extra = self.options.config,
+            extra = self.options.top_lines(),
             ingress = self.options.ingress,
             name = node.name,
             host = self.host(index),

@@ -26,7 +26,7 @@ mod services;
 pub mod under_load;
 
 pub use api::{Answer, Api};
-pub use binaries::{beside_the_test, server};
+pub use binaries::{beside_the_test, installed_program, server};
 pub use certificates::Certificates;
 pub use cluster::{Cluster, Leader, Options, ToolOutput};
 pub use network::Network;

@@ -5,7 +5,7 @@
 //! run, such as ids and times, are replaced with names in angle brackets.
 
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::api::Api;
-use crate::binaries::package_folder;
+use crate::binaries::installed_program;
 
 /// How long a scenario waits for a state.
 const STATE_WITHIN: Duration = Duration::from_secs(60);
@@ -227,7 +227,7 @@ impl<'a> Scenario<'a> {
     }
 
     async fn restate(&self, node: &NodeUrls, arguments: &[&str]) -> String {
-        let output = Command::new(program())
+        let output = Command::new(installed_program("cluster/cli", "restate"))
             .args(arguments)
             .env("RESTATE_ADMIN_URL", &node.admin)
             .env("RESTATE_INGRESS_URL", &node.ingress)
@@ -326,22 +326,4 @@ fn words(command: &str) -> Vec<String> {
         }
     }
     words
-}
-
-/// The path of the program. The package's start script only searches for it.
-fn program() -> PathBuf {
-    let folder = package_folder("cli/node_modules/@restatedev");
-    let found = std::fs::read_dir(&folder).ok().and_then(|entries| {
-        let programs = entries
-            .flatten()
-            .map(|entry| entry.path().join("bin/restate"));
-        let mut programs = programs.filter(|path| path.is_file());
-        programs.next()
-    });
-    found.unwrap_or_else(|| {
-        panic!(
-            "no program in {}; run `scripts/bootstrap --tests` first",
-            folder.display()
-        )
-    })
 }

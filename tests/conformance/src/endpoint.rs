@@ -119,7 +119,7 @@ pub(crate) fn node(script: &Path) -> Command {
 pub(crate) fn installed(path: &Path) {
     assert!(
         path.exists(),
-        "{} is missing; run `scripts/bootstrap --tests`, or `scripts/conformance --build` for Java and Go",
+        "{} is missing; run `scripts/bootstrap --tests` first",
         path.display()
     );
 }

@@ -13,8 +13,6 @@ pub enum Outcome {
     Passed(Duration),
     /// Does not apply, for this reason.
     Skipped(&'static str),
-    /// The server responded that it does not support this.
-    Unsupported(String),
     /// Failed with this error.
     Failed(String),
 }
@@ -93,7 +91,6 @@ impl fmt::Display for Report {
                 let mark = match cells.get(&(case, *world)) {
                     Some(Outcome::Passed(_)) => "ok",
                     Some(Outcome::Skipped(_)) => "-",
-                    Some(Outcome::Unsupported(_)) => "n/s",
                     Some(Outcome::Failed(_)) => "ERR",
                     None => "",
                 };
@@ -112,15 +109,6 @@ impl fmt::Display for Report {
         for (case, reason, language) in reasons {
             writeln!(f, "-    {case} ({language}): {reason}")?;
         }
-        for row in &self.rows {
-            if let Outcome::Unsupported(problem) = &row.outcome {
-                writeln!(
-                    f,
-                    "n/s  {} ({}, {}): {problem}",
-                    row.case, row.language, row.setting
-                )?;
-            }
-        }
         for row in self.failures() {
             if let Outcome::Failed(problem) = &row.outcome {
                 writeln!(
@@ -135,10 +123,9 @@ impl fmt::Display for Report {
         };
         writeln!(
             f,
-            "{} passed, {} failed, {} not supported, {} skipped",
+            "{} passed, {} failed, {} skipped",
             count(|outcome| matches!(outcome, Outcome::Passed(_))),
             count(|outcome| matches!(outcome, Outcome::Failed(_))),
-            count(|outcome| matches!(outcome, Outcome::Unsupported(_))),
             count(|outcome| matches!(outcome, Outcome::Skipped(_))),
         )
     }

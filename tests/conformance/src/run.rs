@@ -43,7 +43,6 @@ pub async fn run(language: Language, setting: Setting, selection: &Selection) ->
         let millis = match &outcome {
             Outcome::Passed(took) => format!("passed in {} ms", took.as_millis()),
             Outcome::Skipped(reason) => format!("skipped: {reason}"),
-            Outcome::Unsupported(problem) => format!("not supported: {problem}"),
             Outcome::Failed(problem) => format!("FAILED: {problem}"),
         };
         println!("{language}, {setting}: {}: {millis}", case.name);
@@ -99,14 +98,7 @@ async fn run_case(case: &Case, world: Arc<World>) -> Outcome {
     let abort = task.abort_handle();
     match tokio::time::timeout(CASE_WITHIN, task).await {
         Ok(Ok(())) => Outcome::Passed(started.elapsed()),
-        Ok(Err(error)) => {
-            let problem = panic_text(error);
-            if problem.contains("is not available on this node") {
-                Outcome::Unsupported(problem)
-            } else {
-                Outcome::Failed(problem)
-            }
-        }
+        Ok(Err(error)) => Outcome::Failed(panic_text(error)),
         Err(_) => {
             abort.abort();
             Outcome::Failed(format!("timed out after {} s", CASE_WITHIN.as_secs()))

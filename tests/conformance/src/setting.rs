@@ -92,12 +92,9 @@ impl Setting {
              default-retry-policy.max-interval = \"1s\"\n\
              worker.cleanup-interval = \"1s\"\n",
         );
-        let partitions = match self {
-            Setting::SinglePartition => 1,
-            _ => 4,
-        };
-        config += &format!("default-num-partitions = {partitions}\n");
+        let mut options = Options::small();
         if self == Setting::SinglePartition {
+            options.partitions = Some(1);
             config += "default-thread-pool-size = 1\n";
         }
         if self.always_suspends() {
@@ -109,10 +106,7 @@ impl Setting {
         if self == Setting::TinyTimers {
             config += "worker.num-timers-in-memory-limit = 1\n";
         }
-        Options {
-            config,
-            ..Options::default()
-        }
+        Options { config, ..options }
     }
 }
 

@@ -29,7 +29,7 @@ CHART = ROOT / "helm/abide"
 # The oldest and newest supported versions. Chart.yaml contains the oldest, too.
 KUBERNETES = ("1.27", "1.37")
 
-counts = {"passed": 0, "failed": 0, "skipped": 0}
+counts = {"passed": 0, "failed": 0}
 
 
 def tool(name):
@@ -55,16 +55,6 @@ def check(name, function, *arguments):
     else:
         counts["passed"] += 1
         print(f"ok      {name}")
-
-
-def skip(name, reason):
-    """Skips a check that this machine does not support. Fails in CI, which must run all checks."""
-    if os.environ.get("CI"):
-        counts["failed"] += 1
-        print(f"failed  {name}: {reason}")
-    else:
-        counts["skipped"] += 1
-        print(f"skipped {name}: {reason}")
 
 
 # --- Docker and compose ------------------------------------------------------------------------------------------
@@ -159,11 +149,10 @@ def configuration(text, server):
         tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise Invalid(f"abide.toml: {error}") from error
-    if server:
-        with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
-            file.write(text)
-            file.flush()
-            run([server, "--config-file", file.name, "--dump-config"], env={})
+    with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
+        file.write(text)
+        file.flush()
+        run([server, "--config-file", file.name, "--dump-config"], env={})
 
 
 def documents(text):
@@ -255,7 +244,7 @@ def rejects(path, server):
 
 def main():
     arguments = argparse.ArgumentParser(description=__doc__)
-    arguments.add_argument("--server", help="path of abide-server, which checks the configuration files")
+    arguments.add_argument("--server", required=True, help="path of abide-server, which checks the configuration files")
     server = arguments.parse_args().server
 
     check("deploy/docker/Dockerfile", dockerfile, ROOT / "deploy/docker/Dockerfile")
@@ -263,13 +252,7 @@ def main():
     for path in sorted((ROOT / "deploy/compose").glob("*.yaml")):
         check(f"deploy/compose/{path.name}", compose, path)
     check("deploy/nginx", nginx, ROOT / "deploy/nginx")
-    has_systemd = shutil.which("systemd-analyze") is not None
-    if has_systemd:
-        check("deploy/systemd/abide.service", unit, ROOT / "deploy/systemd/abide.service")
-    else:
-        skip("deploy/systemd/abide.service", "systemd-analyze is not installed")
-    if not server:
-        skip("configuration files with abide-server", "abide-server is not built")
+    check("deploy/systemd/abide.service", unit, ROOT / "deploy/systemd/abide.service")
     check("deploy/config/abide.toml", configuration, (ROOT / "deploy/config/abide.toml").read_text(), server)
     check("k8s", lambda: kubernetes(plain_manifests(), server))
     check("helm/abide, lint", lint)
@@ -277,12 +260,9 @@ def main():
         check(f"helm/abide, {path.stem}", value_set, path, server)
     check("k8s and helm/abide are equal", equals_the_chart, server)
     for path in sorted((HERE / "broken").iterdir()):
-        if path.suffix == ".service" and not has_systemd:
-            skip(f"rejects {path.name}", "systemd-analyze is not installed")
-        else:
-            check(f"rejects {path.name}", rejects, path, server)
+        check(f"rejects {path.name}", rejects, path, server)
 
-    print("{passed} passed, {failed} failed, {skipped} skipped".format(**counts))
+    print("{passed} passed, {failed} failed".format(**counts))
     return 1 if counts["failed"] else 0
 
 

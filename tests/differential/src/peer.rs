@@ -1,4 +1,4 @@
-//! Another server with the same protocols, in its own process. The user provides its program.
+//! Another server with the same protocols, in its own process.
 
 use std::fs;
 use std::path::Path;

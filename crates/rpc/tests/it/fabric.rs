@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use abide_rpc::{
     CallError, Fabric, FabricOptions, Handler, Identity, Peer, PeerState, Reply, SendError,
@@ -62,7 +62,8 @@ struct Node {
 fn options() -> FabricOptions {
     FabricOptions {
         heartbeat_interval: Duration::from_millis(20),
-        silence_timeout: Duration::from_secs(2),
+        // Longer than any test, so that a failure has to be detected without it.
+        silence_timeout: Duration::from_secs(3600),
         ..FabricOptions::default()
     }
 }
@@ -303,16 +304,11 @@ async fn calls_to_a_killed_peer_fail_immediately() {
             .await
     });
     two.next().await;
-    let killed = Instant::now();
     two.kill().await;
     assert_eq!(soon(call).await.unwrap(), Err(CallError::Broken));
     let state = one.until(2, |state| state.refused).await;
     assert!(!state.connected);
     assert!(state.last_heard.is_some());
-    assert!(
-        killed.elapsed() < Duration::from_secs(1),
-        "detected before the silence timeout"
-    );
     assert_eq!(one.send(2, "late"), Err(SendError::Unreachable));
 }
 
@@ -404,7 +400,6 @@ async fn a_removed_peer_is_disconnected() {
 async fn the_queue_of_a_peer_that_does_not_read_is_bounded() {
     let narrow = FabricOptions {
         queue_bytes_max: 1024 * 1024,
-        silence_timeout: Duration::from_secs(60),
         ..options()
     };
     let one = Node::start_with(identity(1, 1), narrow, "127.0.0.1:0").await;
@@ -506,8 +501,13 @@ async fn a_silent_connection_is_closed_but_an_idle_one_is_kept() {
     peers.mark_unchanged();
     let change = timeout(Duration::from_millis(500), peers.changed()).await;
     assert!(change.is_err(), "{:?}", peers.borrow());
-    let heard = three.fabric.last_heard(NodeId(4)).unwrap();
-    assert!(heard.elapsed() < Duration::from_millis(400));
+    let heard = three.fabric.last_heard(NodeId(4));
+    soon(async {
+        while three.fabric.last_heard(NodeId(4)) == heard {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    })
+    .await;
     assert!(
         four.fabric.last_heard(NodeId(3)).is_some(),
         "pings count as data"

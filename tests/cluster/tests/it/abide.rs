@@ -95,7 +95,7 @@ impl Abide {
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_work_on_a_cluster() {
     let services = Services::start(Language::Rust).await;
-    let mut cluster = Cluster::start(3, Options::default()).await;
+    let mut cluster = Cluster::start(3, Options::small()).await;
     // The nodes are equal, so the two APIs can be on different ones.
     let abide = Abide {
         admin: cluster.admin(0),

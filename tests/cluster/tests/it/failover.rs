@@ -6,16 +6,24 @@ use std::env;
 
 use abide_test_cluster::Options;
 use abide_test_cluster::under_load::{LONGER_THAN_THE_FAILURE_TIMEOUT, UnderLoad};
-use tokio::sync::Mutex;
 
-/// One drill at a time, because tests share few cores.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_leader_loses_no_operation_and_applies_none_twice() {
+    let options = Options {
+        partitions: Some(Options::FEW_PARTITIONS),
+        ..Options::default()
+    };
+    kill_nodes(2, options).await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_nodes_lose_no_operation_and_apply_none_twice() {
-    let _turn = ONE_AT_A_TIME.lock().await;
-    let rounds: usize = env::var("ABIDE_DRILL_ROUNDS").map_or(8, |text| text.parse().unwrap());
-    let mut drill = UnderLoad::start(Options::default()).await;
+    let rounds = env::var("ABIDE_DRILL_ROUNDS").map_or(8, |text| text.parse().unwrap());
+    kill_nodes(rounds, Options::default()).await;
+}
+
+async fn kill_nodes(rounds: usize, options: Options) {
+    let mut drill = UnderLoad::start(options).await;
     for round in 0..rounds {
         let leader = drill.cluster.leader_of(drill.partition).await.node;
         let (what, victims) = match round % 4 {
@@ -35,7 +43,6 @@ async fn killed_nodes_lose_no_operation_and_apply_none_twice() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_leader_is_fenced() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let mut drill = UnderLoad::start(Options::default()).await;
     let before = drill.cluster.leader_of(drill.partition).await;
 
@@ -58,7 +65,6 @@ async fn a_paused_leader_is_fenced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_metadata_leader_is_replaced() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let mut drill = UnderLoad::start(Options::default()).await;
     let paused = drill.cluster.metadata_leader().await;
     let led = drill.cluster.leader_of(drill.partition).await;
@@ -81,7 +87,6 @@ async fn a_paused_metadata_leader_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_planned_stop_causes_no_errors_at_other_nodes() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let mut drill = UnderLoad::start(Options::default()).await;
     for node in 0..3 {
         drill.clients.expect_down(node);

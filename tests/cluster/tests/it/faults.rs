@@ -1,7 +1,6 @@
 //! Breaks networks, clocks and disks under steady load.
 //!
-//! A test that needs root privileges, network namespaces, loop devices or libfaketime prints that it is skipped if they
-//! are missing.
+//! The tests need root privileges, network namespaces, loop devices and libfaketime.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,21 +11,11 @@ use abide_test_cluster::disk::SmallDisk;
 use abide_test_cluster::under_load::{LONGER_THAN_THE_FAILURE_TIMEOUT, UnderLoad};
 use abide_test_cluster::{Cluster, Network, Options};
 use http::Method;
-use tokio::sync::Mutex;
 
-/// One drill at a time, because tests share few cores.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 const WITHIN: Duration = Duration::from_secs(120);
 
-/// A network for three nodes. `None` if this machine does not support it.
-fn network() -> Option<Arc<Network>> {
-    match Network::try_new(3) {
-        Ok(network) => Some(Arc::new(network)),
-        Err(reason) => {
-            println!("skipped: cannot create network namespaces: {reason}");
-            None
-        }
-    }
+fn network() -> Arc<Network> {
+    Arc::new(Network::try_new(3).expect("create network namespaces, which needs root privileges"))
 }
 
 async fn start(network: &Arc<Network>) -> UnderLoad {
@@ -69,8 +58,7 @@ fn others(node: usize) -> Vec<usize> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_isolated_leader_is_replaced_and_rejoins() {
-    let _turn = ONE_AT_A_TIME.lock().await;
-    let Some(network) = network() else { return };
+    let network = network();
     let mut load = start(&network).await;
     let victim = load.cluster.leader_of(load.partition).await.node;
     let what = "an isolated leader";
@@ -93,8 +81,7 @@ async fn an_isolated_leader_is_replaced_and_rejoins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_can_only_send_or_only_receive_is_replaced() {
-    let _turn = ONE_AT_A_TIME.lock().await;
-    let Some(network) = network() else { return };
+    let network = network();
     let mut load = start(&network).await;
     let victim = load.cluster.leader_of(load.partition).await.node;
     let what = "a leader that cannot send";
@@ -119,8 +106,7 @@ async fn a_leader_that_can_only_send_or_only_receive_is_replaced() {
 /// Only clients of the third node reach all leaders.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_connected_only_through_a_third_stay_consistent() {
-    let _turn = ONE_AT_A_TIME.lock().await;
-    let Some(network) = network() else { return };
+    let network = network();
     let mut load = start(&network).await;
     let controller = load.cluster.metadata_leader().await;
     for middle in [controller, (controller + 1) % 3] {
@@ -148,11 +134,7 @@ fn libfaketime() -> Option<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn timers_fire_once_despite_wrong_clocks() {
-    let _turn = ONE_AT_A_TIME.lock().await;
-    let Some(library) = libfaketime() else {
-        println!("skipped: libfaketime is not installed");
-        return;
-    };
+    let library = libfaketime().expect("libfaketime is missing; run `scripts/bootstrap faults`");
     let shifted_clock = |by: &str| {
         vec![
             ("LD_PRELOAD".to_owned(), library.display().to_string()),
@@ -213,19 +195,13 @@ async fn timers_fire_once_despite_wrong_clocks() {
 async fn a_node_rejects_appends_before_its_disk_is_full_and_recovers() {
     const VICTIM: usize = 2;
     const MIB: u64 = 1 << 20;
-    let _turn = ONE_AT_A_TIME.lock().await;
     let options = Options {
         config: "log-server.min-free-space = \"128MiB\"".to_owned(),
         ..Options::default()
     };
     let cluster = Cluster::prepare(3, options);
-    let disk = match SmallDisk::try_mount(&cluster.data(VICTIM), 1024 * MIB) {
-        Ok(disk) => disk,
-        Err(reason) => {
-            println!("skipped: cannot mount a disk: {reason}");
-            return;
-        }
-    };
+    let disk = SmallDisk::try_mount(&cluster.data(VICTIM), 1024 * MIB)
+        .expect("mount a disk, which needs root privileges and a loop device");
     let mut load = UnderLoad::of(cluster).await;
     disk.fill(64 * MIB).unwrap();
     wait_until_logged(&load.cluster, VICTIM, "disk nearly full; rejecting appends").await;

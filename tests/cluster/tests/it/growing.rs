@@ -6,10 +6,6 @@ use std::time::Duration;
 use abide_test_cluster::under_load::{Load, UnderLoad, wait_until_known};
 use abide_test_cluster::{Cluster, Options};
 use serde_json::Value;
-use tokio::sync::Mutex;
-
-/// One drill at a time, because tests share few cores.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 /// Few partitions, so that replicas move quickly.
 const PARTITIONS: &str = "default-num-partitions = 6";
@@ -47,7 +43,6 @@ fn set(names: &[&str]) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_grows_to_three_replicas() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let options = Options {
         config: PARTITIONS.to_owned(),
         replication: "1".to_owned(),
@@ -83,7 +78,6 @@ async fn a_single_node_grows_to_three_replicas() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn five_nodes_shrink_to_three() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let options = Options {
         config: PARTITIONS.to_owned(),
         replication: "2".to_owned(),
@@ -136,7 +130,6 @@ async fn wait_for_exit(cluster: &mut Cluster, node: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_an_empty_disk_replaces_its_former_self() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let options = Options {
         config: PARTITIONS.to_owned(),
         replication: "2".to_owned(),
@@ -170,7 +163,6 @@ async fn a_node_with_an_empty_disk_replaces_its_former_self() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_spread_over_zones_and_leaders_stay_pinned() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let locations = ["eu.a", "eu.a", "eu.a", "eu.b"];
     let options = Options {
         config: PARTITIONS.to_owned(),

@@ -11,7 +11,7 @@ use abide_test_cluster::scripted::{
     CALL, END, ERROR, Ending, INPUT, OUTPUT, PROPOSE_RUN, SET_STATE, SLEEP, START, SUSPENSION,
     Script, ScriptedEndpoint, frame, frame_of_length, output, put_bytes_field,
 };
-use abide_test_cluster::{Api, Cluster, Options};
+use abide_test_cluster::{Cluster, Options};
 use bytes::{Bytes, BytesMut};
 use serde_json::json;
 
@@ -186,7 +186,7 @@ async fn a_hostile_endpoint_harms_only_its_own_invocations() {
     let scripts = scripts();
     let names: Vec<String> = scripts.keys().cloned().collect();
     let endpoint = ScriptedEndpoint::start("Hostile", scripts).await.unwrap();
-    let mut cluster = Cluster::start(3, Options::default()).await;
+    let mut cluster = Cluster::start(3, Options::small()).await;
     cluster.register(&endpoint.uri()).await;
     wait_until_good_answers(&cluster).await;
 
@@ -220,25 +220,13 @@ async fn a_hostile_endpoint_harms_only_its_own_invocations() {
 #[tokio::test(flavor = "multi_thread")]
 async fn frames_after_the_end_are_ignored() {
     let endpoint = ScriptedEndpoint::start("Hostile", scripts()).await.unwrap();
-    let mut cluster = Cluster::start(1, Options::default()).await;
+    let mut cluster = Cluster::start(1, Options::small()).await;
     cluster.register(&endpoint.uri()).await;
     wait_until_good_answers(&cluster).await;
-    let api = Api::new(Duration::from_secs(5));
+    let target = "Hostile/frames_after_end";
     for _ in 0..20 {
-        let url = format!("{}/Hostile/frames_after_end", cluster.ingress(0));
-        let answer = api
-            .request(
-                http::Method::POST,
-                &url,
-                &[("content-type", "application/json")],
-                "1",
-            )
-            .await;
-        // The server may also reject the whole stream. It then retries until the client times out.
-        match answer {
-            Ok(answer) => assert_eq!(answer.expect_success(), json!("first")),
-            Err(error) => assert!(error.is_timeout(), "{error}"),
-        }
+        let answer = cluster.call(0, target, &json!(1)).await;
+        assert_eq!(answer.expect_success(), json!("first"));
     }
     cluster.assert_healthy();
 }

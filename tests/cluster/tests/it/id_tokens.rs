@@ -91,7 +91,7 @@ async fn start(variables: &[(&str, &str)]) -> Cluster {
     let variables = variables.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     let options = Options {
         environment: BTreeMap::from([(0, variables.collect())]),
-        ..Options::default()
+        ..Options::small()
     };
     Cluster::start(1, options).await
 }

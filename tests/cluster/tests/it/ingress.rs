@@ -12,7 +12,7 @@ async fn responses_are_those_that_clients_expect() {
     let services = Services::start(Language::Ingress).await;
     let options = Options {
         config: "networking.message-size-limit = \"1 MiB\"".to_owned(),
-        ..Options::default()
+        ..Options::small()
     };
     let mut cluster = Cluster::start(1, options).await;
     cluster.register(&services.uri()).await;

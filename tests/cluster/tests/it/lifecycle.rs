@@ -15,7 +15,7 @@ async fn start(then: &str) -> (Cluster, Services) {
         1,
         Options {
             config: policy,
-            ..Options::default()
+            ..Options::small()
         },
     )
     .await;

@@ -84,7 +84,7 @@ struct World {
 }
 
 async fn world(nodes: usize) -> World {
-    world_with(nodes, Options::default()).await
+    world_with(nodes, Options::small()).await
 }
 
 async fn world_with(nodes: usize, options: Options) -> World {
@@ -146,7 +146,8 @@ impl World {
 
     async fn wait_until_leaders_know_rules(&self) {
         let partitions = "select count(distinct partition_id) as found from partition_state where applied_rule_book_version > 0";
-        self.wait_for_count(partitions, 24).await;
+        let all = Options::FEW_PARTITIONS.into();
+        self.wait_for_count(partitions, all).await;
     }
 
     /// The result of a query that returns one number.
@@ -334,7 +335,7 @@ async fn a_paused_service_starts_nothing_until_it_is_resumed() {
 async fn each_client_has_a_limit_of_its_own_in_all_partitions() {
     let options = Options {
         config: "access.mode = \"watch\"\n".to_owned(),
-        ..Options::default()
+        ..Options::small()
     };
     let mut world = world_with(3, options).await;
     let clients = [world.client("shop").await, world.client("app").await];

@@ -25,7 +25,7 @@ async fn start() -> (Cluster, Services) {
     let options = Options {
         config: config.to_owned(),
         environment: BTreeMap::from([(0, variables.into())]),
-        ..Options::default()
+        ..Options::small()
     };
     let cluster = Cluster::start(1, options).await;
     cluster.register(&services.uri()).await;

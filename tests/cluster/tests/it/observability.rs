@@ -54,7 +54,7 @@ async fn exposed(cluster: &Cluster, node: usize) -> Exposition {
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_are_documented_and_expressions_use_only_existing_ones() {
     let services = Services::start(Language::Rust).await;
-    let mut cluster = Cluster::start(3, Options::default()).await;
+    let mut cluster = Cluster::start(3, Options::small()).await;
     cluster.register(&services.uri()).await;
     let sql = "select name from sys_service where ty = 'virtual_object'";
     let object = lines(&cluster.tool(0, &["sql", "--json", sql]).await)[0]["name"].clone();
@@ -75,7 +75,7 @@ async fn metrics_are_documented_and_expressions_use_only_existing_ones() {
     let found = expressions();
     assert!(found.len() > 100, "{} expressions", found.len());
     for (place, expression) in &found {
-        let problems = metrics::check(expression, &page);
+        let problems = crate::metrics::check(expression, &page);
         assert!(
             problems.is_empty(),
             "{place}: {expression}\n{}",
@@ -87,7 +87,7 @@ async fn metrics_are_documented_and_expressions_use_only_existing_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
-    let mut cluster = Cluster::start(3, Options::default()).await;
+    let mut cluster = Cluster::start(3, Options::small()).await;
     let status = async |cluster: &Cluster| cluster.tool(0, &["status", "--json"]).await;
     let healthy = eventually(
         "healthy",
@@ -200,7 +200,7 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
         3,
         Options {
             config: "log-format = \"json\"\nlog-filter = \"warn,abide=info\"".to_owned(),
-            ..Options::default()
+            ..Options::small()
         },
     )
     .await;

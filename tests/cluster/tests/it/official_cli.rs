@@ -6,10 +6,6 @@
 use abide_test_cluster::official_cli::{NodeUrls, Scenario};
 use abide_test_cluster::{Cluster, Language, Options, Services};
 use expect_test::{ExpectFile, expect_file};
-use tokio::sync::Mutex;
-
-/// One cluster at a time, because tests share few cores.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registration_settings_and_subscriptions() {
@@ -30,7 +26,6 @@ async fn rules_and_queues() {
 }
 
 async fn run(script: &str, expected: ExpectFile) {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let services = Services::start(Language::Rust).await;
     let home = tempfile::tempdir().unwrap();
     if let Ok(server) = std::env::var("ABIDE_TEST_CLI_SERVER") {
@@ -43,7 +38,7 @@ async fn run(script: &str, expected: ExpectFile) {
         expected.assert_eq(&scenario.run(script).await);
         return;
     }
-    let mut cluster = Cluster::start(3, Options::default()).await;
+    let mut cluster = Cluster::start(3, Options::small()).await;
     let nodes = (0..cluster.len()).map(|node| NodeUrls {
         admin: cluster.admin(node),
         ingress: cluster.ingress(node),

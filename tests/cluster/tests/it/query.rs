@@ -42,7 +42,7 @@ async fn rows_in_time(cluster: &Cluster, node: usize, text: &str, count: usize) 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_returns_the_rows_of_all_partitions() {
     let services = Services::start(Language::Rust).await;
-    let mut cluster = Cluster::start(3, Options::default()).await;
+    let mut cluster = Cluster::start(3, Options::small()).await;
     cluster.register(&services.uri()).await;
     let registered = rows(&cluster, 0, "", "select name, ty from sys_service").await;
     let named = |ty: &str| {

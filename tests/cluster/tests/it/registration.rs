@@ -13,7 +13,7 @@ const REGISTRATIONS: usize = 50;
 #[tokio::test(flavor = "multi_thread")]
 async fn each_node_finds_a_service_at_once_after_its_registration() {
     let services = Services::start(Language::Rust).await;
-    let mut cluster = Cluster::start(3, Options::default()).await;
+    let mut cluster = Cluster::start(3, Options::small()).await;
     for round in 0..REGISTRATIONS {
         let registered = cluster.register(&services.uri()).await;
         let calls = (0..3).map(|node| {

@@ -48,7 +48,7 @@ async fn found(cluster: &Cluster, node: usize, service: &str) -> Vec<String> {
 
 /// Starts three nodes and registers an instance as soon as the registry is enabled.
 async fn start() -> Cluster {
-    let cluster = Cluster::start(3, Options::default()).await;
+    let cluster = Cluster::start(3, Options::small()).await;
     let deadline = Instant::now() + WITHIN;
     while register(&cluster, "payments", "silent").await != StatusCode::CREATED {
         assert!(Instant::now() < deadline, "the registry is not enabled");

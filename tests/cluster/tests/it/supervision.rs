@@ -1,7 +1,7 @@
 //! Freezes the disk of a node. The node stops with an error that names the cause, others take over, and `abidectl status`
 //! shows the reason.
 //!
-//! This test needs root privileges and a loop device. It prints that it is skipped if these are missing.
+//! This test needs root privileges and a loop device.
 
 use std::time::{Duration, Instant};
 
@@ -37,13 +37,8 @@ async fn wait_until_reported(cluster: &Cluster, text: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_disk_hangs_stops_with_the_reason_and_others_take_over() {
     let cluster = Cluster::prepare(3, Options::default());
-    let disk = match SmallDisk::try_mount(&cluster.data(VICTIM), DISK_BYTES) {
-        Ok(disk) => disk,
-        Err(reason) => {
-            println!("skipped: cannot mount a disk: {reason}");
-            return;
-        }
-    };
+    let disk = SmallDisk::try_mount(&cluster.data(VICTIM), DISK_BYTES)
+        .expect("mount a disk, which needs root privileges and a loop device");
     let mut load = UnderLoad::of(cluster).await;
     load.clients.expect_down(VICTIM);
     disk.freeze().unwrap();

@@ -36,7 +36,7 @@ struct Secured {
 
 impl Secured {
     async fn start(modes: Modes) -> Self {
-        let cluster = Cluster::prepare(NODES, Options::default());
+        let cluster = Cluster::prepare(NODES, Options::small());
         let certificates = Certificates::create(&cluster).await;
         let mut secured = Self {
             cluster,
@@ -136,6 +136,25 @@ async fn wait_for(what: &str, is_met: impl AsyncFn() -> bool) {
     };
     let met = tokio::time::timeout(CONVERGED_WITHIN, met).await;
     met.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_protected_cluster_serves_only_clients_with_tls_and_a_token() {
+    let mut secured = Secured::start(BOTH).await;
+    for node in 0..NODES {
+        secured.cluster.kill(node);
+        secured.set_modes(node, PROTECTED);
+    }
+    for node in 0..NODES {
+        secured.cluster.start_node(node);
+    }
+    secured.has_tls = true;
+    secured.wait_until_healthy().await;
+    let users = secured.start_users("https");
+    users.wait_for_progress("with protection").await;
+    expect_protection(&secured).await;
+    users.stop_and_audit().await;
+    secured.cluster.assert_healthy();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -122,7 +122,7 @@ async fn a_trace_connects_a_request_with_the_calls_of_its_handler() {
     let (receiver, spans) = receiver().await;
     let options = Options {
         config: format!("tracing-endpoint = \"{receiver}\"\n"),
-        ..Options::default()
+        ..Options::small()
     };
     let cluster = Cluster::start(3, options).await;
     cluster.register(&endpoint().await).await;

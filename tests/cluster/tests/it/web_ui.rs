@@ -8,20 +8,25 @@ use std::process::Command;
 use abide_test_cluster::{node, server};
 
 #[test]
+fn users_register_their_first_services_in_a_browser() {
+    run_scenarios("test/cluster/first-steps.mjs");
+}
+
+#[test]
 fn users_find_and_repair_invocations_in_a_browser() {
-    let Some(browser) = chromium() else {
-        assert!(std::env::var_os("CI").is_none(), "Chromium is missing");
-        eprintln!("Chromium is not installed, so the web UI was not tested");
-        return;
-    };
+    run_scenarios("test/cluster/scenarios.mjs");
+}
+
+fn run_scenarios(file: &str) {
+    let browser = chromium().expect("Chromium is missing; run `scripts/bootstrap browser`");
     let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/ui/web");
     assert!(
         web.join("node_modules").exists(),
-        "the packages of the web UI are missing; run `scripts/bootstrap --tests` first"
+        "the packages of the web UI are missing; run `scripts/bootstrap browser` first"
     );
     // Not in a process group of its own: if this test is stopped, its nodes and its browser are, too.
     let status = Command::new(node())
-        .args(["--test-reporter=spec", "test/cluster/scenarios.mjs"])
+        .args(["--test-reporter=spec", file])
         .current_dir(web)
         .env("CHROMIUM", browser)
         .env("ABIDE_TEST_SERVER", server())

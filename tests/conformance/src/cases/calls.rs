@@ -102,12 +102,22 @@ async fn call_once(world: &World) {
 
 async fn delayed(world: &World) {
     let key = world.key();
-    let delay = Duration::from_millis(3000);
+    let send = |delay: Duration| {
+        let request = json!({
+            "service": "Counter", "key": key, "handler": "add", "message": "1", "delayMs": delay.as_millis(),
+        });
+        world.call("Relay/send", request)
+    };
+    // The later calls would time out if they waited for this one.
+    let first = text(&send(Duration::from_secs(3600)).await.expect_success());
+    world
+        .eventually("the first call is scheduled", || async {
+            world.status(&first).await == "scheduled"
+        })
+        .await;
+    let delay = Duration::from_secs(1);
     let from = Instant::now();
-    let request = json!({
-        "service": "Counter", "key": key, "handler": "add", "message": "1", "delayMs": delay.as_millis(),
-    });
-    let sends = (0..10).map(|_| world.call("Relay/send", request.clone()));
+    let sends = (0..10).map(|_| send(delay));
     for answer in futures::future::join_all(sends).await {
         answer.expect_success();
     }
@@ -121,11 +131,8 @@ async fn delayed(world: &World) {
         from.elapsed() >= delay,
         "a call ran before its delay had passed"
     );
-    // In sequence, the calls would take ten delays.
-    assert!(
-        from.elapsed() < 8 * delay,
-        "the calls waited for each other"
-    );
+    assert_eq!(world.status(&first).await, "scheduled");
+    world.operate(&first, "kill").await.expect_success();
 }
 
 async fn order_send_call_call(world: &World) {

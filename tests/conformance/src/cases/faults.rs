@@ -175,7 +175,7 @@ async fn identity(world: &World) {
         1,
         Options {
             config,
-            ..Options::default()
+            ..Options::small()
         },
     )
     .await;

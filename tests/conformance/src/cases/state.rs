@@ -1,7 +1,5 @@
 //! State of virtual objects.
 
-use std::time::{Duration, Instant};
-
 use http::Method;
 use serde_json::{Value, json};
 
@@ -125,15 +123,16 @@ async fn one_writer(world: &World) {
 
 async fn readers(world: &World) {
     let key = world.key();
-    let slow = json!({"amount": 1, "ms": 4000});
+    let slow = json!({"amount": 1, "ms": 3_600_000});
     let writer = world.send(&format!("Counter/{key}/slowAdd"), slow).await;
-    let from = Instant::now();
+    let holds_the_key = || async {
+        let status = world.status(&writer).await;
+        status == "running" || status == "suspended"
+    };
+    world.eventually("the writer started", holds_the_key).await;
+    // A reader that waited for the writer would time out.
     assert_eq!(world.ask(&format!("Counter/{key}/get")).await, json!(0));
-    assert!(
-        from.elapsed() < Duration::from_millis(3900),
-        "a reader waited for a writer"
-    );
-    assert_eq!(world.result(&writer).await.expect_success()["after"], 1);
+    world.operate(&writer, "kill").await.expect_success();
 }
 
 async fn odd_keys(world: &World) {

@@ -44,15 +44,11 @@ async fn many(world: &World) {
 async fn disorder(world: &World) {
     let long = world.send("Basics/nap", json!(3_600_000)).await;
     let later = world.send("Basics/nap", json!(2_000)).await;
-    let from = Instant::now();
+    // These would time out if they waited for the long one.
     let short = (0..10).map(|index| world.call("Basics/nap", json!(500 - index * 20)));
     for answer in futures::future::join_all(short).await {
         answer.expect_success();
     }
-    assert!(
-        from.elapsed() < Duration::from_secs(8),
-        "short sleeps waited for a long one"
-    );
     world.result(&later).await.expect_success();
     world.operate(&long, "kill").await.expect_success();
 }

@@ -1,10 +1,6 @@
 //! A subset of the conformance tests. `scripts/conformance` runs all of them.
 
 use abide_conformance::{Language, Selection, Setting, run};
-use tokio::sync::Mutex;
-
-/// One cluster at a time, because tests share few cores.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 /// One case for each part of the protocol, for SDKs whose complete run takes too long.
 const DECISIVE: [&str; 8] = [
@@ -23,11 +19,15 @@ async fn assert_conformance(language: Language, setting: Setting) {
 }
 
 async fn assert_cases(language: Language, setting: Setting, names: &[&str]) {
-    let _turn = ONE_AT_A_TIME.lock().await;
-    let names = names.iter().copied().map(str::to_owned).collect();
-    run(language, setting, &Selection { names })
-        .await
-        .assert_passed();
+    let selection = Selection {
+        names: names.iter().copied().map(str::to_owned).collect(),
+    };
+    let report = run(language, setting, &selection).await;
+    report.assert_passed();
+    for name in names {
+        let ran = report.rows.iter().any(|row| row.case.contains(name));
+        assert!(ran, "no case is named '{name}'");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,6 +38,11 @@ async fn typescript_services_conform() {
 #[tokio::test(flavor = "multi_thread")]
 async fn typescript_services_conform_on_three_nodes_with_immediate_suspension() {
     assert_conformance(Language::TypeScript, Setting::ThreeNodesAlwaysSuspending).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn go_services_conform() {
+    assert_conformance(Language::Go, Setting::Default).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

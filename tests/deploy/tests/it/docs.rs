@@ -27,11 +27,23 @@ const RUN: [&str; 11] = [
 ];
 
 #[tokio::test]
+async fn the_quickstart_prints_what_it_shows() {
+    let run = run_pages(&["docs/quickstart.md"]).await;
+    assert!(run > 10, "ran only {run} commands");
+}
+
+#[tokio::test]
 async fn commands_print_what_the_pages_show() {
+    let run = run_pages(&RUN).await;
+    assert!(run > 30, "ran only {run} commands");
+}
+
+/// Returns how many commands ran.
+async fn run_pages(names: &[&str]) -> usize {
     let root = root();
     let session = Session::new(&root).unwrap();
     let mut run = 0;
-    for name in RUN {
+    for name in names {
         session.turn_page();
         for block in Page::read(&root, name).blocks {
             for command in &block.commands {
@@ -48,8 +60,7 @@ async fn commands_print_what_the_pages_show() {
             }
         }
     }
-    println!("ran {run} commands");
-    assert!(run > 30, "ran only {run} commands");
+    run
 }
 
 #[test]

@@ -71,7 +71,7 @@ fn resident_bytes(cluster: &Cluster) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_survives_random_bytes_on_every_port() {
-    let mut cluster = Cluster::start(1, Options::default()).await;
+    let mut cluster = Cluster::start(1, Options::small()).await;
     let before = resident_bytes(&cluster);
     let mut random = StdRng::seed_from_u64(SEED);
     let without_scheme = |url: String| url.replace("http://", "");
@@ -191,7 +191,7 @@ fn statement(random: &mut StdRng, number: usize) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_responds_to_any_sql() {
-    let mut cluster = Cluster::start(1, Options::default()).await;
+    let mut cluster = Cluster::start(1, Options::small()).await;
     let before = resident_bytes(&cluster);
     let mut random = StdRng::seed_from_u64(SEED);
     let url = format!("{}/query", cluster.admin(0));

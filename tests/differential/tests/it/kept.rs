@@ -46,7 +46,7 @@ async fn world(nodes: usize, config: &str) -> (Cluster, World) {
     let uri = interpreter::serve(ledger.clone()).await.unwrap();
     let options = Options {
         config: config.to_owned(),
-        ..Options::default()
+        ..Options::small()
     };
     let cluster = Cluster::start(nodes, options).await;
     let world = World::new(

@@ -1,11 +1,9 @@
 //! Runs the commands of `docs/moving-from-restate.md`: a service moves from another server to Abide.
-//!
-//! `ABIDE_PEER_SERVER` is the program of the other server. Without it, the test does nothing.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use abide_test_cluster::drill::{self, Ledger};
-use abide_test_cluster::{Answer, Cluster, Options};
+use abide_test_cluster::{Answer, Cluster, Options, installed_program};
 use abide_test_deploy::{Command, Page, differs};
 use abide_test_differential::peer::Peer;
 use serde_json::json;
@@ -34,12 +32,8 @@ async fn run(command: &Command, replaced: &[(&str, String)]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_virtual_object_moves_from_restate_and_back() {
-    let Some(program) = std::env::var_os("ABIDE_PEER_SERVER").map(PathBuf::from) else {
-        println!("skipped: ABIDE_PEER_SERVER is not set");
-        return;
-    };
-    let peer = Peer::start(&program).await;
-    let cluster = Cluster::start(1, Options::default()).await;
+    let peer = Peer::start(&installed_program("differential/peer", "restate-server")).await;
+    let cluster = Cluster::start(1, Options::small()).await;
     let uri = drill::serve(Ledger::default()).await.unwrap();
     let api = cluster.api();
     let deployments = format!("{}/deployments", peer.admin());

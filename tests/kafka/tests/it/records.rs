@@ -10,12 +10,8 @@ use abide_test_kafka::{
     Broker, Endpoint, IdentityProvider, PASSWORD, Producer, Received, Record, USER,
 };
 use serde_json::json;
-use tokio::sync::Mutex;
 
 const WITHIN: Duration = Duration::from_secs(60);
-
-/// One broker and cluster at a time, because tests share few cores.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 
 /// Waits until `count` records with this value were received. Panics if there are more.
 async fn wait_for(endpoint: &Endpoint, body: &str, count: usize) -> Vec<Received> {
@@ -80,7 +76,6 @@ async fn metric(cluster: &Cluster, name: &str, topic: &str, partition: i32) -> O
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_become_invocations_of_every_kind_of_handler() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let (one, other, endpoint) = tokio::join!(Broker::start(), Broker::start(), Endpoint::start());
     one.create_topic("orders", 2).await;
     other.create_topic("letters", 1).await;
@@ -89,7 +84,7 @@ async fn records_become_invocations_of_every_kind_of_handler() {
             "kafka-clusters = [{{ name = \"fixed\", brokers = [\"{}\"] }}]",
             other.address()
         ),
-        ..Options::default()
+        ..Options::small()
     };
     let cluster = Cluster::start(1, config).await;
     cluster.register(&endpoint.uri()).await;
@@ -194,10 +189,9 @@ async fn records_become_invocations_of_every_kind_of_handler() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_with_tls_and_scram_requires_the_right_password() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let (broker, endpoint) = tokio::join!(Broker::start(), Endpoint::start());
     broker.create_topic("secrets", 1).await;
-    let cluster = Cluster::start(1, Options::default()).await;
+    let cluster = Cluster::start(1, Options::small()).await;
     cluster.register(&endpoint.uri()).await;
     let clusters = format!("{}/kafka-clusters", cluster.admin(0));
     let properties = |password: &str| {
@@ -231,14 +225,13 @@ async fn a_broker_with_tls_and_scram_requires_the_right_password() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_with_oauth_accepts_the_tokens_of_an_identity_provider() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let (broker, endpoint, identity) = tokio::join!(
         Broker::start(),
         Endpoint::start(),
         IdentityProvider::start()
     );
     broker.create_topic("secrets", 1).await;
-    let cluster = Cluster::start(1, Options::default()).await;
+    let cluster = Cluster::start(1, Options::small()).await;
     cluster.register(&endpoint.uri()).await;
     for (name, secret) in [("wrong", "a guess"), ("right", PASSWORD)] {
         let properties = json!({
@@ -266,10 +259,9 @@ async fn a_broker_with_oauth_accepts_the_tokens_of_an_identity_provider() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invalid_record_blocks_its_partition_and_is_reported() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let (broker, endpoint) = tokio::join!(Broker::start(), Endpoint::start());
     broker.create_topic("mixed", 2).await;
-    let mut cluster = Cluster::start(1, Options::default()).await;
+    let mut cluster = Cluster::start(1, Options::small()).await;
     cluster.register(&endpoint.uri()).await;
     let body = json!({ "name": "k", "properties": { "bootstrap.servers": broker.address() } });
     let url = format!("{}/kafka-clusters", cluster.admin(0));

@@ -5,11 +5,10 @@ use std::fs;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{ONE_AT_A_TIME, rejects, shows, text, under_load, until};
+use super::{rejects, shows, text, under_load, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overdue_snapshots_are_reported_and_backups_are_deleted_one_by_one() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let place = TempDir::new().unwrap();
     let snapshots = place.path().join("snapshots");
     let config = format!(

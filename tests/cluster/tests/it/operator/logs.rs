@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{ONE_AT_A_TIME, rejects, shows, text, texts, under_load, until};
+use super::{rejects, shows, text, texts, under_load, until};
 
 fn lsns(rows: &[Value]) -> Vec<u64> {
     rows.iter()
@@ -12,7 +12,6 @@ fn lsns(rows: &[Value]) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logs_are_listed_dumped_sealed_and_trimmed() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     // Disables automatic trimming.
     let mut load = under_load(3, "worker.durability-mode = \"none\"").await;
     let cluster = &load.cluster;

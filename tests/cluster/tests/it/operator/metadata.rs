@@ -2,11 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::{ONE_AT_A_TIME, ids, rejects, shows, text, texts, under_load, until};
+use super::{ids, rejects, shows, text, texts, under_load, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documents_voters_log_filters_and_replication_can_be_changed() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let load = under_load(3, "").await;
     let cluster = &load.cluster;
 

@@ -15,10 +15,7 @@ use std::time::{Duration, Instant};
 use abide_test_cluster::under_load::{Load, UnderLoad};
 use abide_test_cluster::{Cluster, Options};
 use serde_json::Value;
-use tokio::sync::Mutex;
 
-/// One cluster at a time, because tests share few cores.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 /// How long the effect of a command may take.
 const WITHIN: Duration = Duration::from_secs(120);
 

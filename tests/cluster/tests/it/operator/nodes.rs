@@ -1,14 +1,13 @@
 //! Draining, undraining and removing nodes.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{ONE_AT_A_TIME, WITHIN, ids, rejects, texts, under_load, until};
+use super::{ids, rejects, texts, under_load, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drain_reports_what_it_waits_for_and_times_out() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let load = under_load(2, "").await;
     let cluster = &load.cluster;
     rejects(
@@ -37,11 +36,9 @@ async fn a_drain_reports_what_it_waits_for_and_times_out() {
         "audit",
     ];
     cluster.operator(&freeze).await;
-    let begun = Instant::now();
     let drain = ["nodes", "drain", "node3", "--yes", "--timeout", "2"];
     let waited = cluster.tool(0, &drain).await;
     assert_eq!(waited.code, Some(1), "{waited:?}");
-    assert!(begun.elapsed() < WITHIN, "{:?}", begun.elapsed());
     for words in [
         "The placement of partitions 0 is frozen",
         "timed out after 2 s",
@@ -104,7 +101,6 @@ async fn a_drain_reports_what_it_waits_for_and_times_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_node_is_removed_only_if_no_data_is_lost() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let mut load = under_load(2, "").await;
     let ids = ids(&load.cluster).await;
     rejects(

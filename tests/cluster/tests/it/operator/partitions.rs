@@ -1,10 +1,9 @@
 //! Placement of leaders and replicas.
 
-use super::{ONE_AT_A_TIME, ids, rejects, shows, text, texts, under_load, until};
+use super::{ids, rejects, shows, text, texts, under_load, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_and_leaders_move_to_the_requested_nodes_and_stay_there() {
-    let _turn = ONE_AT_A_TIME.lock().await;
     let load = under_load(3, "").await;
     let cluster = &load.cluster;
     let ids = ids(cluster).await;
