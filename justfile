@@ -7,9 +7,9 @@
 default:
     @just --list --unsorted
 
-# Run everything that CI runs. Changes no file.
-verify:
-    scripts/test
+# Run the gate, or some stages and suites: `just verify drills`, `just verify all`. Changes no file.
+verify *NAMES:
+    scripts/test {{ NAMES }}
 
 # Repair formatting, simple lints and spelling.
 fix:

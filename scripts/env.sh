@@ -1,18 +1,27 @@
 # shellcheck shell=bash
 # Other scripts source this file. It sets `abide_target`, the folder that cargo builds into.
 #
-# In CI every checkout is new, so the target folder and the compiler cache are kept outside of it.
+# In CI every checkout is new, and cargo compiles each file with a new time again. Scripts therefore call
+# `continue_in_cache`, which moves them to a checkout that outlives the run; see scripts/in-cache.
 # Compilers and libraries are set in .cargo/local.toml, which scripts/bootstrap writes.
 
 abide_root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-abide_cache=/var/cache/abide
+abide_cache=${ABIDE_CI_CACHE:-/var/cache/abide}
 
-if [[ -n "${CI:-}" ]] && mkdir -p "$abide_cache" 2>/dev/null && [[ -w $abide_cache ]]; then
+# Only this checkout builds into the cache. Cargo compares times, so it would mistake the results of another checkout for
+# current ones.
+if [[ $abide_root -ef $abide_cache/checkout ]]; then
     export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$abide_cache/target}"
     export CCACHE_DIR="${CCACHE_DIR:-$abide_cache/ccache}"
-    # Every crate is compiled once, so neither of these would pay off. A panic names its line without debug information.
-    export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 fi
 
 # shellcheck disable=SC2034 # Read by the scripts that source this file.
 abide_target=${CARGO_TARGET_DIR:-$abide_root/target}
+
+# In CI, replaces this process with a command that runs in the checkout of the cache. Does nothing elsewhere.
+continue_in_cache() {
+    [[ -n ${CI:-} && -e $abide_root/.git && ! $abide_root -ef $abide_cache/checkout ]] || return 0
+    command -v flock >/dev/null && mkdir -p "$abide_cache" 2>/dev/null && [[ -w $abide_cache ]] || return 0
+    # With `--close`, a process that a test leaves behind does not keep the lock.
+    exec flock --close "$abide_cache/checkout.lock" "$abide_root/scripts/in-cache" "$abide_cache/checkout" "$@"
+}

@@ -18,17 +18,15 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
-        with:
-          # The upgrade test compares with the server of an earlier commit.
-          fetch-depth: 2
+      # scripts/test builds in this folder, where files keep their times.
+      - run: sudo install --directory --owner "$USER" /var/cache/abide
       - uses: actions/cache@v5
         with:
           path: |
             ~/.cache/abide
-            ~/.cache/ccache
             ~/.cargo/registry
             ~/.m2/repository
-            target
+            /var/cache/abide
           key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-${{ github.sha }}
           restore-keys: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-
       - run: scripts/test

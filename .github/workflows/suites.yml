@@ -1,0 +1,56 @@
+# Runs the long suites of scripts/test, each on a machine of its own.
+name: suites
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      suites: ${{ steps.list.outputs.suites }}
+    steps:
+      - uses: actions/checkout@v6
+      - id: list
+        run: echo "suites=$(scripts/test --suites | jq --raw-input . | jq --slurp --compact-output .)" >>"$GITHUB_OUTPUT"
+
+  suite:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: ${{ fromJSON(needs.list.outputs.suites) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # The suite `upgrade` builds the released commits.
+          fetch-depth: 0
+      - run: sudo install --directory --owner "$USER" /var/cache/abide
+      - uses: actions/cache/restore@v5
+        with:
+          path: |
+            ~/.cache/abide
+            ~/.cargo/registry
+            ~/.m2/repository
+            /var/cache/abide
+          key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-${{ github.sha }}
+          restore-keys: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}-
+      - name: Run the suite
+        env:
+          SUITE: ${{ matrix.suite }}
+        run: |
+          case $SUITE in
+            # These create namespaces or mount disks. Git rejects a repository of another user unless it is marked as safe.
+            faults | peer | fuzz)
+              git config --global --add safe.directory '*'
+              sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/test "$SUITE"
+              ;;
+            *) scripts/test "$SUITE" ;;
+          esac
