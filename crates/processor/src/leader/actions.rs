@@ -10,18 +10,21 @@ use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{Action, outcome_from_stored};
 use abide_types::{InvocationId, InvocationTarget};
 use bytes::Bytes;
-use tokio::sync::mpsc::error::TrySendError;
 
-use super::attempts::{Attempts, Phase, Start};
-use super::concurrency::Queue;
+use super::admission::concurrency::Queue;
+use super::attempts::invoked::Start;
+use super::attempts::spans;
+use super::deadlines::Deadline;
 use super::proposals::Callback;
 use super::rows::read_invocation;
-use super::spans;
 use super::state::LeaderState;
 
 /// Carries out an action of the state machine.
 #[expect(clippy::too_many_lines, reason = "a flat match")]
-pub(super) fn act(state: &mut LeaderState<'_>, action: Action) {
+pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
+    if let Some(deadline) = touched_by(&action) {
+        state.deadlines.touch(deadline);
+    }
     match action {
         Action::Start {
             id,
@@ -43,17 +46,13 @@ pub(super) fn act(state: &mut LeaderState<'_>, action: Action) {
             if is_cancellation(&entry) {
                 cancel(state, &id);
             }
-            notify(
-                &mut state.attempts,
-                &id,
-                ToAttempt::Notification { index, entry },
-            );
+            state
+                .attempts
+                .notify(&id, ToAttempt::Notification { index, entry });
         }
-        Action::CommandAck { id, command_index } => notify(
-            &mut state.attempts,
-            &id,
-            ToAttempt::CommandAck { command_index },
-        ),
+        Action::CommandAck { id, command_index } => state
+            .attempts
+            .notify(&id, ToAttempt::CommandAck { command_index }),
         Action::Stop { id } => state.attempts.pause(&id),
         Action::RetryNow { id } => state.attempts.retry_now(&id),
         Action::Created {
@@ -107,6 +106,25 @@ pub(super) fn act(state: &mut LeaderState<'_>, action: Action) {
     }
 }
 
+/// The part of the leader that can have work after an action.
+fn touched_by(action: &Action) -> Option<Deadline> {
+    match action {
+        Action::Start { .. }
+        | Action::PauseQueue { .. }
+        | Action::Notify { .. }
+        | Action::CommandAck { .. }
+        | Action::Stop { .. }
+        | Action::RetryNow { .. }
+        | Action::Completed { .. } => Some(Deadline::Attempts),
+        Action::Send { .. } => Some(Deadline::Outbox),
+        Action::AckDelivery { .. } => Some(Deadline::Acknowledgements),
+        Action::InstancesChanged { .. } => Some(Deadline::Leases),
+        // Each pass derives the deadline of the timers from the time of day.
+        Action::ArmTimer { .. } | Action::DisarmTimer { .. } => None,
+        Action::Created { .. } | Action::StatusChanged { .. } | Action::StateExpired => None,
+    }
+}
+
 fn is_cancellation(entry: &RawEntry) -> bool {
     entry.ty == MessageType::Signal.code()
         && Notification::decode(entry)
@@ -129,20 +147,6 @@ fn cancel(state: &mut LeaderState<'_>, id: &InvocationId) {
         (state.proposals).propose(Kind::Operate(cancel), Callback::None);
     } else {
         state.attempts.cancel(id);
-    }
-}
-
-/// Passes a message to the running attempt. Without one, the next attempt finds it in the journal. An attempt that does not
-/// keep up is restarted with the journal.
-pub(super) fn notify(attempts: &mut Attempts, id: &InvocationId, message: ToAttempt) {
-    let Some(running) = attempts.get(id) else {
-        return;
-    };
-    if let Phase::Running { handle, .. } = &running.phase
-        && let Err(TrySendError::Full(_)) = handle.sender.try_send(message)
-    {
-        probe::reached(Probe::NotificationQueueFull);
-        attempts.restart(id);
     }
 }
 

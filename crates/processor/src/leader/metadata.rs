@@ -9,14 +9,15 @@ use abide_state_machine::proto::{AnnounceLeader, command::Kind};
 use abide_state_machine::{StoreError, VERSION};
 use abide_types::{NodeId, PartitionId};
 
-use super::budgets::{self, KEEPER};
+use super::admission::budgets::{self, KEEPER};
+use super::attempts::start::count_running;
+use super::deadlines::Deadline;
 use super::proposals::Callback;
-use super::start_attempts::count_running;
 use super::state::LeaderState;
 
 /// The metadata that the leader has applied.
 #[derive(Default)]
-pub(super) struct AppliedMetadata {
+pub(crate) struct AppliedMetadata {
     view_version: u64,
     table_version: u64,
     rules_version: u64,
@@ -26,7 +27,7 @@ pub(super) struct AppliedMetadata {
 
 impl AppliedMetadata {
     /// Applies what has changed. Returns the partition's own entry if the partition table has changed.
-    pub(super) fn update<'v>(
+    pub(crate) fn update<'v>(
         &mut self,
         view: &'v View,
         state: &mut LeaderState<'_>,
@@ -51,6 +52,7 @@ impl AppliedMetadata {
                 .map(|leader| leader.node);
             if self.leaders.insert(to, leader) != Some(leader) {
                 state.outbox.resend(to);
+                state.deadlines.touch(Deadline::Outbox);
             }
         }
         Ok(table.partitions.get(&state.partition))
@@ -74,6 +76,7 @@ impl AppliedMetadata {
         let adds_subjects = book.adds_subjects(state.attempts.queues.book());
         let (now, time) = (abide_clock::now(), state.context.now());
         (state.attempts.queues).set_book(Arc::new(book), now, time);
+        state.deadlines.touch(Deadline::Attempts);
         if adds_subjects {
             count_running(state)?;
         }
@@ -84,7 +87,7 @@ impl AppliedMetadata {
 
 /// Announces the leader and the version of the state machine that applies from this command on. That is the latest version
 /// that all nodes support, because older followers have to compute the same state.
-pub(super) fn announce(view: &View, state: &mut LeaderState<'_>) {
+pub(crate) fn announce(view: &View, state: &mut LeaderState<'_>) {
     let in_force = (view.cluster.as_ref()).map_or(1, |cluster| cluster.state_machine_in_force());
     let in_force = in_force.min(VERSION);
     if in_force <= state.version {

@@ -18,13 +18,13 @@ use abide_types::{InvocationId, InvocationTarget, Lsn, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::attempts::Start;
+use super::attempts::invoked::Start;
 use crate::context::Clock;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Appended;
 
 /// What to do when a command is applied.
-pub(super) enum Callback {
+pub(crate) enum Callback {
     /// Nothing.
     None,
     /// Answer the client that created or joined an invocation.
@@ -70,13 +70,13 @@ impl Callback {
 }
 
 /// A record that is appended to the log and not applied.
-pub(super) struct Record {
-    pub(super) lsn: Lsn,
-    pub(super) batch: state::Batch,
+pub(crate) struct Record {
+    pub(crate) lsn: Lsn,
+    pub(crate) batch: state::Batch,
     /// One for each command.
-    pub(super) callbacks: Vec<Callback>,
-    pub(super) appended_at: Instant,
-    pub(super) appended: Appended,
+    pub(crate) callbacks: Vec<Callback>,
+    pub(crate) appended_at: Instant,
+    pub(crate) appended: Appended,
 }
 
 /// A command that waits for a record.
@@ -88,7 +88,7 @@ struct Proposal {
 }
 
 /// The leader's commands that are not applied.
-pub(super) struct Proposals<'a> {
+pub(crate) struct Proposals<'a> {
     options: &'a ProcessorOptions,
     waiting: VecDeque<Proposal>,
     waiting_bytes: usize,
@@ -98,7 +98,7 @@ pub(super) struct Proposals<'a> {
 
 impl<'a> Proposals<'a> {
     /// Creates an empty queue.
-    pub(super) fn new(options: &'a ProcessorOptions) -> Self {
+    pub(crate) fn new(options: &'a ProcessorOptions) -> Self {
         Self {
             options,
             waiting: VecDeque::new(),
@@ -110,7 +110,7 @@ impl<'a> Proposals<'a> {
 
     /// Queues a command for the next record. One that is too large for the log is rejected: the
     /// limits for payloads are lower, so that only a client that ignores them can send it.
-    pub(super) fn propose(&mut self, kind: Kind, callback: Callback) {
+    pub(crate) fn propose(&mut self, kind: Kind, callback: Callback) {
         let command = state::Command { kind: Some(kind) };
         let bytes = command.encoded_len();
         let limit = self.options.command_bytes_max();
@@ -136,13 +136,13 @@ impl<'a> Proposals<'a> {
     }
 
     /// Whether more commands may be queued.
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.waiting.len() < self.options.proposals_max
             && self.waiting_bytes < self.options.proposals_bytes_max
     }
 
     /// Appends the queued commands to the log, in as few records as possible.
-    pub(super) fn append(&mut self, sequencer: &mut Sequencer, clock: Clock) {
+    pub(crate) fn append(&mut self, sequencer: &mut Sequencer, clock: Clock) {
         while !self.waiting.is_empty() && self.in_flight.len() < self.options.records_in_flight_max
         {
             let (commands, callbacks) = self.take_record();
@@ -194,22 +194,67 @@ impl<'a> Proposals<'a> {
     }
 
     /// Removes the first record, if it lies below `committed`.
-    pub(super) fn pop_committed(&mut self, committed: Lsn) -> Option<Record> {
+    pub(crate) fn pop_committed(&mut self, committed: Lsn) -> Option<Record> {
         (self.in_flight).pop_front_if(|record| record.lsn < committed)
     }
 
     /// Whether all appended records are applied.
-    pub(super) fn is_applied(&self) -> bool {
+    pub(crate) fn is_applied(&self) -> bool {
         self.in_flight.is_empty()
     }
 
     /// Queued commands, their size in bytes, and appended records.
-    pub(super) fn counts(&self) -> (usize, usize, usize) {
+    pub(crate) fn counts(&self) -> (usize, usize, usize) {
         (self.waiting.len(), self.waiting_bytes, self.in_flight.len())
     }
 
+    /// The time in the last record.
+    pub(crate) fn last_at(&self) -> Timestamp {
+        self.last_at
+    }
+
+    /// The commands that are not applied, in their order.
+    pub(crate) fn commands(&self) -> impl Iterator<Item = &Kind> {
+        let appended = self
+            .in_flight
+            .iter()
+            .flat_map(|record| &record.batch.commands);
+        let waiting = self.waiting.iter().map(|next| &next.command);
+        appended
+            .chain(waiting)
+            .filter_map(|command| command.kind.as_ref())
+    }
+
+    /// Checks that the records in flight are the log's after `applied`, and that commands wait only for a reason.
+    pub(crate) fn check_invariants(&self, applied: Lsn, sequencer: &Sequencer, is_held: bool) {
+        assert_eq!(
+            applied.next(),
+            sequencer.committed(),
+            "exactly the committed records are applied"
+        );
+        let mut next = applied.next();
+        for record in &self.in_flight {
+            assert_eq!(record.lsn, next, "the records in flight are contiguous");
+            assert_eq!(record.callbacks.len(), record.batch.commands.len());
+            next = next.next();
+        }
+        assert_eq!(
+            next,
+            sequencer.next(),
+            "all appended records are applied or in flight"
+        );
+        let bytes = self.waiting.iter().map(|next| next.bytes);
+        assert_eq!(self.waiting_bytes, bytes.sum::<usize>());
+        assert!(
+            self.waiting.is_empty()
+                || is_held
+                || self.in_flight.len() == self.options.records_in_flight_max,
+            "commands wait only for a backup or for records in flight"
+        );
+    }
+
     /// Sends all clients to the next leader. Their commands may still be committed.
-    pub(super) fn dismiss(&mut self) {
+    pub(crate) fn dismiss(&mut self) {
         let appended = (self.in_flight.drain(..)).flat_map(|record| record.callbacks);
         let waiting = self.waiting.drain(..).map(|next| next.callback);
         appended.chain(waiting).for_each(Callback::dismiss);

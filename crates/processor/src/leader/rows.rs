@@ -1,14 +1,17 @@
 //! Reads rows of invocations from the partition's store.
 
+use std::ops::ControlFlow;
+
 use abide_partition_store::PartitionStore;
+use abide_state_machine::StoreError;
+use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto as state;
-use abide_state_machine::{StoreError, keys};
 use abide_types::InvocationId;
 use bytes::Bytes;
 use prost::Message as _;
 
 /// The row of an invocation, if there is one.
-pub(super) fn read_invocation(
+pub(crate) fn read_invocation(
     store: &PartitionStore,
     id: &InvocationId,
 ) -> Result<Option<state::Invocation>, StoreError> {
@@ -16,11 +19,21 @@ pub(super) fn read_invocation(
     value.map(|value| decode_invocation(id, value)).transpose()
 }
 
-/// Decodes the row of an invocation.
-pub(super) fn decode_invocation(
-    id: &InvocationId,
-    value: Bytes,
-) -> Result<state::Invocation, StoreError> {
+/// The invocations that are invoked.
+pub(crate) fn invoked_ids(store: &PartitionStore) -> Result<Vec<InvocationId>, StoreError> {
+    let mut ids = Vec::new();
+    let (from, to) = (
+        keys::table_start(Table::Invoked),
+        keys::table_end(Table::Invoked),
+    );
+    store.scan(&from, &to, &mut |key, _| {
+        ids.extend(keys::parse_invocation(key));
+        ControlFlow::Continue(())
+    })?;
+    Ok(ids)
+}
+
+fn decode_invocation(id: &InvocationId, value: Bytes) -> Result<state::Invocation, StoreError> {
     state::Invocation::decode(value).map_err(|source| StoreError {
         what: "decode invocation",
         place: id.to_string(),

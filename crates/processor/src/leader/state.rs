@@ -1,67 +1,77 @@
 //! What the parts of the leader share.
 //!
-//! The loop in [`super`] owns it and passes it to the handlers. A handler that needs few of the fields borrows those.
+//! The loop in `event_loop` owns it and passes it to the handlers. A handler that needs few of the fields borrows those.
 
 use std::sync::Arc;
 
 use abide_clock::Instant;
+use abide_log::BoxFuture;
+use abide_partition_client::Responder;
 use abide_partition_store::PartitionStore;
 use abide_state_machine::{RULES_SINCE, WAITS_SINCE};
 use abide_types::{Epoch, InvocationId, PartitionId};
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::attempts::Attempts;
-use super::inbound::Inbound;
-use super::instance_changes::InstanceChanges;
-use super::keeper::Keeper;
-use super::leases::Leases;
-use super::outbox::Outbox;
+use super::admission::keeper::Keeper;
+use super::attempts::invoked::Attempts;
+use super::clients::status_index::StatusIndex;
+use super::clients::waiters::Waiters;
+use super::deadlines::{Deadline, Deadlines};
+use super::messages::inbound::Inbound;
+use super::messages::outbox::Outbox;
 use super::proposals::Proposals;
-use super::status_index::StatusIndex;
-use super::timers::Timers;
-use super::waiters::Waiters;
+use super::registry::instance_changes::InstanceChanges;
+use super::registry::leases::Leases;
+use super::time::timers::Timers;
 use crate::context::Context;
 use crate::error::PartitionError;
 
+/// Waits for a slot of the invoker.
+pub(crate) type SlotFuture = BoxFuture<'static, Option<OwnedSemaphorePermit>>;
+
 /// The state of one leader in one epoch. Only `store` is durable; the rest is loaded from it when the leader begins.
-pub(super) struct LeaderState<'a> {
-    pub(super) context: &'a Arc<Context>,
-    pub(super) partition: PartitionId,
-    pub(super) epoch: Epoch,
-    pub(super) store: &'a mut PartitionStore,
+pub(crate) struct LeaderState<'a> {
+    pub(crate) context: &'a Arc<Context>,
+    pub(crate) partition: PartitionId,
+    pub(crate) epoch: Epoch,
+    pub(crate) store: &'a mut PartitionStore,
     /// The version of the state machine that this leader has announced; 0 before. Commands must not use later features.
-    pub(super) version: u32,
-    pub(super) proposals: Proposals<'a>,
-    pub(super) attempts: Attempts,
-    pub(super) timers: Timers,
-    pub(super) outbox: Outbox<'a>,
-    pub(super) inbound: Inbound,
-    pub(super) waiters: Waiters,
-    pub(super) index: StatusIndex,
-    pub(super) leases: Leases,
-    pub(super) instance_changes: InstanceChanges,
+    pub(crate) version: u32,
+    pub(crate) deadlines: Deadlines,
+    pub(crate) proposals: Proposals<'a>,
+    pub(crate) attempts: Attempts,
+    /// Set while attempts wait for a slot of the invoker.
+    pub(crate) slot: Option<SlotFuture>,
+    pub(crate) timers: Timers,
+    pub(crate) outbox: Outbox<'a>,
+    pub(crate) inbound: Inbound,
+    pub(crate) waiters: Waiters,
+    pub(crate) index: StatusIndex,
+    pub(crate) leases: Leases,
+    pub(crate) instance_changes: InstanceChanges,
     /// Grants starts to the leaders of all partitions, if this one is the keeper.
-    pub(super) keeper: Option<Keeper>,
-    pub(super) requests: Requests,
+    pub(crate) keeper: Option<Keeper>,
+    pub(crate) requests: Requests,
 }
 
 /// The requests of a leader to the keeper.
 #[derive(Debug)]
-pub(super) struct Requests {
+pub(crate) struct Requests {
     /// The number of the last one. Higher than those of former leaders.
-    pub(super) last: u64,
+    pub(crate) last: u64,
     /// The number of the last one that reported all running attempts.
-    pub(super) report: u64,
+    pub(crate) report: u64,
     /// When the next report is due, if there is something to report.
-    pub(super) report_at: Option<Instant>,
+    pub(crate) report_at: Option<Instant>,
     /// The epoch of the keeper, according to the metadata.
-    pub(super) keeper: Epoch,
+    pub(crate) keeper: Epoch,
     /// The last `GrantStarts.keeper`.
-    pub(super) heard: u64,
+    pub(crate) heard: u64,
 }
 
 impl<'a> LeaderState<'a> {
     /// The state of a leader that has not applied anything yet.
-    pub(super) fn new(
+    pub(crate) fn new(
         context: &'a Arc<Context>,
         epoch: Epoch,
         store: &'a mut PartitionStore,
@@ -72,8 +82,10 @@ impl<'a> LeaderState<'a> {
             epoch,
             store,
             version: 0,
+            deadlines: Deadlines::new(abide_clock::now()),
             proposals: Proposals::new(&context.options),
             attempts: Attempts::new(abide_clock::now()),
+            slot: None,
             timers: Timers::default(),
             outbox: Outbox::new(&context.options),
             inbound: Inbound::default(),
@@ -93,7 +105,7 @@ impl<'a> LeaderState<'a> {
     }
 
     /// Loads what the former leader left: timers, messages, instances, and the invocations that it was running.
-    pub(super) fn load(&mut self) -> Result<(), PartitionError> {
+    pub(crate) fn load(&mut self) -> Result<(), PartitionError> {
         self.timers = Timers::load(self.store, self.context.options.timers_in_memory_max)?;
         self.outbox.load(self.store)?;
         self.leases = Leases::load(self.store, abide_clock::now())?;
@@ -102,14 +114,20 @@ impl<'a> LeaderState<'a> {
         Ok(self.attempts.load(self.store)?)
     }
 
+    /// Answers a client when an invocation ends, or when it has waited long enough.
+    pub(crate) fn wait_for_result(&mut self, id: InvocationId, responder: Responder) {
+        self.waiters.wait(id, responder);
+        self.deadlines.touch(Deadline::Waiters);
+    }
+
     /// Whether an invocation waits for its first attempt in its concurrency scope. Commands say so since version
     /// [`WAITS_SINCE`].
-    pub(super) fn waits_in_scope(&self, id: &InvocationId) -> bool {
+    pub(crate) fn waits_in_scope(&self, id: &InvocationId) -> bool {
         WAITS_SINCE <= self.version && self.attempts.waits_in_scope(id)
     }
 
     /// Whether an invocation waits for its first attempt under any rule. Commands say so since version [`RULES_SINCE`].
-    pub(super) fn waits_to_start(&self, id: &InvocationId) -> bool {
+    pub(crate) fn waits_to_start(&self, id: &InvocationId) -> bool {
         match RULES_SINCE <= self.version {
             true => self.attempts.waits_to_start(id),
             false => self.waits_in_scope(id),

@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 use crate::snapshots::SnapshotError;
 
 /// The outcome of an operation.
-pub(in crate::leader) enum Outcome {
+pub(crate) enum Outcome {
     /// The log's chain is shortened as far as possible.
     ChainTrimmed,
     /// The retained snapshots of the partition.
@@ -19,7 +19,7 @@ pub(in crate::leader) enum Outcome {
 
 /// The running operations. They are cancelled when this is dropped.
 #[derive(Default)]
-pub(in crate::leader) struct BackgroundTasks(JoinSet<Outcome>);
+pub(crate) struct BackgroundTasks(JoinSet<Outcome>);
 
 impl BackgroundTasks {
     /// Starts an operation.

@@ -51,6 +51,11 @@ impl Backup {
         self.0.is_some()
     }
 
+    /// Whether a client waits for the hold to take effect.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.0.as_ref().is_some_and(|hold| !hold.waiting.is_empty())
+    }
+
     /// When the lease expires.
     pub(super) fn expiry(&self) -> Option<Instant> {
         self.0.as_ref().map(|hold| hold.until)

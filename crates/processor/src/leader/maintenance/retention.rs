@@ -59,18 +59,18 @@ mod tests {
 
     use super::super::sweep::BYTES_A_STEP;
     use super::*;
-    use crate::leader::timers::tests::Rows;
+    use crate::leader::tests::MemoryRows;
     use crate::limits::ProcessorOptions;
 
     /// The number of invocations that the next step finds, when all have expired.
-    fn found(sweep: &mut Sweep<'_>, rows: &Rows) -> usize {
+    fn found(sweep: &mut Sweep<'_>, rows: &MemoryRows) -> usize {
         let purge = step(sweep, rows, Timestamp(u64::MAX), sweep.next_step());
         purge.unwrap().map_or(0, |purge| purge.expired.len())
     }
 
     #[test]
     fn a_step_ends_after_a_large_row() {
-        let mut rows = Rows::default();
+        let mut rows = MemoryRows::default();
         for number in 1..=2 {
             let row = state::Invocation {
                 idempotency_key: Some("k".repeat(BYTES_A_STEP)),
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn the_first_walk_begins_soon_and_a_step_deletes_a_limited_number_of_rows() {
-        let mut rows = Rows::default();
+        let mut rows = MemoryRows::default();
         let key = |number| {
             let id = InvocationId::new(PartitionKey(number), [0; 16]);
             keys::invocation(&id)

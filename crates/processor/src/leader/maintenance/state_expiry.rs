@@ -77,12 +77,12 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::leader::timers::tests::Rows;
+    use crate::leader::tests::MemoryRows;
     use crate::limits::ProcessorOptions;
 
     const HOUR_MS: u64 = 60 * 60 * 1000;
 
-    fn scan_all(rows: &Rows, limits: &BTreeMap<&str, Timestamp>) -> Vec<String> {
+    fn scan_all(rows: &MemoryRows, limits: &BTreeMap<&str, Timestamp>) -> Vec<String> {
         let (options, now) = (ProcessorOptions::default(), abide_clock::now());
         let mut sweep = Sweep::new(Table::State, &options, now);
         let mut found = Vec::new();
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn unused_objects_of_services_with_a_limit_expire() {
-        let mut rows = Rows::default();
+        let mut rows = MemoryRows::default();
         let objects = [
             ("Cart", "old"),
             ("Cart", "new"),

@@ -31,6 +31,10 @@ pub(super) struct Trimming {
     delay: Delay,
     /// The first record that this leader has not trimmed.
     first: Lsn,
+    /// The first record when this leader began.
+    inherited: Lsn,
+    /// The last periodic trim: the new first record, and the followers at that time.
+    last_periodic: Option<(Lsn, Vec<Follower>)>,
 }
 
 impl Trimming {
@@ -41,6 +45,8 @@ impl Trimming {
             durable: BTreeMap::new(),
             delay: Delay::default(),
             first,
+            inherited: first,
+            last_periodic: None,
         }
     }
 
@@ -73,7 +79,7 @@ impl Trimming {
         if abandoned.is_some_and(|end| state.store.durable_applied().next() < end) {
             store_writes::flush(state.store)?;
         }
-        let followers = self.followers(now, state);
+        let (followers, before) = (self.followers(now, state), self.first);
         let own = state.store.durable_applied();
         let point = log_trim::point(mode, snapshot_lsn, own, &followers)
             .map(|point| self.delay.pass(mode, options.trim_delay, now, point));
@@ -90,7 +96,36 @@ impl Trimming {
         } else if let Some(point) = point {
             self.trim_to(point, options.trim_records_min, state, sequencer, tasks);
         }
+        if before < self.first {
+            self.last_periodic = Some((self.first, followers));
+        }
         Ok(())
+    }
+
+    /// Checks that the effects of the records which this leader has trimmed are stored elsewhere.
+    pub(super) fn check_invariants(&self, snapshot_lsn: Option<Lsn>, state: &LeaderState<'_>) {
+        let (first, durable) = (self.first, state.store.durable_applied());
+        assert!(
+            first == self.inherited
+                || first <= durable.max(snapshot_lsn.unwrap_or_default()).next(),
+            "the records before {first} are on this disk ({durable}) or in all snapshots ({snapshot_lsn:?})"
+        );
+        let options = &state.context.snapshots.options;
+        let Some((first, followers)) = &self.last_periodic else {
+            return;
+        };
+        let is_waited_for = |follower: &&Follower| match options.durability {
+            DurabilityMode::SnapshotOnly => false,
+            // A delayed trim point is from a time when the follower may have been unreachable.
+            DurabilityMode::Balanced => follower.in_reach && options.trim_delay.is_zero(),
+            _ => true,
+        };
+        for follower in followers.iter().filter(is_waited_for) {
+            assert!(
+                *first <= follower.durable.next(),
+                "{follower:?} had the records before {first} on its disk"
+            );
+        }
     }
 
     /// Trims what is in all snapshots and on the disk of every reachable replica.

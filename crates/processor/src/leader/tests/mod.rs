@@ -1,18 +1,37 @@
 //! What clients and handlers see of a partition's leader.
 
 mod memory_log;
+mod memory_rows;
 mod world;
 
 use expect_test::{Expect, expect};
 
+pub(crate) use self::memory_rows::MemoryRows;
 use self::world::World;
+use crate::limits::ProcessorOptions;
 
 /// Runs the steps in order. Each line of `expected` begins with the number of the step that caused it.
 fn check(steps: &str, expected: Expect) {
+    check_with(ProcessorOptions::default(), steps, expected);
+}
+
+/// Windows and queues with room for one entry.
+fn tiny() -> ProcessorOptions {
+    ProcessorOptions {
+        timers_in_memory_max: 1,
+        outbox_window_max: 1,
+        proposals_max: 1,
+        record_commands_max: 1,
+        records_in_flight_max: 1,
+        ..ProcessorOptions::default()
+    }
+}
+
+fn check_with(options: ProcessorOptions, steps: &str, expected: Expect) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build();
     runtime.expect("a runtime").block_on(async {
-        let mut world = World::new().await;
+        let mut world = World::new(options).await;
         for step in steps.lines().map(str::trim) {
             world.run(step).await;
         }
@@ -323,6 +342,71 @@ fn a_client_cannot_propose_the_commands_of_the_leader() {
         "propose purge",
         expect![[r#"
             1 client 1 receives Stopped("invalid command")
+        "#]],
+    );
+}
+
+#[test]
+fn an_invocation_that_is_resumed_twice_in_one_record_still_waits_for_its_rule() {
+    check(
+        "call a
+         write a 1 MiB
+         rule service:Greeter paused
+         pause a; resume a; pause a; resume a
+         rule service:Greeter open",
+        expect![[r#"
+            1 a starts
+            4 client 4 receives OperateOutcome(Appended)
+            4 client 4 receives OperateOutcome(Done)
+            4 client 4 receives OperateOutcome(Appended)
+            4 client 4 receives OperateOutcome(Done)
+            5 a starts with 1 entries
+        "#]],
+    );
+}
+
+#[test]
+fn timers_beyond_the_window_fire_in_order_although_the_queue_is_full() {
+    check_with(
+        tiny(),
+        "send d in 4s; send c in 3s; send b in 2s; send a in 1s
+         stall log; wait 3s
+         resume log
+         reelect
+         wait 1s",
+        expect![[r#"
+            1 client 1 receives accepted (4 times)
+            3 a starts
+            3 b starts
+            3 c starts
+            4 a starts
+            4 b starts
+            4 c starts
+            4 the peer is asked for its messages
+            5 d starts
+        "#]],
+    );
+}
+
+#[test]
+fn messages_beyond_the_window_follow_the_acknowledgements() {
+    check_with(
+        tiny(),
+        "send a
+         signal b from a; signal c from a; signal d from a
+         acknowledge
+         reelect
+         acknowledge
+         acknowledge",
+        expect![[r#"
+            1 a starts
+            1 client 1 receives accepted
+            2 the peer receives a signal for b
+            3 the peer receives a signal for c
+            4 a starts with 3 entries
+            4 the peer receives a signal for c
+            4 the peer is asked for its messages
+            5 the peer receives a signal for d
         "#]],
     );
 }

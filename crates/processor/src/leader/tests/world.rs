@@ -50,7 +50,7 @@ use super::memory_log::{MemoryChains, MemoryLog};
 use crate::context::{Context, RunAttempts};
 use crate::event::{Event, Incoming, queues};
 use crate::inbox::Inbox;
-use crate::leader::{Leader, StepDown, Term};
+use crate::leader::event_loop::{Leader, StepDown, Term};
 use crate::limits::ProcessorOptions;
 use crate::metrics::Metrics;
 use crate::snapshots::{ArchiveOptions, SnapshotRepository};
@@ -145,7 +145,7 @@ pub struct World {
 
 impl World {
     /// Starts a partition, which leads when this returns.
-    pub async fn new() -> Self {
+    pub async fn new(options: ProcessorOptions) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let stores = PartitionStores::open(dir.path().join("stores"), StoreOptions::default());
         let store = stores.and_then(|stores| stores.partition(PARTITION));
@@ -162,7 +162,6 @@ impl World {
             started: Mutex::default(),
         });
         let views = watch::Sender::new(Arc::new(view(Epoch(1))));
-        let options = ProcessorOptions::default();
         let inbox = Arc::<Inbox>::default();
         let (senders, incoming) = queues(&options);
         inbox.insert(PARTITION, senders, store.reader());
@@ -289,6 +288,7 @@ impl World {
                     ..Limits::default()
                 },
             ),
+            ["rule", subject, "open"] => self.limit(subject, Limits::default()),
             ["rule", subject, "at", "most", count] => self.limit(
                 subject,
                 Limits {

@@ -1,0 +1,479 @@
+//! Grants starts of attempts for subjects that all partitions run, such as services.
+//!
+//! The leader of partition 0 is the *keeper*: it has the only counters of such a subject. The other leaders ask it when
+//! invocations wait, and use the granted starts at once. `budgets` has their side. Start at [`Keeper::answer`].
+//!
+//! **Invariant:** whatever fails, no more attempts start than the rate and the burst allow, and no more run than the limit on
+//! concurrency allows.
+//!
+//! - A start is valid for a short time after the leader *asked* for it, so that a late answer grants nothing. The bucket is
+//!   smaller than the burst by the number of starts in this time.
+//! - A keeper grants only for a limited time after it appended a record that is committed now. Its successor fences the log
+//!   first, waits for this time, and begins with empty buckets.
+//! - A leader tells how many attempts run whenever it asks, and when attempts end. Until then, granted starts count as running.
+//! - A new keeper lets further attempts run when all leaders have reported theirs, after the last start of a former keeper.
+//! - The same applies to a new rule: all leaders have to report after they have received it, because they did not ask before.
+//!
+//! `model` and `concurrency_model` check this exhaustively.
+
+#[cfg(test)]
+mod concurrency_model;
+#[cfg(test)]
+mod model;
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use abide_clock::probe::{self, Probe};
+use abide_clock::{Bucket, Instant, Pace};
+use abide_schema::{Limits, Rate};
+use abide_types::PartitionId;
+
+/// How long starts and keepers are valid. Higher values tolerate slower nodes. Lower ones leave more of the burst, and shorten
+/// the pause after a keeper has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Leases {
+    /// From the time when a leader asks for a start until it can no longer use it.
+    pub(crate) start: Duration,
+    /// From the time when a keeper appends a record until it needs another one.
+    pub(crate) keeper: Duration,
+}
+
+/// The leases of all nodes.
+pub(crate) const LEASES: Leases = Leases {
+    start: Duration::from_millis(100),
+    keeper: Duration::from_millis(300),
+};
+
+/// The shortest and the longest time between two requests of a leader for the same subject.
+const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
+/// A leader that waits for the end of attempts asks after this time if it is not told earlier.
+const TOLD_WITHIN: Duration = Duration::from_millis(100);
+/// Up to this number, subjects that are not in use are not forgotten.
+const SUBJECTS_MIN: usize = 1024;
+/// A leader that does not ask again within this time after its turn loses its place.
+const PATIENCE: Duration = Duration::from_millis(200);
+
+/// The answer to a leader that asks for starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Grant {
+    /// The number of attempts that can start.
+    pub(crate) starts: u32,
+    /// When the leader should ask for more.
+    pub(crate) ask_again: Duration,
+}
+
+/// A leader that waits for starts.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Place {
+    number: u64,
+    /// When it loses its place.
+    until: Instant,
+}
+
+/// What a leader needs for a subject.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Need {
+    /// The partition that it leads.
+    pub(crate) from: PartitionId,
+    /// The number of attempts that wait.
+    pub(crate) wanted: u32,
+    /// The number of attempts that run.
+    pub(crate) running: u32,
+}
+
+/// The starts of one subject.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+struct Subject {
+    rate: Option<(Rate, Option<NonZeroU32>)>,
+    /// Exists if there is a rate.
+    bucket: Option<Bucket>,
+    /// The number of attempts that run at most, by partition.
+    running: BTreeMap<PartitionId, u32>,
+    line: BTreeMap<PartitionId, Place>,
+}
+
+/// What the keeper knows of the leader of a partition.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+struct Known {
+    /// The number of its last request. Earlier ones are outdated.
+    number: u64,
+    /// The version of the rules with which it has reported all running attempts since former keepers have stopped.
+    reported: Option<u64>,
+}
+
+/// The counters of all subjects.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Keeper {
+    leases: Leases,
+    /// Former keepers have stopped at this time.
+    begun: Instant,
+    /// When this leader appended the last record that is committed.
+    confirmed: Instant,
+    /// Whether a record is proposed that will confirm this leader.
+    proposed: bool,
+    subjects: BTreeMap<String, Subject>,
+    /// The number of subjects at which to forget those that are not in use.
+    subjects_max: usize,
+    leaders: BTreeMap<PartitionId, Known>,
+    next_place: u64,
+}
+
+impl Keeper {
+    /// A keeper whose first record was appended at `appended` and is committed at `now`.
+    pub(crate) fn new(leases: Leases, appended: Instant, now: Instant) -> Self {
+        Self {
+            leases,
+            begun: now + leases.keeper,
+            confirmed: appended,
+            proposed: false,
+            subjects: BTreeMap::new(),
+            subjects_max: SUBJECTS_MIN,
+            leaders: BTreeMap::new(),
+            next_place: 0,
+        }
+    }
+
+    /// A record that this leader appended at `appended` is committed.
+    pub(crate) fn confirm(&mut self, appended: Instant) {
+        self.confirmed = self.confirmed.max(appended);
+        self.proposed = false;
+    }
+
+    /// Whether to propose a record, because without it the keeper will soon be unable to grant anything. Returns true once for
+    /// each record.
+    pub(crate) fn needs_record(&mut self, now: Instant) -> bool {
+        let needs = !self.proposed && self.confirmed + self.leases.keeper / 2 <= now;
+        self.proposed |= needs;
+        needs
+    }
+
+    /// How long starts that former keepers have granted can still be used. Reports about running attempts count if they are
+    /// sent later.
+    pub(crate) fn former_starts(&self, now: Instant) -> Duration {
+        (self.begun + self.leases.start).saturating_duration_since(now)
+    }
+
+    /// Handles the number of a request from the leader of a partition. Returns false if the request is outdated.
+    pub(crate) fn hear(&mut self, from: PartitionId, number: u64) -> bool {
+        let known = self.leaders.entry(from).or_default();
+        let is_new = known.number <= number;
+        known.number = known.number.max(number);
+        is_new
+    }
+
+    /// A leader reports all its running attempts under this version of the rules: those that follow in [`Self::answer`], and no
+    /// others. `is_late` tells whether it did so after [`Self::former_starts`].
+    pub(crate) fn hear_all(&mut self, from: PartitionId, rules: u64, is_late: bool) {
+        for subject in self.subjects.values_mut() {
+            subject.running.remove(&from);
+        }
+        let known = self.leaders.entry(from).or_default();
+        if is_late || known.reported.is_some() {
+            known.reported = Some(rules);
+        }
+    }
+
+    /// The version of the rules under which all of these leaders have reported their running attempts. `None` if one of them
+    /// has not.
+    pub(crate) fn reported(&self, leaders: impl Iterator<Item = PartitionId>) -> Option<u64> {
+        let reported = leaders.map(|leader| self.leaders.get(&leader)?.reported);
+        reported.min().flatten()
+    }
+
+    /// Answers a leader that wants to start attempts of a subject, or has ended some. `knows_all` tells whether all leaders have
+    /// [reported](Self::reported) their running attempts since the rule has changed. Returns the grant, and the leaders that
+    /// should ask because attempts have ended.
+    pub(crate) fn answer(
+        &mut self,
+        subject: &str,
+        limits: &Limits,
+        need: Need,
+        knows_all: bool,
+        now: Instant,
+    ) -> (Grant, Vec<PartitionId>) {
+        self.forget_unused(now);
+        let subject = self.subjects.entry(subject.to_owned()).or_default();
+        let before = subject.running.insert(need.from, need.running);
+        let can_grant = self.begun <= now && now < self.confirmed + self.leases.keeper;
+        if !can_grant {
+            let wait = self.begun.saturating_duration_since(now);
+            let grant = Grant {
+                starts: 0,
+                ask_again: wait.clamp(ASK_AGAIN.0 * 2, ASK_AGAIN.1),
+            };
+            return (grant, Vec::new());
+        }
+        subject.set_rate(limits, self.leases, self.begun, now);
+        let free = limits.concurrency.map(|limit| {
+            let running: u32 = subject.running.values().sum();
+            match knows_all {
+                true => limit.get().saturating_sub(running),
+                false => 0,
+            }
+        });
+        self.next_place += 1;
+        let grant = subject.grant(need, self.next_place, free, now);
+        let ended = before.unwrap_or(0).saturating_sub(need.running);
+        let next = match free {
+            Some(free) => subject.first_in_line(need.from, ended.min(free - grant.starts)),
+            None => {
+                // Leaders do not report the end of these attempts.
+                subject.running.clear();
+                Vec::new()
+            }
+        };
+        (grant, next)
+    }
+
+    /// Forgets subjects that are not in use if there are many, because each client can be one.
+    fn forget_unused(&mut self, now: Instant) {
+        if self.subjects.len() < self.subjects_max {
+            return;
+        }
+        let (leases, begun) = (self.leases, self.begun);
+        (self.subjects).retain(|_, subject| !subject.is_unused(leases, begun, now));
+        self.subjects_max = SUBJECTS_MIN.max(2 * self.subjects.len());
+    }
+}
+
+impl Leases {
+    /// The pace of the keeper's bucket. Its burst is smaller: starts can be late by a lease, so that more of them can fall into
+    /// a period than were granted in it.
+    fn pace(self, rate: Rate, burst: Option<NonZeroU32>) -> Pace {
+        let burst = burst.unwrap_or_else(|| rate.default_burst());
+        let late = self.start.as_nanos() / rate.interval().as_nanos().max(1);
+        let late = u32::try_from(late).unwrap_or(u32::MAX);
+        let burst = NonZeroU32::new(burst.get().saturating_sub(late));
+        Pace::with_starts(rate.interval(), burst.unwrap_or(NonZeroU32::MIN))
+    }
+}
+
+impl Subject {
+    fn set_rate(&mut self, limits: &Limits, leases: Leases, begun: Instant, now: Instant) {
+        let wanted = limits.rate.map(|rate| (rate, limits.burst));
+        if self.rate == wanted {
+            return;
+        }
+        self.rate = wanted;
+        self.bucket = wanted.map(|(rate, burst)| {
+            let pace = leases.pace(rate, burst);
+            match &self.bucket {
+                Some(bucket) => bucket.adjusted(pace, now),
+                None => Bucket::empty(pace, begun),
+            }
+        });
+    }
+
+    /// Whether a new subject would allow the same.
+    fn is_unused(&self, leases: Leases, begun: Instant, now: Instant) -> bool {
+        let is_full = match (&self.bucket, self.rate) {
+            (Some(bucket), Some((rate, burst))) => {
+                let new = Bucket::empty(leases.pace(rate, burst), begun);
+                bucket.full_at().max(new.full_at()) <= now
+            }
+            _ => true,
+        };
+        let runs = self.running.values().any(|running| *running > 0);
+        is_full && !runs && self.line.values().all(|place| place.until <= now)
+    }
+
+    /// Grants what is left after the leaders that came earlier get one start each. `free` is the number of further attempts that
+    /// can run, if there is a limit.
+    fn grant(&mut self, need: Need, number: u64, free: Option<u32>, now: Instant) -> Grant {
+        let Need { from, wanted, .. } = need;
+        self.line.retain(|_, place| now < place.until);
+        let place = self.line.get(&from).map_or(number, |place| place.number);
+        let earlier = self.line.values().filter(|other| other.number < place);
+        let earlier = u32::try_from(earlier.count()).unwrap_or(u32::MAX);
+        let others = self.line.keys().filter(|other| **other != from).count();
+        let others = u32::try_from(others).unwrap_or(u32::MAX);
+        let allowed = (self.bucket.as_ref()).map_or(u32::MAX, |bucket| bucket.available(now));
+        let available = allowed.min(free.unwrap_or(u32::MAX));
+        if allowed < wanted {
+            probe::reached(Probe::HeldByRate);
+        }
+        if free.is_some_and(|free| free < wanted) {
+            probe::reached(Probe::HeldByConcurrency);
+        }
+        let share = (available / (others + 1)).max(1);
+        let starts = available.saturating_sub(earlier).min(share).min(wanted);
+        if let Some(bucket) = &mut self.bucket {
+            (0..starts).for_each(|_| bucket.take(now));
+        }
+        *self.running.entry(from).or_default() += starts;
+        // After a start, the leader goes to the end of the line.
+        let (place, earlier) = match starts {
+            0 => (place, earlier),
+            _ => (number, others),
+        };
+        let turn = match &self.bucket {
+            Some(bucket) => bucket.available_at(earlier.saturating_add(1)),
+            None => now,
+        };
+        let ask_again = turn.saturating_duration_since(now);
+        let ask_again = match free {
+            // The leader is told when another attempt has ended, unless the message gets lost.
+            Some(free) if free <= earlier + starts => ask_again.max(TOLD_WITHIN),
+            _ => ask_again,
+        };
+        let ask_again = ask_again.clamp(ASK_AGAIN.0, ASK_AGAIN.1);
+        let place = Place {
+            number: place,
+            until: now + ask_again + PATIENCE,
+        };
+        match starts < wanted {
+            true => drop(self.line.insert(from, place)),
+            false => drop(self.line.remove(&from)),
+        }
+        Grant { starts, ask_again }
+    }
+
+    /// The first `count` leaders that wait, without `from`.
+    fn first_in_line(&self, from: PartitionId, count: u32) -> Vec<PartitionId> {
+        let others = self.line.iter().filter(|(leader, _)| **leader != from);
+        let mut others: Vec<_> = others
+            .map(|(leader, place)| (place.number, *leader))
+            .collect();
+        others.sort_unstable();
+        others.truncate(count as usize);
+        others.into_iter().map(|(_, leader)| leader).collect()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn limits(rate: &str) -> Limits {
+        Limits {
+            rate: Some(rate.parse().unwrap()),
+            ..Limits::default()
+        }
+    }
+
+    /// The starts of each leader within ten seconds, if each always wants `wanted` and asks when it should.
+    fn run(rate: &str, wanted: &[u32]) -> Vec<u32> {
+        let limits = limits(rate);
+        let begun = abide_clock::now();
+        let mut keeper = Keeper::new(LEASES, begun, begun);
+        let first = begun + LEASES.keeper;
+        let mut asks: BTreeSet<(Instant, usize)> =
+            (0..wanted.len()).map(|leader| (first, leader)).collect();
+        let mut starts = vec![0; wanted.len()];
+        while let Some((now, leader)) = asks.pop_first()
+            && now < first + Duration::from_secs(10)
+        {
+            keeper.confirm(now);
+            let from = PartitionId(u16::try_from(leader).unwrap());
+            let need = Need {
+                from,
+                wanted: wanted[leader],
+                running: 0,
+            };
+            let (grant, _) = keeper.answer("service:S", &limits, need, false, now);
+            starts[leader] += grant.starts;
+            // The answer and the next request take a while.
+            let again = now + grant.ask_again + Duration::from_millis(2);
+            asks.insert((again, leader));
+        }
+        starts
+    }
+
+    #[test]
+    fn leaders_share_the_whole_rate() {
+        for (rate, all, burst) in [
+            ("100/s", 1_000, 10),
+            ("2000/s", 20_000, 200),
+            ("2/s", 20, 1),
+        ] {
+            let starts = run(rate, &[1_000; 24]);
+            let sum: u32 = starts.iter().sum();
+            let used = all * 98 / 100 - 1..=all + burst;
+            assert!(used.contains(&sum), "{rate}: {sum} {starts:?}");
+            let (least, most) = (starts.iter().min().unwrap(), starts.iter().max().unwrap());
+            assert!(most - least <= most / 5 + 1, "{rate}: {starts:?}");
+        }
+    }
+
+    #[test]
+    fn a_leader_with_little_work_leaves_the_rest_to_the_others() {
+        let starts = run("100/s", &[1_000, 0, 0]);
+        assert!(980 <= starts[0] && starts[1] == 0, "{starts:?}");
+    }
+
+    #[test]
+    fn subjects_that_are_not_in_use_are_forgotten() {
+        let begun = abide_clock::now();
+        let mut keeper = Keeper::new(LEASES, begun, begun);
+        let mut now = begun + Duration::from_secs(60);
+        for client in 0..10 * SUBJECTS_MIN {
+            now += Duration::from_millis(1);
+            keeper.confirm(now);
+            let need = Need {
+                from: PartitionId(3),
+                wanted: 1,
+                running: 0,
+            };
+            let client = format!("client:{client}");
+            let (grant, _) = keeper.answer(&client, &limits("10/s"), need, false, now);
+            assert_eq!(grant.starts, 1);
+            assert!(keeper.subjects.len() <= 2 * SUBJECTS_MIN);
+        }
+    }
+
+    #[test]
+    fn attempts_from_before_a_rule_count_as_soon_as_all_leaders_have_reported_them() {
+        let now = abide_clock::now() + Duration::from_secs(60);
+        let mut keeper = Keeper::new(LEASES, now, now - Duration::from_secs(1));
+        let leaders = [PartitionId(0), PartitionId(1)];
+        let limits = Limits {
+            concurrency: NonZeroU32::new(4),
+            ..Limits::default()
+        };
+        // The rule has version 5.
+        let mut report = |from: usize, rules: u64, running: u32| {
+            keeper.hear_all(leaders[from], rules, true);
+            let need = Need {
+                from: leaders[from],
+                wanted: 9,
+                running,
+            };
+            let knows_all = keeper.reported(leaders.into_iter()) >= Some(5);
+            let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
+            grant.starts
+        };
+        assert_eq!((report(0, 4, 0), report(1, 4, 0)), (0, 0));
+        assert_eq!((report(0, 5, 0), report(1, 4, 0)), (0, 0));
+        assert_eq!(report(1, 5, 2), 1);
+    }
+
+    #[test]
+    fn a_keeper_without_committed_records_grants_nothing() {
+        let begun = abide_clock::now();
+        let after = |millis| begun + Duration::from_millis(millis);
+        let mut keeper = Keeper::new(LEASES, begun, begun);
+        let starts = |keeper: &mut Keeper, now| {
+            let need = Need {
+                from: PartitionId(3),
+                wanted: 5,
+                running: 0,
+            };
+            let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);
+            grant.starts
+        };
+        assert_eq!(
+            starts(&mut keeper, after(299)),
+            0,
+            "a former keeper may grant"
+        );
+        assert!(keeper.needs_record(after(299)));
+        assert_eq!(starts(&mut keeper, after(700)), 0, "it may be deposed");
+        keeper.confirm(after(690));
+        assert_eq!(starts(&mut keeper, after(700)), 5);
+    }
+}

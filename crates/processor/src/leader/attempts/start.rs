@@ -1,0 +1,177 @@
+//! Starts attempts of the invocations that are ready, as far as the invoker has slots.
+
+use abide_clock::probe::{self, Probe};
+use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
+use abide_partition_client::deployment_of;
+use abide_schema::{RuleBook, Schema, StateLimits};
+use abide_state_machine::proto::{self as state, Status};
+use abide_state_machine::{StoreError, keys, read_journal};
+use abide_types::{DeploymentId, InvocationTarget};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+
+use super::eager_state::{self, Preloaded};
+use super::invoked::Phase;
+use super::spans;
+use crate::leader::rows::read_invocation;
+use crate::leader::state::LeaderState;
+
+/// Starts ready invocations while slots are free. If the slots run out, the leader waits for the next one.
+pub(crate) fn start_ready(
+    state: &mut LeaderState<'_>,
+    effects: &mpsc::Sender<Effects>,
+) -> Result<(), StoreError> {
+    while state.slot.is_none() && state.attempts.has_ready() {
+        let Some(permit) = state.context.invoker.try_slot() else {
+            probe::reached(Probe::WaitedForSlot);
+            state.slot = Some(state.context.invoker.slot());
+            break;
+        };
+        if !start_next(state, effects, permit)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Starts an attempt of the next ready invocation. Returns whether there was one.
+pub(crate) fn start_next(
+    state: &mut LeaderState<'_>,
+    effects: &mpsc::Sender<Effects>,
+    permit: OwnedSemaphorePermit,
+) -> Result<bool, StoreError> {
+    let Some(id) = state.attempts.pop_ready() else {
+        return Ok(false);
+    };
+    let row = read_invocation(state.store, &id)?;
+    let Some(row) = row.filter(|row| row.status() == Status::Invoked) else {
+        state.attempts.remove(&id);
+        return Ok(true);
+    };
+    let target = InvocationTarget::from(&row.target.clone().unwrap_or_default());
+    let pinned = row.pinned.as_ref().and_then(|pinned| {
+        Some(PinnedDeployment {
+            deployment: deployment_of(pinned)?,
+            protocol: u16::try_from(pinned.protocol).ok()?,
+        })
+    });
+    let deployment = match &pinned {
+        Some(pinned) => Some(pinned.deployment),
+        None => (state.context.schema.borrow())
+            .resolve(&target.service, &target.handler)
+            .ok()
+            .map(|handler| handler.deployment),
+    };
+    if state.attempts.queues.has_subjects() {
+        let subjects = subjects(
+            state.attempts.queues.book(),
+            &target,
+            deployment,
+            &row.client,
+        );
+        if !state.attempts.admit(&id, &target.service, subjects) {
+            return Ok(true);
+        }
+    }
+    let journal = read_journal(state.store, &id, row.journal_length)?;
+    let preloaded = preload(state, &row, &target)?;
+    let state_limits = state_limits(&state.context.schema.borrow(), &target.service);
+    let number = state.attempts.next_attempt();
+    let trace = (row.trace.as_deref()).and_then(|trace| spans::of_attempt(&id, trace));
+    let Some(running) = state.attempts.get_mut(&id) else {
+        return Ok(true);
+    };
+    running.state_limits = state_limits;
+    running.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
+    let attempt = Attempt {
+        invocation: id,
+        attempt: number,
+        target,
+        idempotency_key: row.idempotency_key,
+        pinned,
+        journal,
+        state: preloaded.entries,
+        partial_state: preloaded.is_partial,
+        retry_count: running.retry_count,
+        since_last_entry: abide_clock::now() - running.last_entry,
+        random_seed: row.random_seed,
+        scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
+        limit_key: row.flow.and_then(|flow| flow.limit_key),
+        trace,
+    };
+    state.context.metrics.attempt_started(state.partition);
+    let handle = (state.context.invoker).start(permit, attempt, effects.clone());
+    running.phase = Phase::Running {
+        attempt: number,
+        handle,
+    };
+    running.started += 1;
+    running.last_start_at = Some(state.context.now());
+    running.deployment = deployment;
+    Ok(true)
+}
+
+/// The limits for the state of a service's objects, if it has any.
+pub(crate) fn state_limits(schema: &Schema, service: &str) -> Option<state::StateLimits> {
+    let limits = schema.service(service).ok()?.state_limits;
+    (limits != StateLimits::default()).then_some(state::StateLimits {
+        expires: limits.expiry.is_some(),
+        size_max: limits.size_max.unwrap_or_default(),
+    })
+}
+
+/// Counts running attempts toward rules that did not exist when they started.
+pub(crate) fn count_running(state: &mut LeaderState<'_>) -> Result<(), StoreError> {
+    for id in state.attempts.attempted() {
+        let row = read_invocation(state.store, &id)?;
+        let (Some(row), Some(running)) = (row, state.attempts.get(&id)) else {
+            continue;
+        };
+        let target = InvocationTarget::from(&row.target.unwrap_or_default());
+        let book = state.attempts.queues.book();
+        let subjects = subjects(book, &target, running.deployment, &row.client);
+        state.attempts.count(&id, &target.service, subjects);
+    }
+    Ok(())
+}
+
+/// What an invocation belongs to besides its scope, as far as there are rules for it. `client` is empty if it is unknown.
+fn subjects(
+    book: &RuleBook,
+    target: &InvocationTarget,
+    deployment: Option<DeploymentId>,
+    client: &str,
+) -> Vec<String> {
+    let InvocationTarget {
+        service, handler, ..
+    } = target;
+    let subjects = [
+        Some(format!("service:{service}")),
+        Some(format!("service:{service}/{handler}")),
+        (target.key.as_ref()).map(|key| format!("key:{service}/{key}")),
+        deployment.map(|deployment| format!("deployment:{deployment}")),
+        (!client.is_empty()).then(|| format!("client:{client}")),
+    ];
+    let subjects = subjects.into_iter().flatten();
+    subjects
+        .filter(|subject| book.rule(subject).is_some())
+        .collect()
+}
+
+/// The state to send with the start of an attempt: what the handler wants of its key's state, up to the limit.
+fn preload(
+    state: &LeaderState<'_>,
+    row: &state::Invocation,
+    target: &InvocationTarget,
+) -> Result<Preloaded, StoreError> {
+    let options = &state.context.options;
+    let Some(key) = (target.key.as_ref()).filter(|_| options.eager_state) else {
+        return Ok(Preloaded::nothing());
+    };
+    let wanted = (state.context.schema.borrow())
+        .resolve(&target.service, &target.handler)
+        .map(|handler| handler.settings.eager_state.clone())
+        .unwrap_or_default();
+    let service = keys::service_in(row.flow.as_deref(), &target.service);
+    let prefix = keys::state_of(&service, key);
+    eager_state::read(state.store, &prefix, &wanted, options.eager_state_bytes_max)
+}

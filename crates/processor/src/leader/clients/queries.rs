@@ -1,0 +1,129 @@
+//! Answers requests that change nothing: results and descriptions of invocations.
+//!
+//! "Not found" and "not ready" need a leader that is [`Leadership::Confirmed`]: a deposed leader does not know what its
+//! successor has accepted. Start at [`answer`].
+
+use abide_clock::probe::{self, Probe};
+use abide_partition_client::Responder;
+use abide_partition_client::api::{Finished, InvocationInfo, InvocationStatus};
+use abide_partition_client::describe as describe_row;
+use abide_partition_client::protocol::{Request, Response};
+use abide_state_machine::proto::{self as state, Status, command::Kind};
+use abide_state_machine::{StoreError, expires_at, is_forgotten, outcome_from_stored};
+use abide_types::{InvocationId, InvocationTarget};
+
+use crate::leader::attempts::invoked::Phase;
+use crate::leader::proposals::Callback;
+use crate::leader::rows::read_invocation;
+use crate::leader::state::LeaderState;
+
+/// Whether this node is known to lead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Leadership {
+    /// Another leader may have taken over without this one noticing.
+    Assumed,
+    /// A record of this leader was committed after the request arrived.
+    Confirmed,
+}
+
+/// Answers a query, or proposes an empty command and answers when that is committed.
+pub(crate) fn answer(
+    state: &mut LeaderState<'_>,
+    request: Request,
+    responder: Responder,
+    leadership: Leadership,
+) -> Result<(), StoreError> {
+    let now = state.context.now();
+    let confirmed = leadership == Leadership::Confirmed;
+    let response = match &request {
+        Request::Attach(id) | Request::Output(id) => {
+            let wait = matches!(request, Request::Attach(_));
+            match read_invocation(state.store, id)? {
+                // A client that waits may have sent its request before the result expired.
+                Some(row) if row.status() == Status::Completed => {
+                    Some(match !wait && is_forgotten(&row, now) {
+                        true => Response::NotFound,
+                        false => Response::Finished(retained(&row)),
+                    })
+                }
+                Some(_) if wait => {
+                    state.wait_for_result(*id, responder);
+                    return Ok(());
+                }
+                row => confirmed.then_some(match row {
+                    Some(_) => Response::NotReady,
+                    None => Response::NotFound,
+                }),
+            }
+        }
+        Request::Get(id) => match read_invocation(state.store, id)? {
+            Some(row) if !is_forgotten(&row, now) => {
+                Some(Response::Infos(vec![describe(state, *id, &row)]))
+            }
+            _ => confirmed.then_some(Response::NotFound),
+        },
+        _ => Some(Response::NotLeader),
+    };
+    match response {
+        Some(response) => responder.answer(response),
+        None => {
+            probe::reached(Probe::LeadershipConfirmed);
+            // An empty purge changes nothing. It only has to be committed.
+            let command = Kind::Purge(state::Purge::default());
+            let callback = Callback::Read(Box::new(request), responder);
+            state.proposals.propose(command, callback);
+        }
+    }
+    Ok(())
+}
+
+/// The result of a completed invocation.
+fn retained(row: &state::Invocation) -> Finished {
+    Finished {
+        outcome: outcome_from_stored(row.outcome.clone().unwrap_or_default()),
+        expires_at: Some(expires_at(row)),
+        target: InvocationTarget::from(&row.target.clone().unwrap_or_default()),
+    }
+}
+
+fn status(state: &LeaderState<'_>, id: &InvocationId, row: &state::Invocation) -> InvocationStatus {
+    match row.status() {
+        Status::Scheduled => InvocationStatus::Scheduled,
+        Status::Inboxed => InvocationStatus::Pending,
+        Status::Suspended => InvocationStatus::Suspended,
+        Status::Paused => InvocationStatus::Paused,
+        Status::Completed => InvocationStatus::Completed,
+        Status::Invoked => match state.attempts.get(id).map(|running| &running.phase) {
+            Some(Phase::Ready) if state.attempts.waits_in_scope(id) && row.pinned.is_none() => {
+                InvocationStatus::Pending
+            }
+            Some(Phase::Ready) | None => InvocationStatus::Ready,
+            Some(Phase::BackingOff(_)) => InvocationStatus::BackingOff,
+            Some(Phase::Running { .. } | Phase::Ending) => InvocationStatus::Running,
+        },
+    }
+}
+
+fn describe(state: &LeaderState<'_>, id: InvocationId, row: &state::Invocation) -> InvocationInfo {
+    let running = state.attempts.get(&id);
+    let paused_by = row.last_failure.as_ref().and_then(|last| {
+        let failure = last.failure.as_ref()?;
+        let code = u16::try_from(failure.code).unwrap_or(500);
+        let documented = Some(last.documented_code.clone()).filter(|code| !code.is_empty());
+        Some((code, failure.message.clone(), documented))
+    });
+    let last_failure = running
+        .and_then(|running| running.last_failure.as_ref())
+        .map(|failure| {
+            (
+                failure.failure.code,
+                failure.failure.message.clone(),
+                failure.code.map(str::to_owned),
+            )
+        });
+    InvocationInfo {
+        retry_count: running.map_or(0, |running| running.failures),
+        last_failure: last_failure.or(paused_by),
+        ..describe_row(id, state.partition, status(state, &id, row), row)
+    }
+}

@@ -1,0 +1,147 @@
+//! Resumes and restarts invocations, possibly at another deployment.
+//!
+//! The state machine knows only the ids of deployments. Which one is the latest and which protocol versions it supports is
+//! in the schema, so the leader decides that here, before it proposes the command. The state machine decides whether the
+//! invocation can be resumed or restarted at all.
+
+use abide_partition_client::Responder;
+use abide_partition_client::api::{DeploymentChoice, Unsuitable};
+use abide_partition_client::protocol::{Response, Restart};
+use abide_schema::Deployment;
+use abide_service_protocol::ProtocolVersion;
+use abide_state_machine::StoreError;
+use abide_state_machine::proto::{self as state, Operation, Status, command::Kind};
+use abide_types::{DeploymentId, InvocationId};
+use bytes::Bytes;
+
+use crate::context::Context;
+use crate::leader::proposals::Callback;
+use crate::leader::rows::read_invocation;
+use crate::leader::state::LeaderState;
+
+/// Resumes a suspended or paused invocation.
+pub(crate) fn resume(
+    state: &mut LeaderState<'_>,
+    id: InvocationId,
+    choice: DeploymentChoice,
+    responder: Responder,
+) -> Result<(), StoreError> {
+    let row = read_invocation(state.store, &id)?;
+    let deployment = match (&row, choice) {
+        (_, DeploymentChoice::Keep) | (None, _) => Ok(None),
+        (Some(row), _) => match row.status() {
+            // An invocation without a deployment uses the latest one anyway.
+            Status::Suspended | Status::Paused => {
+                pin(state.context, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
+            }
+            // The state machine rejects this: a running invocation cannot change its deployment.
+            Status::Invoked => Ok(Some(state::Pinned::default())),
+            Status::Scheduled | Status::Inboxed | Status::Completed => Ok(None),
+        },
+    };
+    let deployment = match deployment {
+        Ok(deployment) => deployment,
+        Err(reason) => {
+            responder.answer(Response::Unsuitable(reason));
+            return Ok(());
+        }
+    };
+    let command = state::Operate {
+        id: Bytes::from(id),
+        operation: Operation::Resume as i32,
+        deployment: deployment.map(Box::new),
+        waits: state.waits_in_scope(&id),
+        ..Default::default()
+    };
+    (state.proposals).propose(Kind::Operate(command), Callback::Reply(responder));
+    Ok(())
+}
+
+/// Starts a new invocation with the input and a part of the journal of a completed one.
+pub(crate) fn restart(
+    state: &mut LeaderState<'_>,
+    restart: &Restart,
+    responder: Responder,
+) -> Result<(), StoreError> {
+    let row = read_invocation(state.store, &restart.id)?;
+    let deployment = match row.filter(can_restart) {
+        Some(row) => pin(state.context, &row, restart.deployment),
+        None => Ok(None),
+    };
+    let deployment = match deployment {
+        Ok(deployment) => deployment,
+        Err(reason) => {
+            responder.answer(Response::Unsuitable(reason));
+            return Ok(());
+        }
+    };
+    let command = state::RestartAsNew {
+        id: Bytes::from(restart.id),
+        new_id: Bytes::from(restart.new_id),
+        from: restart.from,
+        deployment,
+        waits: state.waits_in_scope(&restart.id),
+    };
+    (state.proposals).propose(Kind::RestartAsNew(command), Callback::Reply(responder));
+    Ok(())
+}
+
+/// The deployment and protocol version for the next attempt; `None` leaves the choice to the attempt. An invocation keeps
+/// its protocol version, because its journal is written in it.
+fn pin(
+    context: &Context,
+    row: &state::Invocation,
+    choice: DeploymentChoice,
+) -> Result<Option<state::Pinned>, Unsuitable> {
+    let target = row.target.clone().unwrap_or_default();
+    let schema = context.schema.borrow();
+    let deployment = match choice {
+        DeploymentChoice::Keep => return Ok(row.pinned.clone()),
+        DeploymentChoice::Latest if row.pinned.is_none() => return Ok(None),
+        DeploymentChoice::Latest => schema.latest_deployment_of(&target.service),
+        DeploymentChoice::Deployment(id) => schema.deployment(id).filter(|deployment| {
+            schema
+                .resolve_at(deployment.id, &target.service, &target.handler)
+                .is_ok()
+        }),
+    };
+    let deployment = deployment.ok_or(Unsuitable::Unknown)?;
+    let protocol = match &row.pinned {
+        Some(pinned) => check_protocol(deployment, pinned.protocol)?,
+        None => ProtocolVersion::choose(
+            deployment.min_protocol_version,
+            deployment.max_protocol_version,
+        )
+        .map(|version| version.number().into())
+        .ok_or(Unsuitable::Unknown)?,
+    };
+    Ok(Some(state::Pinned {
+        deployment: id_bytes(deployment.id),
+        protocol,
+    }))
+}
+
+fn id_bytes(id: DeploymentId) -> Bytes {
+    Bytes::copy_from_slice(&id.0.to_be_bytes())
+}
+
+/// Returns the protocol version if the deployment supports it.
+fn check_protocol(deployment: &Deployment, protocol: u32) -> Result<u32, Unsuitable> {
+    let supported = deployment.min_protocol_version..=deployment.max_protocol_version;
+    if supported.contains(&protocol) {
+        return Ok(protocol);
+    }
+    Err(Unsuitable::Protocol {
+        deployment: deployment.id,
+        bound: protocol,
+        min: deployment.min_protocol_version,
+        max: deployment.max_protocol_version,
+    })
+}
+
+/// Whether the deployment matters. If the invocation cannot be restarted for another reason, the state machine reports it.
+fn can_restart(row: &state::Invocation) -> bool {
+    let is_workflow = (row.target.as_ref())
+        .is_some_and(|target| target.service_kind() == state::ServiceKind::Workflow);
+    row.status() == Status::Completed && row.journal_length > 0 && !is_workflow
+}

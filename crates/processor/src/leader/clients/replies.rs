@@ -1,0 +1,100 @@
+//! Runs the callbacks of commands that are applied: answers their clients.
+
+use std::sync::atomic::Ordering;
+
+use abide_partition_client::Responder;
+use abide_partition_client::api::{Accepted, Finished, IngestOutcome, Outcome};
+use abide_partition_client::protocol::Response;
+use abide_service_protocol::Failure;
+use abide_state_machine::{Invoked, Reply, StoreError, outcome_from_stored};
+use abide_types::{HandlerKind, InvocationId, InvocationTarget};
+
+use super::queries::{self, Leadership};
+use crate::leader::deadlines::Deadline;
+use crate::leader::proposals::Callback;
+use crate::leader::state::LeaderState;
+
+/// Runs the callback of an applied command. `reply` is what the state machine returned for it.
+pub(crate) fn on_applied(
+    state: &mut LeaderState<'_>,
+    reply: Reply,
+    callback: Callback,
+) -> Result<(), StoreError> {
+    match (callback, reply) {
+        (
+            Callback::Invoke {
+                id,
+                target,
+                wait,
+                responder,
+            },
+            Reply::Invoked(invoked),
+        ) => match wait {
+            true => answer_caller(state, id, *target, invoked, responder),
+            false => responder.answer(Response::Accepted(Accepted {
+                new: invoked.new,
+                execute_at: invoked.execute_at,
+            })),
+        },
+        (Callback::Ingest { known, responder }, reply) => {
+            if !matches!(reply, Reply::Invoked(invoked) if invoked.new) {
+                known.fetch_add(1, Ordering::Relaxed);
+            }
+            if let Some(responder) = responder {
+                responder.answer(Response::IngestOutcome(IngestOutcome {
+                    known: known.load(Ordering::Relaxed),
+                }));
+            }
+        }
+        (Callback::Reply(responder), reply) => responder.answer(match reply {
+            Reply::OperateOutcome(outcome) => Response::OperateOutcome(outcome),
+            Reply::RestartOutcome(outcome) => Response::RestartOutcome(outcome),
+            Reply::ScheduleOutcome(outcome) => Response::ScheduleOutcome(outcome),
+            Reply::None | Reply::Invoked(_) => Response::Done,
+        }),
+        (Callback::Read(request, responder), _) => {
+            queries::answer(state, *request, responder, Leadership::Confirmed)?;
+        }
+        (Callback::Effects(id, start), _) => {
+            if let Some(running) = state.attempts.get_mut(&id)
+                && running.start == start
+            {
+                running.unapplied = running.unapplied.saturating_sub(1);
+                state.deadlines.touch(Deadline::Attempts);
+            }
+        }
+        // The state machine ignored an invalid command. Clients of this version do not send any.
+        (Callback::Invoke { responder, .. }, _) => {
+            responder.answer(Response::Stopped("invalid command".to_owned()));
+        }
+        (Callback::None, _) => {}
+    }
+    Ok(())
+}
+
+/// Answers a client that waits for the result of an invocation, now or when the invocation ends.
+fn answer_caller(
+    state: &mut LeaderState<'_>,
+    id: InvocationId,
+    target: InvocationTarget,
+    invoked: Invoked,
+    responder: Responder,
+) {
+    if target.handler_kind == HandlerKind::Workflow && !invoked.new {
+        let failure = Failure::new(409, "the workflow method was already invoked");
+        responder.answer(Response::Finished(Finished {
+            outcome: Outcome::Failure(failure),
+            expires_at: None,
+            target,
+        }));
+    } else if let Some(finished) = invoked.finished {
+        responder.answer(Response::Finished(Finished {
+            outcome: outcome_from_stored(finished.outcome),
+            // If the client repeated its request after a change of leader, this is its first answer.
+            expires_at: (!invoked.new).then_some(finished.expires_at),
+            target,
+        }));
+    } else {
+        state.wait_for_result(id, responder);
+    }
+}

@@ -1,0 +1,156 @@
+//! Proposes what clients and operators request.
+//!
+//! Start at [`on_request`]. A request that changes something becomes a command with a [`Callback`], which `replies` runs when
+//! the command is applied. `queries` answers the others.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+
+use abide_partition_client::Responder;
+use abide_partition_client::api::IngestOutcome;
+use abide_partition_client::protocol::{Request, Response};
+use abide_partition_client::scan::AttemptInfo;
+use abide_state_machine::StoreError;
+use abide_state_machine::proto::{self as state, command::Kind};
+use abide_types::{InvocationId, InvocationTarget};
+
+use super::queries::{self, Leadership};
+use super::redeploy;
+use crate::event::Question;
+use crate::leader::attempts::invoked::{Phase, stored_failure};
+use crate::leader::attempts::start::state_limits;
+use crate::leader::deadlines::Deadline;
+use crate::leader::proposals::Callback;
+use crate::leader::registry;
+use crate::leader::state::LeaderState;
+
+/// Handles a client's request.
+pub(crate) fn on_request(
+    state: &mut LeaderState<'_>,
+    request: Request,
+    responder: Responder,
+) -> Result<(), StoreError> {
+    let (command, callback) = match request {
+        Request::Invoke { invoke, wait } => {
+            let (Some(id), Some(target)) =
+                (InvocationId::from_bytes(&invoke.id), invoke.target.as_ref())
+            else {
+                responder.answer(Response::Stopped("invalid invocation".to_owned()));
+                return Ok(());
+            };
+            let callback = Callback::Invoke {
+                id,
+                target: Box::new(InvocationTarget::from(target)),
+                wait,
+                responder,
+            };
+            (Kind::Invoke(invoke), callback)
+        }
+        Request::Ingest(invokes) => {
+            ingest(state, invokes, responder);
+            return Ok(());
+        }
+        Request::Propose(mut command) => {
+            if !prepare(state, &mut command) {
+                responder.answer(Response::Stopped("invalid command".to_owned()));
+                return Ok(());
+            }
+            (command, Callback::Reply(responder))
+        }
+        Request::Resume(id, deployment) => {
+            return redeploy::resume(state, id, deployment, responder);
+        }
+        Request::Restart(restart) => return redeploy::restart(state, &restart, responder),
+        Request::ChangeInstance(request) => {
+            registry::requests::on_request(state, request, responder);
+            return Ok(());
+        }
+        Request::ConcurrencyState => {
+            let scopes = (state.attempts.queues).describe(state.partition, abide_clock::now());
+            responder.answer(Response::ConcurrencyState(scopes));
+            return Ok(());
+        }
+        Request::Summarize(filter) => {
+            let summary = (state.index).summarize(&filter, &state.attempts, abide_clock::now());
+            // It can have begun to count again.
+            state.deadlines.touch(Deadline::StatusIndex);
+            responder.answer(Response::Summary(summary));
+            return Ok(());
+        }
+        query @ (Request::Attach(_) | Request::Output(_) | Request::Get(_)) => {
+            return queries::answer(state, query, responder, Leadership::Assumed);
+        }
+        // The inbox serves scans itself, and has another queue for requests about snapshots.
+        Request::Scan(_) | Request::SnapshotRepository(_) => {
+            responder.answer(Response::NotLeader);
+            return Ok(());
+        }
+    };
+    state.proposals.propose(command, callback);
+    Ok(())
+}
+
+/// Adds what only the leader knows to the command of a client. Returns false if clients must not propose it.
+fn prepare(state: &LeaderState<'_>, command: &mut Kind) -> bool {
+    match command {
+        Kind::Operate(operate) => {
+            let id = InvocationId::from_bytes(&operate.id);
+            if operate.operation() == state::Operation::Pause {
+                operate.last_failure = id.and_then(|id| backing_off_after(state, &id));
+            }
+            operate.waits = id.is_some_and(|id| match operate.operation() {
+                state::Operation::Cancel | state::Operation::Kill => state.waits_to_start(&id),
+                _ => state.waits_in_scope(&id),
+            });
+        }
+        Kind::MutateState(change) => {
+            let limits = state_limits(&state.context.schema.borrow(), &change.service);
+            change.expires = limits.is_some_and(|limits| limits.expires);
+        }
+        Kind::Signal(_) | Kind::PauseQueue(_) | Kind::ChangeSchedule(_) => {}
+        _ => return false,
+    }
+    true
+}
+
+/// The last failure of an invocation that backs off.
+fn backing_off_after(
+    state: &LeaderState<'_>,
+    id: &InvocationId,
+) -> Option<Box<state::AttemptFailure>> {
+    let running = state.attempts.get(id)?;
+    match running.phase {
+        Phase::BackingOff(_) => (running.last_failure.as_ref())
+            .map(stored_failure)
+            .map(Box::new),
+        Phase::Ready | Phase::Running { .. } | Phase::Ending => None,
+    }
+}
+
+/// Proposes the messages of a producer in their order, so that the last one can answer for all of them.
+fn ingest(state: &mut LeaderState<'_>, invokes: Vec<state::Invoke>, responder: Responder) {
+    let known = Arc::new(AtomicU32::new(0));
+    let last = invokes.len().saturating_sub(1);
+    let mut responder = Some(responder);
+    for (index, invoke) in invokes.into_iter().enumerate() {
+        let callback = Callback::Ingest {
+            known: Arc::clone(&known),
+            responder: responder.take_if(|_| index == last),
+        };
+        state.proposals.propose(Kind::Invoke(invoke), callback);
+    }
+    if let Some(responder) = responder {
+        responder.answer(Response::IngestOutcome(IngestOutcome::default()));
+    }
+}
+
+/// Tells a scan about the attempts of invocations.
+pub(crate) fn describe_attempts(
+    state: &LeaderState<'_>,
+    question: Question<InvocationId, AttemptInfo>,
+) {
+    let now = state.context.now();
+    let known = (question.about.iter()).map(|id| state.attempts.describe(id, now));
+    // A scan that has been cancelled needs no answer.
+    let _ = question.answer.send(Ok(known.collect()));
+}

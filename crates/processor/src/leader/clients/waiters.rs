@@ -1,0 +1,104 @@
+//! Clients that wait for the result of an invocation.
+
+use std::collections::BTreeMap;
+
+use abide_clock::Instant;
+use abide_clock::random::HashMap;
+use abide_partition_client::Responder;
+use abide_partition_client::protocol::{Response, WAIT_MAX};
+use abide_types::InvocationId;
+
+/// The waiting clients, by invocation. They are not durable: clients repeat their requests to the next leader.
+pub(crate) struct Waiters {
+    waiting: HashMap<InvocationId, Vec<(u64, Responder)>>,
+    /// When each client began to wait, the oldest first.
+    by_age: BTreeMap<u64, (Instant, InvocationId)>,
+    next: u64,
+    waiters_max: usize,
+}
+
+impl Waiters {
+    pub(crate) fn new(waiters_max: usize) -> Self {
+        Self {
+            waiting: HashMap::default(),
+            by_age: BTreeMap::new(),
+            next: 0,
+            waiters_max,
+        }
+    }
+
+    /// Answers the client when the invocation ends or [`WAIT_MAX`] has passed.
+    pub(crate) fn wait(&mut self, id: InvocationId, responder: Responder) {
+        if self.by_age.len() >= self.waiters_max {
+            responder.answer(Response::Overloaded);
+            return;
+        }
+        let number = self.next;
+        self.next += 1;
+        self.waiting
+            .entry(id)
+            .or_default()
+            .push((number, responder));
+        self.by_age.insert(number, (abide_clock::now(), id));
+    }
+
+    /// Removes the clients that wait for an invocation.
+    pub(crate) fn take(&mut self, id: &InvocationId) -> impl Iterator<Item = Responder> + use<> {
+        let taken = self.waiting.remove(id).unwrap_or_default();
+        for (number, _) in &taken {
+            self.by_age.remove(number);
+        }
+        taken.into_iter().map(|(_, responder)| responder)
+    }
+
+    /// When the oldest client has waited for [`WAIT_MAX`].
+    pub(crate) fn next_expiry(&self) -> Option<Instant> {
+        let (_, (since, _)) = self.by_age.first_key_value()?;
+        Some(*since + WAIT_MAX)
+    }
+
+    /// Tells clients that have waited for [`WAIT_MAX`] to repeat their request.
+    pub(crate) fn expire(&mut self, now: Instant) {
+        while self.next_expiry().is_some_and(|expiry| expiry <= now)
+            && let Some((number, (_, id))) = self.by_age.pop_first()
+        {
+            let Some(waiting) = self.waiting.get_mut(&id) else {
+                continue;
+            };
+            if let Some(index) = waiting.iter().position(|(waiter, _)| *waiter == number) {
+                let (_, responder) = waiting.swap_remove(index);
+                responder.answer(Response::Pending);
+            }
+            if waiting.is_empty() {
+                self.waiting.remove(&id);
+            }
+        }
+    }
+
+    /// The invocations that clients wait for.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = &InvocationId> {
+        self.waiting.keys()
+    }
+
+    /// Checks that the wait of each client expires.
+    pub(crate) fn check_invariants(&self) {
+        let numbers = self.waiting.values().flatten().map(|(number, _)| number);
+        assert_eq!(numbers.clone().count(), self.by_age.len());
+        assert!(
+            numbers
+                .into_iter()
+                .all(|number| self.by_age.contains_key(number))
+        );
+    }
+
+    /// Sends all clients to the next leader.
+    pub(crate) fn dismiss(&mut self) {
+        self.by_age.clear();
+        let waiting = self.waiting.drain().flat_map(|(_, waiting)| waiting);
+        let mut waiting: Vec<_> = waiting.collect();
+        waiting.sort_unstable_by_key(|(number, _)| *number);
+        for (_, responder) in waiting {
+            responder.answer(Response::NotLeader);
+        }
+    }
+}

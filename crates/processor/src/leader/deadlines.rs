@@ -1,0 +1,128 @@
+//! When each part of the leader has work: one table, whose minimum is the next wake-up.
+//!
+//! Code that gives a part work, or an earlier deadline, calls [`Deadlines::touch`]. The loop then runs the part, asks it for its
+//! next deadline, and leaves it alone until then. To add a timer, add a variant; the compiler names the two places in
+//! `event_loop` that need it. `invariants` notices a missing `touch`.
+
+use abide_clock::Instant;
+
+/// A part of the leader that has work at certain times. A pass runs them in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Deadline {
+    /// A stored timer is due.
+    Timers,
+    /// An invocation is ready, its back-off ends, or a limit allows its start.
+    Attempts,
+    /// The keeper has to be asked for starts, or needs a report.
+    Keeper,
+    /// Messages to other partitions are new, or count as lost.
+    Outbox,
+    /// Messages of other partitions are stored.
+    Acknowledgements,
+    /// A client has waited long enough for a result.
+    Waiters,
+    /// A node has waited long enough for changes of instances.
+    InstanceFollowers,
+    /// Instances may be silent.
+    Leases,
+    /// The count of invocations continues.
+    StatusIndex,
+    /// The search for expired invocations continues.
+    Retention,
+    /// The search for expired state continues.
+    StateExpiry,
+    /// The hold of a backup takes effect or expires.
+    Backup,
+    /// Snapshots and trimming are considered.
+    Archive,
+    /// Log servers lack records or the commit position.
+    Log,
+}
+
+impl Deadline {
+    /// All variants, in their order.
+    pub(crate) const ALL: [Self; Self::Log as usize + 1] = [
+        Self::Timers,
+        Self::Attempts,
+        Self::Keeper,
+        Self::Outbox,
+        Self::Acknowledgements,
+        Self::Waiters,
+        Self::InstanceFollowers,
+        Self::Leases,
+        Self::StatusIndex,
+        Self::Retention,
+        Self::StateExpiry,
+        Self::Backup,
+        Self::Archive,
+        Self::Log,
+    ];
+}
+
+/// The next deadline of each part. It can be too early, but never too late.
+#[derive(Debug)]
+pub(crate) struct Deadlines {
+    at: [Option<Instant>; Deadline::ALL.len()],
+    /// A time that has passed. It saves reading the clock.
+    past: Instant,
+}
+
+impl Deadlines {
+    /// A table without deadlines.
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            at: [None; _],
+            past: now,
+        }
+    }
+
+    /// Makes a part due at once.
+    pub(crate) fn touch(&mut self, deadline: Deadline) {
+        self.set(deadline, Some(self.past));
+    }
+
+    pub(crate) fn set(&mut self, deadline: Deadline, at: Option<Instant>) {
+        self.at[deadline as usize] = at;
+    }
+
+    pub(crate) fn get(&self, deadline: Deadline) -> Option<Instant> {
+        self.at[deadline as usize]
+    }
+
+    pub(crate) fn is_due(&self, deadline: Deadline, now: Instant) -> bool {
+        self.get(deadline).is_some_and(|at| at <= now)
+    }
+
+    /// The earliest deadline.
+    pub(crate) fn next(&self) -> Option<Instant> {
+        self.at.iter().flatten().min().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn all_lists_the_variants_in_their_order() {
+        let numbers = Deadline::ALL.map(|deadline| deadline as usize);
+        assert_eq!(numbers, std::array::from_fn(|index| index));
+    }
+
+    #[test]
+    fn the_next_wake_up_is_the_earliest_deadline() {
+        let now = abide_clock::now();
+        let after = |seconds| Some(now + Duration::from_secs(seconds));
+        let mut deadlines = Deadlines::new(now);
+        assert_eq!(deadlines.next(), None);
+        deadlines.set(Deadline::Timers, after(5));
+        deadlines.set(Deadline::Outbox, after(2));
+        assert_eq!(deadlines.next(), after(2));
+        deadlines.touch(Deadline::Timers);
+        assert!(deadlines.is_due(Deadline::Timers, now));
+        assert!(!deadlines.is_due(Deadline::Outbox, now));
+        assert_eq!(deadlines.next(), Some(now));
+    }
+}

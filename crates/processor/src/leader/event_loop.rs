@@ -1,0 +1,435 @@
+//! The loop of a leader.
+//!
+//! Each pass applies the committed records, runs the parts whose [`Deadline`] is due, appends the new commands to the log, and
+//! waits for the next event or deadline. Start at [`Leader::run`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_invoker::api::Effects;
+use abide_log::SegmentWriter;
+use abide_partition_store::PartitionStore;
+use abide_state_machine::StateMachine;
+use abide_state_machine::proto::command::Kind;
+use abide_types::{Epoch, Lsn};
+use futures::future::OptionFuture;
+use tokio::sync::mpsc;
+
+use super::admission::budgets;
+use super::admission::keeper::{Keeper, LEASES};
+use super::attempts::effects;
+use super::attempts::start::{start_next, start_ready};
+use super::clients::{replies, requests};
+use super::deadlines::Deadline;
+use super::invariants::Invariants;
+use super::maintenance::Maintenance;
+use super::metadata::{AppliedMetadata, announce};
+use super::proposals::Callback;
+use super::state::LeaderState;
+use super::{actions, registry};
+use crate::context::Context;
+use crate::error::PartitionError;
+use crate::event::{Event, Incoming};
+use crate::status::{PartitionLoad, PartitionRole};
+use crate::store_writes;
+
+/// The pause between two passes of the loop if there is no deadline.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// Why a leader stopped leading.
+#[derive(Debug)]
+pub(crate) enum StepDown {
+    /// Another leader has fenced the log.
+    Deposed,
+    /// The partition table has a higher epoch, or the node stops.
+    Reassigned,
+}
+
+/// A log that was taken over for one epoch.
+pub(crate) struct Term {
+    pub(crate) epoch: Epoch,
+    pub(crate) log: SegmentWriter,
+    /// The first record of the log.
+    pub(crate) first: Lsn,
+    /// When the takeover began.
+    pub(crate) begun: Instant,
+}
+
+/// The leader of one partition for one epoch.
+pub(crate) struct Leader<'a> {
+    state: LeaderState<'a>,
+    machine: StateMachine,
+    metadata: AppliedMetadata,
+    maintenance: Maintenance<'a>,
+    /// Set when the announcement of this leader is applied. Before, the leader takes in nothing and does not act.
+    active: bool,
+    begun: Instant,
+    incoming: &'a mut Incoming,
+    effects: mpsc::Receiver<Effects>,
+    effects_sender: mpsc::Sender<Effects>,
+    /// Whether events come before effects, because an effect was taken last.
+    events_next: bool,
+    log: SegmentWriter,
+    invariants: Option<Box<Invariants>>,
+}
+
+impl<'a> Leader<'a> {
+    /// Creates the leader. `store` must contain everything that was committed before the term.
+    pub(crate) fn new(
+        context: &'a Arc<Context>,
+        store: &'a mut PartitionStore,
+        incoming: &'a mut Incoming,
+        term: Term,
+    ) -> Self {
+        let (effects_sender, effects) = mpsc::channel(context.options.effects_max);
+        let state = LeaderState::new(context, term.epoch, store);
+        Self {
+            machine: StateMachine::new(state.partition, context.partitions),
+            metadata: AppliedMetadata::default(),
+            maintenance: Maintenance::new(&state, term.first),
+            state,
+            active: false,
+            begun: term.begun,
+            incoming,
+            effects,
+            effects_sender,
+            events_next: false,
+            log: term.log,
+            invariants: Invariants::if_checked(),
+        }
+    }
+
+    /// Leads until another leader takes over.
+    pub(crate) async fn run(mut self) -> Result<StepDown, PartitionError> {
+        announce(&self.state.context.view(), &mut self.state);
+        let end = self.lead().await;
+        self.state.waiters.dismiss();
+        self.state.proposals.dismiss();
+        end
+    }
+
+    async fn lead(&mut self) -> Result<StepDown, PartitionError> {
+        let mut views = self.state.context.views.clone();
+        let mut peers = self.state.context.fabric.peers();
+        loop {
+            if let Some(entry) =
+                (self.metadata).update(&views.borrow_and_update(), &mut self.state)?
+            {
+                self.maintenance.set_replicas(&entry.replicas);
+                if self.state.epoch < entry.epoch {
+                    return Ok(StepDown::Reassigned);
+                }
+            }
+            if self.log.receive().is_err() {
+                return Ok(StepDown::Deposed);
+            }
+            self.apply_committed()?;
+            let wake_at = if self.active {
+                self.work()?;
+                self.state.deadlines.next()
+            } else {
+                self.append();
+                self.log.next_wake()
+            };
+            let wake_at = wake_at.unwrap_or_else(|| abide_clock::now() + PAUSE_MAX);
+            let takes_in = self.active && self.state.proposals.has_room();
+            tokio::select! {
+                biased;
+                () = self.log.changed() => {}
+                // An error means that the node stops.
+                changed = views.changed() => if changed.is_err() {
+                    return Ok(StepDown::Reassigned);
+                },
+                Ok(()) = peers.changed() => self.log.follow_connections(),
+                Some((request, responder)) = self.incoming.snapshot_requests.recv(), if self.active => {
+                    (self.maintenance).on_request(request, responder, &mut self.state, self.log.sequencer_mut());
+                }
+                Some(permit) = OptionFuture::from(self.state.slot.as_mut()) => {
+                    self.state.slot = None;
+                    self.state.deadlines.touch(Deadline::Attempts);
+                    if let Some(permit) = permit {
+                        start_next(&mut self.state, &self.effects_sender, permit)?;
+                    }
+                }
+                Some(outcome) = self.maintenance.next_outcome() => {
+                    (self.maintenance).on_outcome(outcome, &mut self.state, self.log.sequencer_mut());
+                }
+                Some(effects) = self.effects.recv(), if takes_in && !self.is_turn_of_events() => {
+                    self.on_effects(effects)?;
+                    self.take_in()?;
+                }
+                Some(event) = self.incoming.events.recv(), if takes_in => {
+                    self.on_event(event)?;
+                    self.take_in()?;
+                }
+                () = abide_clock::sleep_until(wake_at) => {}
+            }
+        }
+    }
+
+    /// Takes in what waits while there is room for its commands: from attempts and from all others in turns, so that a busy
+    /// partition still accepts calls.
+    fn take_in(&mut self) -> Result<(), PartitionError> {
+        while self.state.proposals.has_room() {
+            if !self.is_turn_of_events()
+                && let Ok(effects) = self.effects.try_recv()
+            {
+                self.on_effects(effects)?;
+            } else if let Ok(event) = self.incoming.events.try_recv() {
+                self.on_event(event)?;
+            } else {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_turn_of_events(&self) -> bool {
+        self.events_next && !self.incoming.events.is_empty()
+    }
+
+    fn on_effects(&mut self, effects: Effects) -> Result<(), PartitionError> {
+        self.events_next = true;
+        Ok(effects::on_effects(&mut self.state, effects)?)
+    }
+
+    fn on_event(&mut self, event: Event) -> Result<(), PartitionError> {
+        self.events_next = false;
+        let state = &mut self.state;
+        match event {
+            Event::Request(request, responder) => {
+                requests::on_request(state, request, responder)?;
+            }
+            Event::Deliveries(deliveries) => {
+                (state.inbound).receive(deliveries, state.store, &mut state.proposals)?;
+                state.deadlines.touch(Deadline::Acknowledgements);
+            }
+            Event::DeliveryAcks(acks) => {
+                state.outbox.receive(&acks, &mut state.proposals);
+                state.deadlines.touch(Deadline::Outbox);
+            }
+            Event::Progress(node, progress) => self.maintenance.on_progress(node, &progress),
+            Event::AskForStarts(ask) => budgets::answer(state, ask),
+            Event::GrantStarts(answer) => budgets::accept(state, &answer),
+            Event::Attempts(question) => requests::describe_attempts(state, question),
+            Event::Heartbeats(question) => registry::requests::describe_heartbeats(state, question),
+        }
+        Ok(())
+    }
+
+    /// Applies the records that are committed, answers their clients and acts on them.
+    fn apply_committed(&mut self) -> Result<(), PartitionError> {
+        let (context, partition) = (self.state.context, self.state.partition);
+        let metrics = &context.metrics;
+        while let Some(record) =
+            (self.state.proposals).pop_committed(self.log.sequencer().committed())
+        {
+            let lsn = record.lsn;
+            let begun = abide_clock::now();
+            let waited = begun.saturating_duration_since(record.appended_at);
+            metrics.committed(waited, &record.appended);
+            let applied = (self.machine).apply(self.state.store, lsn, record.batch)?;
+            self.state.store.set_applied(lsn);
+            metrics.took_to_apply(abide_clock::now() - begun);
+            if let Some(keeper) = &mut self.state.keeper {
+                keeper.confirm(record.appended_at);
+            }
+            for (reply, callback) in applied.replies.into_iter().zip(record.callbacks) {
+                replies::on_applied(&mut self.state, reply, callback)?;
+            }
+            if self.active {
+                for action in applied.actions {
+                    metrics.acts(partition, &action);
+                    actions::act(&mut self.state, action);
+                }
+            } else {
+                // The first record of a term is its announcement.
+                self.activate(record.appended_at)?;
+            }
+            if self.maintenance.holds() {
+                self.state.deadlines.touch(Deadline::Backup);
+            }
+            metrics.applied(partition, lsn);
+        }
+        Ok(store_writes::maintain(self.state.store)?)
+    }
+
+    /// Continues what the former leader left. The first record was appended at `appended`.
+    fn activate(&mut self, appended: Instant) -> Result<(), PartitionError> {
+        self.active = true;
+        let state = &mut self.state;
+        if state.partition == budgets::KEEPER {
+            state.keeper = Some(Keeper::new(LEASES, appended, abide_clock::now()));
+        }
+        state.load()?;
+        state.context.statuses.report(state.partition, |status| {
+            status.role = PartitionRole::Leader;
+            status.epoch = state.epoch;
+            status.tail = self.log.sequencer().next();
+        });
+        let took = abide_clock::now() - self.begun;
+        state.context.metrics.took_over(took, true);
+        tracing::info!(partition = %state.partition, epoch = %state.epoch, ?took, applied = %state.store.applied(),
+            invoked = state.attempts.len(), "leads");
+        for part in [
+            Deadline::Attempts,
+            Deadline::Outbox,
+            Deadline::Acknowledgements,
+        ] {
+            state.deadlines.touch(part);
+        }
+        let now = abide_clock::now();
+        for part in Deadline::ALL {
+            if self.state.deadlines.get(part).is_none() {
+                self.schedule(part, now);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the parts that are due, and appends their commands to the log.
+    fn work(&mut self) -> Result<(), PartitionError> {
+        let now = abide_clock::now();
+        // The time of day can have jumped.
+        self.schedule(Deadline::Timers, now);
+        // Nearly each pass has records or replies for the log.
+        self.state.deadlines.touch(Deadline::Log);
+        for part in Deadline::ALL {
+            if self.state.deadlines.is_due(part, now) {
+                self.run_part(part, now)?;
+                self.schedule(part, now);
+            }
+        }
+        if let Some(mut invariants) = self.invariants.take() {
+            let now = abide_clock::now();
+            let needed = |part| self.next_work(part, now);
+            invariants.check(&self.state, &self.maintenance, self.log.sequencer(), needed)?;
+            self.invariants = Some(invariants);
+        }
+        Ok(())
+    }
+
+    /// Does the work of a part that is due.
+    fn run_part(&mut self, part: Deadline, now: Instant) -> Result<(), PartitionError> {
+        let state = &mut self.state;
+        let (context, partition) = (state.context, state.partition);
+        match part {
+            Deadline::Timers => {
+                state
+                    .timers
+                    .fire_due(context, state.store, &mut state.proposals)?
+            }
+            Deadline::Attempts => {
+                state.attempts.wake(now);
+                start_ready(state, &self.effects_sender)?;
+                self.schedule(Deadline::Keeper, now);
+            }
+            Deadline::Keeper => {
+                budgets::ask(state);
+                // The request has a deadline for its answer.
+                self.schedule(Deadline::Attempts, now);
+            }
+            Deadline::Outbox => {
+                state.outbox.refill(state.store)?;
+                state.outbox.send(context, partition, now);
+            }
+            Deadline::Acknowledgements => state.inbound.send_acknowledgements(context, partition),
+            Deadline::Waiters => state.waiters.expire(now),
+            Deadline::InstanceFollowers => state.instance_changes.expire(now),
+            Deadline::Leases => {
+                for removal in state.leases.expire(now) {
+                    let command = Kind::ChangeInstances(Box::new(removal));
+                    state.proposals.propose(command, Callback::None);
+                }
+            }
+            Deadline::StatusIndex => state.index.step(state.store, now)?,
+            Deadline::Retention => self.maintenance.purge(now, state)?,
+            Deadline::StateExpiry => self.maintenance.expire_state(now, state)?,
+            Deadline::Backup => self.maintenance.update_hold(now, state),
+            Deadline::Archive => self
+                .maintenance
+                .archive(now, state, self.log.sequencer_mut())?,
+            Deadline::Log => {
+                let was_full = !state.proposals.has_room();
+                self.append();
+                if was_full {
+                    self.schedule(Deadline::Timers, now);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// When a part has work next, even if nothing arrives.
+    fn next_work(&self, part: Deadline, now: Instant) -> Option<Instant> {
+        let state = &self.state;
+        match part {
+            // Timers do not fire until appending the waiting commands makes room.
+            Deadline::Timers if !state.proposals.has_room() => None,
+            Deadline::Timers => state.timers.deadline(state.context, now),
+            Deadline::Attempts => state.attempts.next_wake(),
+            Deadline::Keeper => budgets::next_request(state, now),
+            Deadline::Outbox => state.outbox.next_resend(),
+            Deadline::Acknowledgements => None,
+            Deadline::Waiters => state.waiters.next_expiry(),
+            Deadline::InstanceFollowers => state.instance_changes.next_expiry(),
+            Deadline::Leases => state.leases.next_check(),
+            Deadline::StatusIndex => state.index.next_step(),
+            Deadline::Retention => Some(self.maintenance.next_purge()),
+            Deadline::StateExpiry => Some(self.maintenance.next_state_expiry()),
+            Deadline::Backup => self.maintenance.hold_expiry(),
+            Deadline::Archive => Some(self.maintenance.next_archive()),
+            Deadline::Log => self.log.next_wake(),
+        }
+    }
+
+    fn schedule(&mut self, part: Deadline, now: Instant) {
+        let at = self.next_work(part, now);
+        self.state.deadlines.set(part, at);
+    }
+
+    /// Appends the queued commands to the log and sends the log servers what they lack.
+    fn append(&mut self) {
+        self.report();
+        if !self.maintenance.holds() {
+            let clock = self.state.context.now;
+            (self.state.proposals).append(self.log.sequencer_mut(), clock);
+        }
+        self.log.send();
+    }
+
+    fn report(&self) {
+        let state = &self.state;
+        let (proposals, proposals_bytes, records) = state.proposals.counts();
+        let (outbox, outbox_sent) = state.outbox.counts();
+        let load = PartitionLoad {
+            events: self.incoming.events.len(),
+            effects: self.effects.len(),
+            proposals,
+            proposals_bytes,
+            records,
+            records_bytes: self.log.sequencer().uncommitted_bytes(),
+            backing_off: state.attempts.backing_off(),
+            timers: state.timers.len(),
+            outbox,
+            outbox_sent,
+        };
+        let now = abide_clock::now();
+        let snapshots = self.maintenance.snapshot_health(now, state);
+        state.context.statuses.report(state.partition, |status| {
+            status.load = load;
+            status.applied = state.store.applied();
+            status.durable = state.store.durable_applied();
+            status.snapshot_lsn = self.maintenance.snapshot_lsn().unwrap_or_default();
+            status.snapshots = snapshots;
+            status.tail = self.log.sequencer().next();
+            let copies = self.log.sequencer().replicas();
+            let copies = copies.map(|(node, connected, _, end)| (node, connected, end));
+            (status.log_copies).update(copies, self.log.sequencer().committed(), now);
+            status.invoked = state.attempts.len();
+            let rules = state.attempts.queues.book().version();
+            status.rule_book_version = Some(rules).filter(|version| *version > 0);
+        });
+    }
+}

@@ -1,0 +1,145 @@
+//! What holds after each pass of the leader's loop. Start at [`Invariants::check`].
+//!
+//! The checks read the store, so they run only in tests and in the simulation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use abide_clock::Instant;
+use abide_log::Sequencer;
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::Status;
+use abide_state_machine::{CheckError, OutboxPosition, StoreError, check_invariants};
+use abide_types::{InvocationId, Lsn, PartitionId};
+use bytes::Bytes;
+
+use super::attempts::invoked::Start;
+use super::deadlines::Deadline;
+use super::maintenance::Maintenance;
+use super::rows::{invoked_ids, read_invocation};
+use super::state::LeaderState;
+
+/// The simulation checks all rows after each record if there are no more than these. It checks more rows less often, so that
+/// a record costs the same however large the store is. A broken row usually stays broken until then.
+const ROWS_A_RECORD: u64 = 64;
+
+/// The rows that the leader's memory has to agree with, as of one record.
+#[derive(Default)]
+pub(crate) struct Invariants {
+    applied: Lsn,
+    /// The record after which all rows are checked again.
+    next_whole_check: Lsn,
+    timers: BTreeSet<Bytes>,
+    outbox: BTreeSet<(PartitionId, OutboxPosition)>,
+    inbound: BTreeMap<PartitionId, OutboxPosition>,
+    invoked: BTreeMap<InvocationId, Start>,
+}
+
+impl Invariants {
+    /// `None` in a server.
+    pub(crate) fn if_checked() -> Option<Box<Self>> {
+        (cfg!(test) || abide_clock::simulated::is_active()).then(Box::default)
+    }
+
+    /// Checks an active leader that is about to wait. `needed` returns the time at which a part has work.
+    ///
+    /// - Exactly the committed records are applied, and the rows satisfy the invariants of the state machine.
+    /// - Each stored timer is in memory, beyond the horizon or about to fire, and none fires early.
+    /// - The outbox has sent the first unacknowledged rows. Only stored messages are acknowledged, and none is proposed twice.
+    /// - Each invoked invocation runs, backs off, ends, or waits for a slot, a limit or its effects.
+    /// - Clients wait only for unfinished invocations.
+    /// - The effects of trimmed records are stored elsewhere.
+    /// - No deadline is later than the work of its part.
+    ///
+    /// # Panics
+    /// If an invariant does not hold.
+    pub(crate) fn check(
+        &mut self,
+        state: &LeaderState<'_>,
+        maintenance: &Maintenance<'_>,
+        sequencer: &Sequencer,
+        needed: impl Fn(Deadline) -> Option<Instant>,
+    ) -> Result<(), StoreError> {
+        let (applied, proposals) = (state.store.applied(), &state.proposals);
+        assert!(
+            state.store.durable_applied() <= applied,
+            "only applied records are durable"
+        );
+        sequencer.check_invariants();
+        proposals.check_invariants(applied, sequencer, maintenance.holds());
+        if self.applied != applied {
+            self.applied = applied;
+            self.check_rows(state)?;
+            self.read(state)?;
+        }
+        state
+            .timers
+            .check_invariants(&self.timers, proposals, state.context.now());
+        state.outbox.check_invariants(&self.outbox, proposals);
+        state.inbound.check_invariants(&self.inbound, proposals);
+        let waits_for_slot = state.slot.is_some();
+        state
+            .attempts
+            .check_invariants(&self.invoked, proposals.commands(), waits_for_slot);
+        state.waiters.check_invariants();
+        maintenance.check_invariants(state);
+        for deadline in Deadline::ALL {
+            let (set, needed) = (state.deadlines.get(deadline), needed(deadline));
+            assert!(
+                needed.is_none() || set.is_some() && set <= needed,
+                "the deadline {deadline:?} is {set:?}, and its work is due at {needed:?}"
+            );
+        }
+        Ok(())
+    }
+
+    fn check_rows(&mut self, state: &LeaderState<'_>) -> Result<(), StoreError> {
+        let (partition, applied) = (state.partition, self.applied);
+        for id in state.waiters.awaited() {
+            let status = read_invocation(state.store, id)?.map(|row| row.status());
+            assert!(
+                status.is_some_and(|status| status != Status::Completed),
+                "a client waits for {id}, which is {status:?}"
+            );
+        }
+        if cfg!(test) || self.next_whole_check <= applied {
+            let rows = match check_invariants(state.store) {
+                Ok(rows) => rows as u64,
+                Err(CheckError::Store(error)) => return Err(error),
+                Err(CheckError::Violated(violation)) => {
+                    panic!("partition {partition} after record {applied}: {violation}")
+                }
+            };
+            self.next_whole_check = applied.advance(rows.div_ceil(ROWS_A_RECORD));
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, state: &LeaderState<'_>) -> Result<(), StoreError> {
+        self.timers.clear();
+        self.outbox.clear();
+        self.inbound.clear();
+        self.invoked.clear();
+        // These three tables are adjacent.
+        let (from, to) = (
+            keys::table_start(Table::Timer),
+            keys::table_end(Table::Inbound),
+        );
+        state.store.scan(&from, &to, &mut |key, value| {
+            if let Some(message) = keys::parse_outbox(key) {
+                self.outbox.insert(message);
+            } else if let Some(sender) = keys::parse_inbound(key) {
+                let last = OutboxPosition::from_bytes(value);
+                self.inbound.insert(sender, last.unwrap_or_default());
+            } else {
+                self.timers.insert(Bytes::copy_from_slice(key));
+            }
+            ControlFlow::Continue(())
+        })?;
+        for id in invoked_ids(state.store)? {
+            let row = read_invocation(state.store, &id)?.unwrap_or_default();
+            self.invoked.insert(id, Start::of(&row));
+        }
+        Ok(())
+    }
+}

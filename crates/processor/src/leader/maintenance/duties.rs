@@ -1,0 +1,234 @@
+//! Runs the periodic maintenance, and passes requests and outcomes to its parts.
+
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
+use abide_log::Sequencer;
+use abide_partition_client::Responder;
+use abide_partition_client::protocol::Response;
+use abide_rpc::proto::partition::{
+    ArchiveRequest, Empty, Progress, archive_reply::Kind as Answer, archive_request::Kind as Ask,
+};
+use abide_state_machine::StoreError;
+use abide_state_machine::keys::Table;
+use abide_state_machine::proto::command::Kind;
+use abide_types::{Lsn, NodeId};
+
+use super::background::{BackgroundTasks, Outcome};
+use super::backup::{self, Backup, answer};
+use super::snapshots::SnapshotSchedule;
+use super::sweep::Sweep;
+use super::tickets::Tickets;
+use super::trim::Trimming;
+use super::{retention, state_expiry};
+use crate::leader::deadlines::Deadline;
+use crate::leader::proposals::Callback;
+use crate::leader::state::LeaderState;
+use crate::status::SnapshotHealth;
+
+/// The leader's periodic and requested maintenance.
+pub(crate) struct Maintenance<'a> {
+    tasks: BackgroundTasks,
+    trimming: Trimming,
+    snapshots: SnapshotSchedule,
+    backup: Backup,
+    tickets: Tickets,
+    retention: Sweep<'a>,
+    state_expiry: Sweep<'a>,
+    /// When trimming and snapshots are considered again.
+    next_check: Instant,
+}
+
+impl<'a> Maintenance<'a> {
+    /// The maintenance of a leader that begins now, with a log that begins at `first`.
+    pub(crate) fn new(state: &LeaderState<'a>, first: Lsn) -> Self {
+        let (now, context) = (abide_clock::now(), state.context);
+        Self {
+            tasks: BackgroundTasks::default(),
+            trimming: Trimming::new(first, now),
+            snapshots: SnapshotSchedule::new(now, context.now()),
+            backup: Backup::default(),
+            tickets: Tickets::default(),
+            retention: Sweep::new(Table::Invocation, &context.options, now),
+            state_expiry: Sweep::new(Table::State, &context.options, now),
+            next_check: now + context.snapshots.options.check_interval,
+        }
+    }
+
+    /// When [`Self::purge`] continues.
+    pub(crate) fn next_purge(&self) -> Instant {
+        self.retention.next_step()
+    }
+
+    /// Proposes to delete the next invocations whose retention has passed.
+    pub(crate) fn purge(
+        &mut self,
+        now: Instant,
+        state: &mut LeaderState<'_>,
+    ) -> Result<(), StoreError> {
+        let time = state.context.now();
+        if let Some(purge) = retention::step(&mut self.retention, state.store, time, now)? {
+            probe::reached(Probe::RetentionPurged);
+            state.proposals.propose(Kind::Purge(purge), Callback::None);
+        }
+        Ok(())
+    }
+
+    /// When [`Self::expire_state`] continues.
+    pub(crate) fn next_state_expiry(&self) -> Instant {
+        self.state_expiry.next_step()
+    }
+
+    /// Proposes to delete the next state that has expired.
+    pub(crate) fn expire_state(
+        &mut self,
+        now: Instant,
+        state: &mut LeaderState<'_>,
+    ) -> Result<(), StoreError> {
+        let (schema, time) = (state.context.schema.borrow().clone(), state.context.now());
+        let sweep = &mut self.state_expiry;
+        if let Some(expire) = state_expiry::step(sweep, state.store, &schema, time, now)? {
+            let command = Kind::ExpireState(expire);
+            state.proposals.propose(command, Callback::None);
+        }
+        Ok(())
+    }
+
+    /// When [`Self::archive`] is due.
+    pub(crate) fn next_archive(&self) -> Instant {
+        self.next_check
+    }
+
+    /// Takes a snapshot if one is due, and trims the log as far as allowed.
+    pub(crate) fn archive(
+        &mut self,
+        now: Instant,
+        state: &mut LeaderState<'_>,
+        sequencer: &mut Sequencer,
+    ) -> Result<(), StoreError> {
+        self.next_check = now + state.context.snapshots.options.check_interval;
+        let tasks = &mut self.tasks;
+        self.snapshots.run(now, state, tasks, &mut self.tickets);
+        let snapshot_lsn = self.snapshots.snapshot_lsn();
+        self.trimming
+            .run(now, snapshot_lsn, state, sequencer, tasks)
+    }
+
+    /// When the hold of a backup expires.
+    pub(crate) fn hold_expiry(&self) -> Option<Instant> {
+        self.backup.expiry()
+    }
+
+    /// Reports a hold that has taken effect, and ends one that has expired.
+    pub(crate) fn update_hold(&mut self, now: Instant, state: &LeaderState<'_>) {
+        self.backup.update(now, state);
+    }
+
+    /// Checks that the log was not trimmed too far, and that a backup does not wait without a reason.
+    pub(crate) fn check_invariants(&self, state: &LeaderState<'_>) {
+        self.trimming.check_invariants(self.snapshot_lsn(), state);
+        assert!(
+            !(self.backup.is_awaited() && state.proposals.is_applied()),
+            "a hold is reported when all records are applied"
+        );
+    }
+
+    /// Whether a backup holds the partition, so that the leader must not append records.
+    pub(crate) fn holds(&self) -> bool {
+        self.backup.holds()
+    }
+
+    pub(crate) fn set_replicas(&mut self, replicas: &[NodeId]) {
+        self.trimming.set_replicas(replicas);
+    }
+
+    pub(crate) fn on_progress(&mut self, node: NodeId, progress: &Progress) {
+        self.trimming.on_progress(node, Lsn(progress.durable));
+    }
+
+    /// The last record that all retained snapshots contain.
+    pub(crate) fn snapshot_lsn(&self) -> Option<Lsn> {
+        self.snapshots.snapshot_lsn()
+    }
+
+    pub(crate) fn snapshot_health(
+        &self,
+        now: Instant,
+        state: &LeaderState<'_>,
+    ) -> Option<SnapshotHealth> {
+        self.snapshots.health(now, state)
+    }
+
+    /// Waits for the outcome of an operation; `None` if none is running.
+    pub(crate) async fn next_outcome(&mut self) -> Option<Outcome> {
+        self.tasks.next_outcome().await
+    }
+
+    /// Handles the outcome of an operation.
+    pub(crate) fn on_outcome(
+        &mut self,
+        outcome: Outcome,
+        state: &mut LeaderState<'_>,
+        sequencer: &mut Sequencer,
+    ) {
+        match outcome {
+            Outcome::ChainTrimmed => {}
+            Outcome::SnapshotsRead(pointer) => self.snapshots.on_read(pointer, state),
+            Outcome::SnapshotStored(ticket, saved) => {
+                if (self.snapshots).on_stored(ticket, saved, state, &mut self.tickets) {
+                    self.trim_to_snapshot(state, sequencer);
+                }
+            }
+            Outcome::BackupStored(ticket, stored) => {
+                backup::on_stored(ticket, stored, state, &mut self.tickets);
+            }
+        }
+    }
+
+    fn trim_to_snapshot(&mut self, state: &mut LeaderState<'_>, sequencer: &mut Sequencer) {
+        let snapshot_lsn = self.snapshots.snapshot_lsn();
+        (self.trimming).trim_to_snapshot(snapshot_lsn, state, sequencer, &mut self.tasks);
+    }
+
+    /// Handles a request about snapshots, backups or trimming.
+    pub(crate) fn on_request(
+        &mut self,
+        request: ArchiveRequest,
+        responder: Responder,
+        state: &mut LeaderState<'_>,
+        sequencer: &mut Sequencer,
+    ) {
+        let (tasks, tickets) = (&mut self.tasks, &mut self.tickets);
+        let reply = match request.kind {
+            Some(Ask::Take(take)) => {
+                let (reply, trim) = (self.snapshots).take_on_request(&take, state, tasks, tickets);
+                if trim {
+                    self.trim_to_snapshot(state, sequencer);
+                }
+                match reply {
+                    Some(reply) => reply,
+                    None => return responder.answer(Response::Overloaded),
+                }
+            }
+            Some(Ask::Hold(hold)) => {
+                let lease = Duration::from_millis(hold.lease_ms.into());
+                state.deadlines.touch(Deadline::Backup);
+                return self.backup.hold(hold.id, lease, responder);
+            }
+            Some(Ask::Cut(cut)) => self.backup.cut(cut.id, cut.url, state, tasks, tickets),
+            Some(Ask::Release(id)) => {
+                self.backup.release(id);
+                Answer::Released(Empty {})
+            }
+            Some(Ask::Ticket(ticket)) => tickets.describe(ticket),
+            Some(Ask::Trim(trim)) => {
+                let snapshot_lsn = self.snapshots.snapshot_lsn();
+                (self.trimming).trim_on_request(&trim, snapshot_lsn, state, sequencer, tasks)
+            }
+            Some(Ask::Describe(_)) => self.snapshots.describe(state),
+            None => Answer::Refused("unknown request".to_owned()),
+        };
+        answer(responder, reply);
+    }
+}

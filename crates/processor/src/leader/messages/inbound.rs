@@ -1,0 +1,213 @@
+//! Messages from other partitions, and their acknowledgements.
+//!
+//! A sender repeats its messages until they are acknowledged. A message is proposed once and in order; applying it stores
+//! its position, which makes repetitions harmless for later leaders as well. [`super::outbox`] is the other end.
+
+use std::collections::BTreeMap;
+
+use abide_clock::probe::{self, Probe};
+use abide_partition_store::PartitionStore;
+use abide_rpc::proto::partition as wire;
+use abide_state_machine::proto::{self as state, command::Kind};
+use abide_state_machine::{OutboxPosition, StoreError, keys};
+use abide_types::PartitionId;
+use prost::Message as _;
+
+use crate::context::Context;
+use crate::leader::proposals::{Callback, Proposals};
+
+/// What the leader knows of the messages of other partitions.
+#[derive(Default)]
+pub(crate) struct Inbound {
+    /// The last message of each sender that is proposed.
+    proposed: BTreeMap<PartitionId, OutboxPosition>,
+    /// Acknowledgements that are not sent yet.
+    acknowledgements: BTreeMap<PartitionId, Acknowledgements>,
+    /// The last message of each sender that was acknowledged.
+    acknowledged: BTreeMap<PartitionId, OutboxPosition>,
+}
+
+#[derive(Default)]
+struct Acknowledgements {
+    positions: Vec<OutboxPosition>,
+    /// Whether the sender has to repeat its unacknowledged messages.
+    resend: bool,
+}
+
+/// What to do with a message of another partition.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Arrival {
+    /// Propose it: it is the next one.
+    Next,
+    /// Ignore it: it is proposed or stored already. It is acknowledged when it is stored.
+    Known,
+    /// Ignore it: an earlier one is missing.
+    Gap,
+}
+
+impl Inbound {
+    /// Proposes the messages that are new.
+    pub(crate) fn receive(
+        &mut self,
+        deliveries: wire::Deliveries,
+        store: &PartitionStore,
+        proposals: &mut Proposals<'_>,
+    ) -> Result<(), StoreError> {
+        let Ok(from) = u16::try_from(deliveries.from) else {
+            return Ok(());
+        };
+        let from = PartitionId(from);
+        for delivered in deliveries.messages {
+            let stored = last_stored(store, from)?;
+            let position = delivered.position.as_ref().map(from_wire);
+            match self.arrive(from, &delivered, || stored) {
+                Arrival::Next => {
+                    let Ok(message) = state::Message::decode(delivered.message) else {
+                        tracing::error!(%from, "invalid message from another partition");
+                        continue;
+                    };
+                    proposals.propose(
+                        Kind::Delivery(state::Delivery {
+                            from_partition: from.0.into(),
+                            position: position.map(Into::into),
+                            message: Some(message),
+                        }),
+                        Callback::None,
+                    );
+                }
+                Arrival::Known => {
+                    probe::reached(Probe::DuplicateMessageDropped);
+                    if let Some(position) = position
+                        && stored.is_some_and(|stored| position <= stored)
+                    {
+                        self.acknowledge(from, position);
+                    }
+                }
+                Arrival::Gap => {
+                    probe::reached(Probe::MessageOutOfOrder);
+                    self.acknowledgements.entry(from).or_default().resend = true;
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares a message with the last proposed one, or with `stored` if none was proposed in this term.
+    pub(crate) fn arrive(
+        &mut self,
+        from: PartitionId,
+        message: &wire::Delivered,
+        stored: impl FnOnce() -> Option<OutboxPosition>,
+    ) -> Arrival {
+        let position = message.position.as_ref().map(from_wire).unwrap_or_default();
+        let proposed = *self
+            .proposed
+            .entry(from)
+            .or_insert_with(|| stored().unwrap_or_default());
+        if position <= proposed {
+            return Arrival::Known;
+        }
+        match message.previous.as_ref().map(from_wire) {
+            Some(previous) if previous > proposed => Arrival::Gap,
+            _ => {
+                self.proposed.insert(from, position);
+                Arrival::Next
+            }
+        }
+    }
+
+    /// Asks all other partitions to repeat their messages, because this one has had no leader that accepts them. Without
+    /// the question, they would notice that only after some time.
+    pub(crate) fn ask_for_messages(&mut self, partitions: u16, own: PartitionId) {
+        for from in (0..partitions).map(PartitionId) {
+            if from != own {
+                self.acknowledgements.entry(from).or_default().resend = true;
+            }
+        }
+    }
+
+    /// Acknowledges a message that is stored.
+    pub(crate) fn acknowledge(&mut self, from: PartitionId, position: OutboxPosition) {
+        let acknowledgements = self.acknowledgements.entry(from).or_default();
+        acknowledgements.positions.push(position);
+    }
+
+    /// Sends the acknowledgements.
+    pub(crate) fn send_acknowledgements(&mut self, context: &Context, own: PartitionId) {
+        for (from, acknowledgements) in std::mem::take(&mut self.acknowledgements) {
+            if let Some(last) = acknowledgements.positions.last() {
+                self.acknowledged.insert(from, *last);
+            }
+            let acks = wire::DeliveryAcks {
+                from: from.0.into(),
+                to: own.0.into(),
+                positions: (acknowledgements.positions.into_iter())
+                    .map(to_wire)
+                    .collect(),
+                resend: acknowledgements.resend,
+            };
+            context.post(from, wire::post::Kind::DeliveryAcks(acks));
+        }
+    }
+
+    /// Checks that only stored messages are acknowledged, and that later ones are proposed once and in order. `stored` has the
+    /// last applied message of each sender.
+    pub(crate) fn check_invariants(
+        &self,
+        stored: &BTreeMap<PartitionId, OutboxPosition>,
+        proposals: &Proposals<'_>,
+    ) {
+        assert!(
+            self.acknowledgements.is_empty(),
+            "all acknowledgements are sent"
+        );
+        for (from, acknowledged) in &self.acknowledged {
+            assert!(
+                Some(acknowledged) <= stored.get(from),
+                "the acknowledged message {acknowledged:?} of {from} is stored"
+            );
+        }
+        for (from, proposed) in &self.proposed {
+            let mut last = stored.get(from).copied().unwrap_or_default();
+            for command in proposals.commands() {
+                if let Kind::Delivery(delivery) = command
+                    && delivery.from_partition == u32::from(from.0)
+                {
+                    let position = OutboxPosition::from(delivery.position.unwrap_or_default());
+                    assert!(last < position, "the message {position:?} of {from} is new");
+                    last = position;
+                }
+            }
+            assert_eq!(
+                *proposed, last,
+                "the last accepted message of {from} is proposed or stored"
+            );
+        }
+    }
+}
+
+/// The position of the last message of `from` that is applied.
+fn last_stored(
+    store: &PartitionStore,
+    from: PartitionId,
+) -> Result<Option<OutboxPosition>, StoreError> {
+    let value = store.get(&keys::inbound(from))?;
+    Ok(value.and_then(|value| OutboxPosition::from_bytes(&value)))
+}
+
+pub(crate) fn to_wire(position: OutboxPosition) -> wire::Position {
+    wire::Position {
+        lsn: position.lsn,
+        index: position.index,
+        term: position.term,
+    }
+}
+
+pub(crate) fn from_wire(position: &wire::Position) -> OutboxPosition {
+    OutboxPosition {
+        term: position.term,
+        lsn: position.lsn,
+        index: position.index,
+    }
+}

@@ -1,0 +1,6 @@
+//! Delivers each message between two partitions exactly once.
+//!
+//! The [`outbox`] of the sender repeats a message until [`inbound`] at the receiver acknowledges that it is stored.
+
+pub(super) mod inbound;
+pub(super) mod outbox;

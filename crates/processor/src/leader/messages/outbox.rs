@@ -1,0 +1,476 @@
+//! Messages to other partitions, which are delivered exactly once.
+//!
+//! The outbox table holds every message until the leader of the receiving partition acknowledges it. The first ones to
+//! each partition are also in memory, in a window that moves with the acknowledgements. Messages are sent in order. Each
+//! names its predecessor if that is not acknowledged, because the receiver remembers only the last position: if it
+//! accepted a message whose predecessor was lost, it would reject the predecessor later. [`super::inbound`] is the other
+//! end.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
+
+use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
+use abide_rpc::proto::partition as wire;
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::{OutboxAcked, command::Kind};
+use abide_state_machine::{OutboxPosition, Store, StoreError};
+use abide_types::PartitionId;
+use bytes::Bytes;
+
+use super::inbound::{from_wire, to_wire};
+use crate::context::Context;
+use crate::leader::proposals::{Callback, Proposals};
+use crate::limits::ProcessorOptions;
+
+struct Waiting {
+    position: OutboxPosition,
+    message: Bytes,
+}
+
+#[derive(Default)]
+struct Destination {
+    /// The first messages that are not acknowledged, in order. The first `sent` of them are sent.
+    window: VecDeque<Waiting>,
+    window_bytes: usize,
+    sent: usize,
+    /// The last message that entered the window.
+    last: OutboxPosition,
+    /// Whether later messages are only in the table.
+    has_more: bool,
+    last_progress: Option<Instant>,
+}
+
+impl Destination {
+    fn is_full(&self, options: &ProcessorOptions) -> bool {
+        options.outbox_window_max <= self.window.len()
+            || options.outbox_window_bytes_max <= self.window_bytes
+    }
+
+    /// Whether to read more messages from the table. Not for each acknowledgement, because each read is a search.
+    fn is_half_empty(&self, options: &ProcessorOptions) -> bool {
+        self.window.len() <= options.outbox_window_max / 2
+            && self.window_bytes <= options.outbox_window_bytes_max / 2
+    }
+
+    /// Adds a message that follows all others, if it fits.
+    fn push(&mut self, position: OutboxPosition, message: Bytes, options: &ProcessorOptions) {
+        if self.has_more || self.is_full(options) {
+            probe::reached(Probe::OutboxWindowFull);
+            self.has_more = true;
+            return;
+        }
+        self.last = position;
+        self.window_bytes += message.len();
+        self.window.push_back(Waiting { position, message });
+    }
+
+    /// Reads the messages that follow the window from the table.
+    fn refill(
+        &mut self,
+        to: PartitionId,
+        store: &dyn Store,
+        options: &ProcessorOptions,
+    ) -> Result<(), StoreError> {
+        probe::reached(Probe::OutboxWindowRefilled);
+        self.has_more = false;
+        store.scan(
+            &keys::outbox(to, self.last),
+            &keys::outbox_end(to),
+            &mut |key, value| {
+                if let Some((_, position)) = keys::parse_outbox(key)
+                    && self.last < position
+                {
+                    self.push(position, value.clone(), options);
+                }
+                match self.has_more {
+                    true => ControlFlow::Break(()),
+                    false => ControlFlow::Continue(()),
+                }
+            },
+        )
+    }
+}
+
+/// The unacknowledged messages to all other partitions.
+pub(crate) struct Outbox<'a> {
+    options: &'a ProcessorOptions,
+    destinations: BTreeMap<PartitionId, Destination>,
+}
+
+impl<'a> Outbox<'a> {
+    pub(crate) fn new(options: &'a ProcessorOptions) -> Self {
+        Self {
+            options,
+            destinations: BTreeMap::new(),
+        }
+    }
+
+    /// Finds the partitions to which former leaders left messages. [`Self::refill`] loads the messages.
+    pub(crate) fn load(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        let mut from = keys::table_start(Table::Outbox);
+        loop {
+            let mut first = None;
+            store.scan(&from, &keys::table_end(Table::Outbox), &mut |key, _| {
+                first = keys::parse_outbox(key);
+                match first {
+                    Some(_) => ControlFlow::Break(()),
+                    None => ControlFlow::Continue(()),
+                }
+            })?;
+            let Some((to, _)) = first else {
+                return Ok(());
+            };
+            self.destinations.entry(to).or_default().has_more = true;
+            from = keys::outbox_end(to);
+        }
+    }
+
+    /// Adds a message that is stored.
+    pub(crate) fn add(&mut self, to: PartitionId, position: OutboxPosition, message: Bytes) {
+        let destination = self.destinations.entry(to).or_default();
+        destination.push(position, message, self.options);
+    }
+
+    /// Loads further messages where many have been acknowledged.
+    pub(crate) fn refill(&mut self, store: &dyn Store) -> Result<(), StoreError> {
+        let needs_more = |(_, destination): &(&PartitionId, &mut Destination)| {
+            destination.has_more && destination.is_half_empty(self.options)
+        };
+        while let Some((to, destination)) = self.destinations.iter_mut().find(needs_more) {
+            let to = *to;
+            destination.refill(to, store, self.options)?;
+            if destination.window.is_empty() {
+                self.destinations.remove(&to);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the messages that are new or count as lost.
+    pub(crate) fn send(&mut self, context: &Context, own: PartitionId, now: Instant) {
+        self.resend_lost(now);
+        for deliveries in self.poll_send(own, now) {
+            let to = PartitionId(u16::try_from(deliveries.to).unwrap_or(u16::MAX));
+            context.metrics.outbox_sent(deliveries.messages.len());
+            context.post(to, wire::post::Kind::Deliveries(deliveries));
+        }
+    }
+
+    fn poll_send(&mut self, from: PartitionId, now: Instant) -> Vec<wire::Deliveries> {
+        let mut posts = Vec::new();
+        for (to, destination) in &mut self.destinations {
+            let mut messages = Vec::new();
+            while destination.sent < destination.window.len() {
+                let next = &destination.window[destination.sent];
+                let previous = destination
+                    .sent
+                    .checked_sub(1)
+                    .map(|index| to_wire(destination.window[index].position));
+                messages.push(wire::Delivered {
+                    position: Some(to_wire(next.position)),
+                    previous,
+                    message: next.message.clone(),
+                });
+                destination.sent += 1;
+            }
+            if !messages.is_empty() {
+                destination.last_progress.get_or_insert(now);
+                posts.push(wire::Deliveries {
+                    from: from.0.into(),
+                    to: to.0.into(),
+                    messages,
+                });
+            }
+        }
+        posts
+    }
+
+    /// Handles acknowledgements, or a receiver's request to send all unacknowledged messages again. Proposes to delete the
+    /// acknowledged messages.
+    pub(crate) fn receive(&mut self, acks: &wire::DeliveryAcks, proposals: &mut Proposals<'_>) {
+        let delivered = self.on_acks(acks, abide_clock::now());
+        if !delivered.is_empty() {
+            let acked = OutboxAcked {
+                to_partition: acks.to,
+                positions: delivered.into_iter().map(Into::into).collect(),
+            };
+            proposals.propose(Kind::OutboxAcked(acked), Callback::None);
+        }
+    }
+
+    /// Returns the messages that can be deleted.
+    fn on_acks(&mut self, acks: &wire::DeliveryAcks, now: Instant) -> Vec<OutboxPosition> {
+        let Ok(to) = u16::try_from(acks.to) else {
+            return Vec::new();
+        };
+        let Some(destination) = self.destinations.get_mut(&PartitionId(to)) else {
+            return Vec::new();
+        };
+        let mut forgotten = Vec::new();
+        for position in acks.positions.iter().map(from_wire) {
+            // The receiver accepts messages in order, so that an acknowledgement covers all earlier ones.
+            while destination.sent > 0
+                && let Some(first) =
+                    (destination.window).pop_front_if(|first| first.position <= position)
+            {
+                forgotten.push(first.position);
+                destination.window_bytes -= first.message.len();
+                destination.sent -= 1;
+            }
+        }
+        destination.last_progress = (destination.sent > 0).then_some(now);
+        if acks.resend {
+            destination.sent = 0;
+        }
+        if destination.window.is_empty() && !destination.has_more {
+            self.destinations.remove(&PartitionId(to));
+        }
+        forgotten
+    }
+
+    /// Sends all messages to `to` again, because its leader changed.
+    pub(crate) fn resend(&mut self, to: PartitionId) {
+        if let Some(destination) = self.destinations.get_mut(&to) {
+            destination.sent = 0;
+            destination.last_progress = None;
+        }
+    }
+
+    /// Number of unacknowledged messages in memory, and how many of them are sent.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        let destinations = self.destinations.values();
+        destinations.fold((0, 0), |(waiting, sent), destination| {
+            (waiting + destination.window.len(), sent + destination.sent)
+        })
+    }
+
+    /// The partitions with unacknowledged messages.
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = PartitionId> {
+        self.destinations.keys().copied()
+    }
+
+    /// When the next messages count as lost.
+    pub(crate) fn next_resend(&self) -> Option<Instant> {
+        self.destinations
+            .values()
+            .filter_map(|destination| destination.last_progress)
+            .min()
+            .map(|progress| progress + self.options.outbox_resend_after)
+    }
+
+    /// Marks messages without a timely acknowledgement as not sent.
+    fn resend_lost(&mut self, now: Instant) {
+        for destination in self.destinations.values_mut() {
+            if destination
+                .last_progress
+                .is_some_and(|progress| progress + self.options.outbox_resend_after <= now)
+            {
+                probe::reached(Probe::OutboxResent);
+                destination.sent = 0;
+                destination.last_progress = None;
+            }
+        }
+    }
+}
+
+impl Outbox<'_> {
+    /// Checks that each window has the first unacknowledged rows of `stored`, and that all its messages are sent and will be sent
+    /// again.
+    pub(crate) fn check_invariants(
+        &self,
+        stored: &BTreeSet<(PartitionId, OutboxPosition)>,
+        proposals: &Proposals<'_>,
+    ) {
+        let mut acknowledged = BTreeSet::new();
+        for command in proposals.commands() {
+            if let Kind::OutboxAcked(acked) = command {
+                let positions = acked.positions.iter().map(|at| OutboxPosition::from(*at));
+                acknowledged.extend(positions.map(|at| (acked.to_partition, at)));
+            }
+        }
+        let mut rows: BTreeMap<PartitionId, Vec<OutboxPosition>> = BTreeMap::new();
+        for (to, position) in stored {
+            if acknowledged.contains(&(u32::from(to.0), *position)) {
+                assert!(
+                    !rows.contains_key(to),
+                    "messages to {to} are acknowledged in order"
+                );
+            } else {
+                rows.entry(*to).or_default().push(*position);
+            }
+        }
+        assert!(
+            rows.keys().eq(self.destinations.keys()),
+            "exactly the partitions with unacknowledged messages have a window: {rows:?}"
+        );
+        for ((to, destination), rows) in self.destinations.iter().zip(rows.values()) {
+            let window = destination.window.iter();
+            let positions: Vec<_> = window.clone().map(|waiting| waiting.position).collect();
+            assert!(
+                rows.starts_with(&positions)
+                    && destination.has_more == (positions.len() < rows.len()),
+                "the window {positions:?} has the first of the messages {rows:?} to {to}, and knows of further ones"
+            );
+            assert_eq!(
+                positions.last(),
+                Some(&destination.last),
+                "a refill continues after the window"
+            );
+            let bytes = window.map(|waiting| waiting.message.len());
+            assert_eq!(destination.window_bytes, bytes.sum::<usize>());
+            assert!(positions.len() <= self.options.outbox_window_max);
+            assert!(
+                destination.sent == positions.len() && destination.last_progress.is_some(),
+                "the messages to {to} are sent, and have a deadline for their acknowledgement"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::leader::messages::inbound::{Arrival, Inbound};
+    use crate::leader::tests::MemoryRows;
+
+    const FROM: PartitionId = PartitionId(1);
+    const TO: PartitionId = PartitionId(2);
+
+    fn position(lsn: u64) -> OutboxPosition {
+        OutboxPosition {
+            lsn,
+            ..Default::default()
+        }
+    }
+
+    fn acks(positions: &[u64], resend: bool) -> wire::DeliveryAcks {
+        wire::DeliveryAcks {
+            from: FROM.0.into(),
+            to: TO.0.into(),
+            positions: positions
+                .iter()
+                .map(|lsn| to_wire(position(*lsn)))
+                .collect(),
+            resend,
+        }
+    }
+
+    fn outbox<'a>(options: &'a ProcessorOptions, lsns: &[u64]) -> Outbox<'a> {
+        let mut outbox = Outbox::new(options);
+        for lsn in lsns {
+            outbox.add(TO, position(*lsn), Bytes::new());
+        }
+        outbox
+    }
+
+    #[test]
+    fn a_receiver_that_missed_one_takes_none_behind_it() {
+        let now = abide_clock::now();
+        let options = ProcessorOptions::default();
+        let mut sender = outbox(&options, &[5, 6]);
+        let first = sender.poll_send(FROM, now).remove(0);
+        sender.add(TO, position(7), Bytes::new());
+        let second = sender.poll_send(FROM, now).remove(0);
+
+        let mut receiver = Inbound::default();
+        // `first` is lost.
+        assert_eq!(
+            receiver.arrive(FROM, &second.messages[0], || None),
+            Arrival::Gap
+        );
+        assert!(sender.on_acks(&acks(&[], true), now).is_empty());
+        let again = sender.poll_send(FROM, now).remove(0);
+        assert_eq!(again.messages.len(), 3);
+        for message in &again.messages {
+            assert_eq!(receiver.arrive(FROM, message, || None), Arrival::Next);
+        }
+        assert_eq!(
+            receiver.arrive(FROM, &first.messages[0], || None),
+            Arrival::Known
+        );
+    }
+
+    #[test]
+    fn a_new_receiver_knows_what_is_stored_and_takes_what_follows() {
+        let now = abide_clock::now();
+        let options = ProcessorOptions::default();
+        let mut sender = outbox(&options, &[5, 6]);
+        let post = sender.poll_send(FROM, now).remove(0);
+        let mut receiver = Inbound::default();
+        let stored = || Some(position(5));
+        assert_eq!(
+            receiver.arrive(FROM, &post.messages[0], stored),
+            Arrival::Known
+        );
+        assert_eq!(
+            receiver.arrive(FROM, &post.messages[1], stored),
+            Arrival::Next
+        );
+    }
+
+    #[test]
+    fn acks_forget_and_silence_sends_again() {
+        let now = abide_clock::now();
+        let options = ProcessorOptions::default();
+        let mut sender = outbox(&options, &[5, 6, 7]);
+        assert_eq!(sender.poll_send(FROM, now).len(), 1);
+        assert!(sender.poll_send(FROM, now).is_empty());
+        assert_eq!(
+            sender.on_acks(&acks(&[6], false), now),
+            [position(5), position(6)]
+        );
+        assert!(sender.poll_send(FROM, now).is_empty());
+        sender.resend_lost(now + sender.options.outbox_resend_after);
+        let again = sender.poll_send(FROM, now).remove(0);
+        assert_eq!(again.messages.len(), 1);
+        assert_eq!(again.messages[0].previous, None);
+        assert_eq!(sender.on_acks(&acks(&[7], false), now), [position(7)]);
+        assert_eq!(sender.next_resend(), None);
+    }
+
+    #[test]
+    #[should_panic(expected = "has the first of the messages")]
+    fn the_invariants_notice_a_message_that_the_window_skips() {
+        let options = ProcessorOptions::default();
+        let mut sender = outbox(&options, &[5, 7]);
+        sender.poll_send(FROM, abide_clock::now());
+        let stored = [5, 6, 7].map(|lsn| (TO, position(lsn)));
+        sender.check_invariants(&stored.into(), &Proposals::new(&options));
+    }
+
+    /// The next leader reads what it needs, and the window moves with the acknowledgements.
+    #[test]
+    fn only_the_first_messages_are_in_memory() {
+        let options = ProcessorOptions::default();
+        let mut rows = MemoryRows::default();
+        for lsn in 1..=30 {
+            let message = Bytes::from(vec![0; options.outbox_window_bytes_max / 8]);
+            rows.put(keys::outbox(TO, position(lsn)), message);
+        }
+        let mut sender = Outbox::new(&options);
+        sender.load(&rows).expect("a map cannot fail");
+        let mut received = Vec::new();
+        loop {
+            sender.refill(&rows).expect("a map cannot fail");
+            assert!(sender.counts().0 <= 8);
+            let Some(post) = sender.poll_send(FROM, abide_clock::now()).pop() else {
+                break;
+            };
+            // A message that is committed meanwhile has to wait for its turn as well.
+            if received.is_empty() {
+                rows.put(keys::outbox(TO, position(31)), Bytes::new());
+                sender.add(TO, position(31), Bytes::new());
+            }
+            let lsns = post.messages.iter();
+            let lsns = lsns.filter_map(|message| Some(message.position.as_ref()?.lsn));
+            let lsns: Vec<u64> = lsns.collect();
+            for delivered in sender.on_acks(&acks(&lsns, false), abide_clock::now()) {
+                rows.delete(keys::outbox(TO, delivered));
+            }
+            received.extend(lsns);
+        }
+        assert_eq!(received, Vec::from_iter(1..=31));
+        assert_eq!(sender.destinations().count(), 0);
+    }
+}

@@ -1,0 +1,209 @@
+//! The leases of the instances that are registered in the partition.
+//!
+//! Each instance sends heartbeats. Without one, its lease ends, and the leader proposes to remove it. After a change of
+//! leader, all leases start again. Start at [`Leases::expire`].
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_partition_client::instances::LEASE;
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::{self as state, ChangeInstances, RemovedInstance};
+use abide_state_machine::{Store, StoreError};
+use prost::Message as _;
+
+/// The pause between two searches for silent instances.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// If most instances of a service are silent, the network is a likelier cause than the instances. They stay listed for
+/// this time after the end of their leases.
+const PRESERVED: Duration = Duration::from_secs(600);
+/// Services with fewer instances lose silent ones at once: two instances can fail together.
+const PRESERVED_MIN: usize = 3;
+
+/// The leases of all instances, by service and id.
+#[derive(Default)]
+pub(crate) struct Leases {
+    services: BTreeMap<String, Service>,
+    next_check: Option<Instant>,
+}
+
+#[derive(Default)]
+struct Service {
+    instances: BTreeMap<String, Lease>,
+    /// Whether silent instances stay listed at present.
+    preserves: bool,
+}
+
+struct Lease {
+    /// Identifies the registration.
+    position: u64,
+    heartbeat: Instant,
+}
+
+impl Leases {
+    /// Reads the instances. Their leases start now.
+    pub(crate) fn load(store: &dyn Store, now: Instant) -> Result<Self, StoreError> {
+        let mut leases = Self::default();
+        let range = (
+            keys::table_start(Table::Instance),
+            keys::table_end(Table::Instance),
+        );
+        store.scan(&range.0, &range.1, &mut |key, value| {
+            if let Some((service, id)) = keys::parse_instance(key)
+                && let Ok(instance) = state::Instance::decode(value.clone())
+            {
+                leases.register(service.to_owned(), id.to_owned(), instance.position, now);
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(leases)
+    }
+
+    /// Starts the lease of an instance.
+    pub(crate) fn register(&mut self, service: String, id: String, position: u64, now: Instant) {
+        let lease = Lease {
+            position,
+            heartbeat: now,
+        };
+        let service = self.services.entry(service).or_default();
+        service.instances.insert(id, lease);
+        self.next_check.get_or_insert(now + CHECK_INTERVAL);
+    }
+
+    pub(crate) fn remove(&mut self, service: &str, id: &str) {
+        if let Some(found) = self.services.get_mut(service) {
+            found.instances.remove(id);
+            if found.instances.is_empty() {
+                self.services.remove(service);
+            }
+        }
+    }
+
+    /// Records a heartbeat. Returns false if the instance is not registered.
+    pub(crate) fn renew(&mut self, service: &str, id: &str, now: Instant) -> bool {
+        let service = self.services.get_mut(service);
+        let lease = service.and_then(|service| service.instances.get_mut(id));
+        lease.map(|lease| lease.heartbeat = now).is_some()
+    }
+
+    /// The time since the last heartbeat of an instance. `None` if it is not registered.
+    pub(crate) fn silence(&self, service: &str, id: &str, now: Instant) -> Option<Duration> {
+        let lease = self.services.get(service)?.instances.get(id)?;
+        Some(now.saturating_duration_since(lease.heartbeat))
+    }
+
+    /// The command that removes an instance. `None` if it is not registered.
+    pub(crate) fn removal(&self, service: &str, id: &str) -> Option<ChangeInstances> {
+        let lease = self.services.get(service)?.instances.get(id)?;
+        Some(removal(service, [(id, lease.position)]))
+    }
+
+    /// When to look for silent instances again.
+    pub(crate) fn next_check(&self) -> Option<Instant> {
+        self.next_check
+    }
+
+    /// The commands that remove silent instances.
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<ChangeInstances> {
+        if self.next_check.is_none_or(|next| now < next) {
+            return Vec::new();
+        }
+        let services = self.services.iter_mut();
+        let expired = services.filter_map(|(name, service)| service.expire(name, now));
+        let expired = expired.collect();
+        self.next_check = (!self.services.is_empty()).then_some(now + CHECK_INTERVAL);
+        expired
+    }
+}
+
+impl Service {
+    fn expire(&mut self, name: &str, now: Instant) -> Option<ChangeInstances> {
+        let silent_for = |lease: &Lease, time: Duration| lease.heartbeat + time < now;
+        let silent = self.instances.values();
+        let silent = silent.filter(|lease| silent_for(lease, LEASE)).count();
+        let all = self.instances.len();
+        let preserves = PRESERVED_MIN <= all && all < 2 * silent;
+        if preserves && !self.preserves {
+            tracing::warn!(
+                service = name,
+                silent,
+                all,
+                "keeps silent instances, because most of them are silent"
+            );
+        }
+        self.preserves = preserves;
+        let patience = LEASE + if preserves { PRESERVED } else { Duration::ZERO };
+        let expired = self.instances.iter();
+        let expired = expired.filter(|(_, lease)| silent_for(lease, patience));
+        let expired: Vec<_> = expired
+            .map(|(id, lease)| (id.as_str(), lease.position))
+            .collect();
+        (!expired.is_empty()).then(|| removal(name, expired))
+    }
+}
+
+fn removal<'a>(
+    service: &str,
+    instances: impl IntoIterator<Item = (&'a str, u64)>,
+) -> ChangeInstances {
+    let remove = instances.into_iter().map(|(id, position)| RemovedInstance {
+        id: id.to_owned(),
+        position,
+    });
+    ChangeInstances {
+        service: service.to_owned(),
+        register: None,
+        remove: remove.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Leases of instances that sent their last heartbeats at these seconds.
+    fn leases(start: Instant, heartbeats: &[u64]) -> Leases {
+        let mut leases = Leases::default();
+        for (index, second) in heartbeats.iter().enumerate() {
+            let at = start + Duration::from_secs(*second);
+            leases.register("s".to_owned(), index.to_string(), 7, at);
+        }
+        leases
+    }
+
+    /// The instances that expire at a second.
+    fn expired(leases: &mut Leases, start: Instant, second: u64) -> Vec<String> {
+        let commands = leases.expire(start + Duration::from_secs(second));
+        let removed = commands.into_iter().flat_map(|command| command.remove);
+        removed.map(|removed| removed.id).collect()
+    }
+
+    #[test]
+    fn a_silent_instance_is_removed_after_its_lease() {
+        let start = abide_clock::now();
+        let mut leases = leases(start, &[0, 0]);
+        assert!(leases.renew("s", "1", start + Duration::from_secs(20)));
+        assert!(!leases.renew("s", "2", start));
+        let silence = leases.silence("s", "1", start + Duration::from_secs(25));
+        assert_eq!(silence, Some(Duration::from_secs(5)));
+        assert!(expired(&mut leases, start, 30).is_empty());
+        assert_eq!(expired(&mut leases, start, 32), ["0"]);
+        leases.remove("s", "0");
+        leases.remove("s", "1");
+        assert!(expired(&mut leases, start, 60).is_empty());
+        assert_eq!(leases.next_check(), None);
+    }
+
+    #[test]
+    fn instances_stay_listed_while_most_of_them_are_silent() {
+        let start = abide_clock::now();
+        let mut leases = leases(start, &[0, 0, 40]);
+        assert!(expired(&mut leases, start, 45).is_empty());
+        leases.renew("s", "1", start + Duration::from_secs(46));
+        assert_eq!(expired(&mut leases, start, 47), ["0"]);
+        // Not forever.
+        assert_eq!(expired(&mut leases, start, 700).len(), 3);
+    }
+}

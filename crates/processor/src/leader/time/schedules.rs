@@ -1,0 +1,158 @@
+//! The clock of the partition's schedules: computes what follows when the timer of a schedule is due.
+//!
+//! The result is a command that applies only if the schedule is still as it was read. A deposed leader can therefore not
+//! start a run a second time. Start at [`step`].
+
+use abide_calendar::{Calendar, text_of};
+use abide_clock::probe::{self, Probe};
+use abide_partition_client::millis;
+use abide_partition_client::schedules::{Run, RunError};
+use abide_schema::Schema;
+use abide_state_machine::proto::{
+    self as state, BackfillStep, Schedule, ScheduledRun, StepSchedule, command::Kind,
+};
+use abide_state_machine::{Store, StoreError, keys};
+use abide_types::{InvocationId, Timestamp};
+use bytes::Bytes;
+use prost::Message as _;
+
+use crate::context::Context;
+
+/// The pause before a run that cannot start is tried again.
+const RETRY_AFTER_MS: u64 = 5_000;
+
+/// Computes the next step of a schedule whose timer is due. `None` if it does not exist.
+pub(crate) fn step(
+    context: &Context,
+    store: &dyn Store,
+    id: &InvocationId,
+) -> Result<Option<Kind>, StoreError> {
+    let Some(row) = store.get(&keys::schedule(id))? else {
+        return Ok(None);
+    };
+    let schedule = Schedule::decode(row).map_err(|source| StoreError {
+        what: "decode schedule",
+        place: id.to_string(),
+        source: Some(Box::new(source)),
+    })?;
+    let definition = schedule.definition.clone().unwrap_or_default();
+    let times = definition.times.clone().unwrap_or_default();
+    let calendar = match Calendar::new(&schedule.name, &times) {
+        Ok(calendar) => calendar,
+        Err(error) => {
+            // The node that accepted the definition has another version. The next leader may understand it.
+            tracing::error!(schedule = schedule.name, %error, "cannot compute the times of a schedule");
+            return Ok(None);
+        }
+    };
+    let now = context.now();
+    let mut step = plan(&schedule, &definition, &calendar, now);
+    let schema = context.schema.borrow();
+    if let Err(error) = resolve(&mut step, &schema, &schedule.name, &definition) {
+        let next = if step.nominal > 0 {
+            step.nominal
+        } else {
+            step.next
+        };
+        step = postpone(&schedule, next, now, error.to_string());
+    }
+    Ok(Some(Kind::StepSchedule(Box::new(step))))
+}
+
+/// Adds the invocations of the runs that the step starts.
+fn resolve(
+    step: &mut StepSchedule,
+    schema: &Schema,
+    name: &str,
+    definition: &state::ScheduleDefinition,
+) -> Result<(), RunError> {
+    if let Some(found) = &mut step.run {
+        *found = run(schema, name, definition, step.nominal)?;
+    }
+    if let Some(backfill) = &mut step.backfill
+        && backfill.nominal > 0
+    {
+        backfill.run = Some(run(schema, name, definition, backfill.nominal)?);
+    }
+    Ok(())
+}
+
+/// What to do at `now`. A run has no invocation yet.
+fn plan(
+    schedule: &Schedule,
+    definition: &state::ScheduleDefinition,
+    calendar: &Calendar,
+    now: Timestamp,
+) -> StepSchedule {
+    let mut step = StepSchedule {
+        id: Bytes::from(abide_state_machine::schedule_id(&schedule.name)),
+        position: schedule.position,
+        done_until: schedule.done_until,
+        ..Default::default()
+    };
+    let is_running = schedule.last_run().is_some_and(|last| last.running);
+    let earliest = Timestamp(now.0.saturating_sub(definition.catch_up_ms));
+    let next = calendar.next(Timestamp(schedule.done_until));
+    if schedule.queued > 0 && !is_running {
+        step.nominal = schedule.queued;
+        step.run = Some(ScheduledRun::default());
+    } else if let Some(next) = next.filter(|next| calendar.due(*next) <= now) {
+        step.nominal = next.0;
+        if calendar.due(next) < earliest {
+            probe::reached(Probe::ScheduleMissedTimes);
+            // One step for all times that an outage has made too late.
+            step.done_until = next.0.max(earliest.0.saturating_sub(1));
+        } else {
+            step.done_until = next.0;
+            step.run = Some(ScheduledRun::default());
+        }
+    }
+    if let Some(next) = calendar.next(Timestamp(step.done_until)) {
+        step.next = next.0;
+        step.due = calendar.due(next).0;
+    }
+    step.backfill = (schedule.backfill.as_ref())
+        .filter(|backfill| backfill.running == 0)
+        .map(|backfill| {
+            let next = calendar.next(Timestamp(backfill.done_until));
+            let next = next.filter(|next| next.0 <= backfill.until);
+            BackfillStep {
+                nominal: next.map_or(0, |next| next.0),
+                run: None,
+            }
+        });
+    step
+}
+
+/// The invocation of a run.
+fn run(
+    schema: &Schema,
+    name: &str,
+    definition: &state::ScheduleDefinition,
+    nominal: u64,
+) -> Result<ScheduledRun, RunError> {
+    let run = Run::new(schema, name, definition, &text_of(Timestamp(nominal)))?;
+    Ok(ScheduledRun {
+        id: Bytes::from(run.id),
+        target: Some(state::Target::from(&run.target)),
+        idempotency_key: run.idempotency_key,
+        completion_retention_ms: millis(run.retention.completion),
+        journal_retention_ms: millis(run.retention.journal),
+    })
+}
+
+/// Leaves the time due and tries again later, because the service may be registered soon.
+fn postpone(schedule: &Schedule, nominal: u64, now: Timestamp, problem: String) -> StepSchedule {
+    StepSchedule {
+        id: Bytes::from(abide_state_machine::schedule_id(&schedule.name)),
+        position: schedule.position,
+        done_until: schedule.done_until,
+        next: nominal,
+        due: now.0.saturating_add(RETRY_AFTER_MS),
+        problem,
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,250 @@
+//! The timers that are due next, in memory.
+//!
+//! These are the first rows of the timer table. Later rows stay in the store until these have fired: see
+//! [`Timers::pop_due`].
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
+use abide_state_machine::keys::{self, Table, TimerKind};
+use abide_state_machine::proto::{FireTimer, command::Kind};
+use abide_state_machine::{Store, StoreError};
+use abide_types::Timestamp;
+use bytes::Bytes;
+
+use super::schedules;
+use crate::context::Context;
+use crate::leader::proposals::{Callback, Proposals};
+
+/// The next timers of a partition. Keys sort by due time.
+#[derive(Default)]
+pub(crate) struct Timers {
+    near: BTreeSet<Bytes>,
+    /// Rows from this key on are only in the store. Earlier timers are in `near`, or were taken and have not fired yet.
+    horizon: Option<Bytes>,
+    /// How many timers are loaded at a time.
+    in_memory_max: usize,
+}
+
+impl Timers {
+    /// Reads the first timers from the store.
+    pub(crate) fn load(store: &dyn Store, in_memory_max: usize) -> Result<Self, StoreError> {
+        let mut timers = Self {
+            in_memory_max,
+            ..Self::default()
+        };
+        timers.read_from(keys::table_start(Table::Timer), store)?;
+        Ok(timers)
+    }
+
+    fn read_from(&mut self, from: Bytes, store: &dyn Store) -> Result<(), StoreError> {
+        self.horizon = None;
+        store.scan(&from, &keys::table_end(Table::Timer), &mut |key, _| {
+            let key = Bytes::copy_from_slice(key);
+            if self.near.len() >= self.in_memory_max {
+                probe::reached(Probe::TimerWindowFull);
+                self.horizon = Some(key);
+                return ControlFlow::Break(());
+            }
+            self.near.insert(key);
+            ControlFlow::Continue(())
+        })
+    }
+
+    pub(crate) fn arm(&mut self, key: Bytes) {
+        if self.horizon.as_ref().is_some_and(|horizon| key >= *horizon) {
+            return;
+        }
+        self.near.insert(key);
+        if self.near.len() > 2 * self.in_memory_max {
+            probe::reached(Probe::TimerWindowFull);
+            self.horizon = self.near.pop_last();
+        }
+    }
+
+    /// Number of timers in memory.
+    pub(crate) fn len(&self) -> usize {
+        self.near.len()
+    }
+
+    pub(crate) fn disarm(&mut self, key: &Bytes) {
+        self.near.remove(key);
+    }
+
+    /// When the next timer is due on the monotonic clock, or when to load more of them. The time of day can jump, so the result
+    /// is valid only for the moment.
+    pub(crate) fn deadline(&self, context: &Context, now: Instant) -> Option<Instant> {
+        let wait = self.next_due()?.since(context.now());
+        if wait.is_zero() {
+            return Some(now);
+        }
+        // After a wake-up that is slightly early, nothing would be due.
+        Some(now + wait + Duration::from_micros(500))
+    }
+
+    fn next_due(&self) -> Option<Timestamp> {
+        due(self.near.first().or(self.horizon.as_ref())?)
+    }
+
+    /// Proposes to fire the timers that are due, as far as there is room for their commands.
+    pub(crate) fn fire_due(
+        &mut self,
+        context: &Context,
+        store: &dyn Store,
+        proposals: &mut Proposals<'_>,
+    ) -> Result<(), StoreError> {
+        let now = context.now();
+        for _ in 0..context.options.timers_fired_max {
+            if !proposals.has_room() {
+                break;
+            }
+            let Some(key) = self.pop_due(now, store)? else {
+                break;
+            };
+            context.metrics.timer_fired();
+            let command = match keys::parse_timer(&key) {
+                Some(timer) if timer.kind == TimerKind::Schedule => {
+                    schedules::step(context, store, &timer.invocation)?
+                }
+                _ => Some(Kind::FireTimer(FireTimer { key })),
+            };
+            if let Some(command) = command {
+                proposals.propose(command, Callback::None);
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a timer that is due at `now`. Its row stays in the store until its firing is applied.
+    fn pop_due(&mut self, now: Timestamp, store: &dyn Store) -> Result<Option<Bytes>, StoreError> {
+        // Load from the horizon on. Earlier rows belong to timers that were taken, which would fire again.
+        if self.near.is_empty()
+            && let Some(horizon) = self.horizon.take()
+        {
+            probe::reached(Probe::TimerWindowRefilled);
+            self.read_from(horizon, store)?;
+        }
+        if self
+            .near
+            .first()
+            .and_then(due)
+            .is_some_and(|due| due <= now)
+        {
+            return Ok(self.near.pop_first());
+        }
+        Ok(None)
+    }
+
+    /// Checks that each of the `stored` timers is in memory, beyond the horizon, or about to fire, and that none fires early.
+    pub(crate) fn check_invariants(
+        &self,
+        stored: &BTreeSet<Bytes>,
+        proposals: &Proposals<'_>,
+        time: Timestamp,
+    ) {
+        let has_been_due = |key: &Bytes| due(key) <= Some(time.max(proposals.last_at()));
+        let (mut firing, mut stepping) = (BTreeSet::new(), BTreeSet::new());
+        for command in proposals.commands() {
+            if let Kind::FireTimer(FireTimer { key }) = command {
+                assert!(
+                    has_been_due(key),
+                    "{:?} is due when it fires",
+                    keys::parse_timer(key)
+                );
+                firing.insert(key);
+            } else if let Kind::StepSchedule(step) = command {
+                stepping.insert(&step.id[..]);
+            }
+        }
+        let is_near = |key: &&Bytes| self.horizon.as_ref().is_none_or(|horizon| *key < horizon);
+        for key in stored.difference(&self.near).take_while(is_near) {
+            let timer = keys::parse_timer(key);
+            let steps =
+                timer.is_some_and(|timer| stepping.contains(&timer.invocation.to_bytes()[..]));
+            assert!(
+                firing.contains(key) || steps,
+                "{timer:?} is in memory or fires"
+            );
+        }
+        // If the horizon moves back over a timer that fires, that is loaded again. The second firing has no effect.
+        for key in self.near.difference(stored) {
+            assert!(has_been_due(key), "{:?} is stored", keys::parse_timer(key));
+        }
+        assert!(
+            self.near.last().is_none_or(|last| is_near(&last)),
+            "the window ends at the horizon"
+        );
+        assert!(self.near.len() <= 2 * self.in_memory_max);
+    }
+}
+
+fn due(key: &Bytes) -> Option<Timestamp> {
+    keys::parse_timer(key).map(|timer| timer.due)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use abide_state_machine::keys::{TimerKey, TimerKind};
+    use abide_types::InvocationId;
+
+    use super::*;
+    use crate::leader::tests::MemoryRows;
+
+    fn key(due: u64) -> Bytes {
+        keys::timer(&TimerKey {
+            due: Timestamp(due),
+            kind: TimerKind::Sleep,
+            invocation: InvocationId::from_bytes(&[7; InvocationId::LENGTH]).expect("an id"),
+            completion_id: 1,
+        })
+    }
+
+    /// A fired timer's row stays until its record is applied. Meanwhile the timers behind it come.
+    #[test]
+    fn a_timer_that_was_taken_is_not_taken_again() {
+        let mut rows = MemoryRows::default();
+        for due in 1..=5 {
+            rows.put(key(due), Bytes::new());
+        }
+        let mut timers = Timers::load(&rows, 1).unwrap();
+        for due in 1..=5 {
+            assert_eq!(timers.pop_due(Timestamp(9), &rows).unwrap(), Some(key(due)));
+        }
+        assert_eq!(timers.pop_due(Timestamp(9), &rows).unwrap(), None);
+        assert_eq!(timers.next_due(), None);
+    }
+
+    #[test]
+    #[should_panic(expected = "is in memory or fires")]
+    fn the_invariants_notice_a_timer_that_was_taken_and_does_not_fire() {
+        let mut rows = MemoryRows::default();
+        rows.put(key(1), Bytes::new());
+        let mut timers = Timers::load(&rows, 1).unwrap();
+        timers.pop_due(Timestamp(9), &rows).unwrap();
+        let options = crate::ProcessorOptions::default();
+        timers.check_invariants(&[key(1)].into(), &Proposals::new(&options), Timestamp(9));
+    }
+
+    #[test]
+    fn what_waits_in_the_store_is_looked_for_when_the_near_ones_are_gone() {
+        let mut rows = MemoryRows::default();
+        let mut timers = Timers::load(&rows, 1).unwrap();
+        for due in [5, 3, 4, 2] {
+            rows.put(key(due), Bytes::new());
+            timers.arm(key(due));
+        }
+        assert_eq!(timers.next_due(), Some(Timestamp(2)));
+        rows.delete(key(2));
+        timers.disarm(&key(2));
+        rows.delete(key(3));
+        timers.disarm(&key(3));
+        let wake = timers.next_due().expect("more wait in the store");
+        assert!(wake <= Timestamp(4));
+        assert_eq!(timers.pop_due(Timestamp(9), &rows).unwrap(), Some(key(4)));
+        assert_eq!(timers.pop_due(Timestamp(9), &rows).unwrap(), Some(key(5)));
+    }
+}
