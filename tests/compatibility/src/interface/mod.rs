@@ -1,0 +1,88 @@
+//! The names that other programs depend on: routes, JSON fields, flags, config keys, metrics, SQL columns and Helm values.
+//!
+//! [`record`] lists those of a release. The same code lists those of the current programs, and each `missing_…` function
+//! returns the released entries that they lack.
+
+mod flags;
+mod list;
+mod openapi;
+mod sources;
+mod tour;
+
+use std::fs;
+use std::path::Path;
+
+use self::list::List;
+use crate::release::{Programs, Release, repository};
+
+const FLAGS: &str = "flags.txt";
+/// Config keys, documented metrics and Helm values.
+const SETTINGS: &str = "settings.txt";
+/// Routes, JSON fields, exposed metrics and SQL columns.
+const API: &str = "api.txt";
+/// The output of `--dump-config`.
+const CONFIG: &str = "config.toml";
+
+/// A value that a later release has replaced already. `docs/upgrades.md` names it.
+const RELEASED_BREAK: &str = r#".status = "well""#;
+/// A released command that only printed a hint. It failed with the exit code of an unknown command.
+const NEVER_WORKED: &str = "abidectl snapshots restore";
+
+/// Writes the lists of a release. `checkout` has the files of its commit.
+pub async fn record(release: &Release, checkout: &Path) {
+    let programs = release.programs();
+    flags::list(&programs).await.write(&release.file(FLAGS));
+    sources::list(checkout).write(&release.file(SETTINGS));
+    tour::list(programs.clone(), &List::default())
+        .await
+        .write(&release.file(API));
+    let config = programs
+        .run(
+            None,
+            "abide-server",
+            &["--node-name", "node1", "--dump-config"],
+        )
+        .await;
+    assert!(config.status.success(), "{config:?}");
+    fs::write(release.file(CONFIG), config.stdout).expect("write the configuration");
+}
+
+/// The released commands, flags and their values that the current programs reject.
+pub async fn missing_flags() -> Vec<String> {
+    let (programs, mut released) = (Programs::current(), released(FLAGS));
+    released.remove(|command, _| command == NEVER_WORKED);
+    released.missing_in(&flags::list_like(&programs, &released).await)
+}
+
+/// The released config keys, metrics and Helm values that the current version lacks.
+pub fn missing_settings() -> Vec<String> {
+    let (released, mut current) = (released(SETTINGS), sources::list(&repository()));
+    sources::add_former_keys(&mut current, &released, &Programs::current());
+    released.missing_in(&current)
+}
+
+/// The released routes, JSON fields, metrics and SQL columns that a current cluster lacks.
+pub async fn missing_in_a_cluster() -> Vec<String> {
+    let mut released = released(API);
+    released.remove(|_, entry| entry.ends_with(RELEASED_BREAK));
+    released.missing_in(&tour::list(Programs::current(), &released).await)
+}
+
+/// The error of the current server for the complete configuration of a release, if it rejects that.
+pub async fn config_error(release: &Release) -> Option<String> {
+    let file = release.file(CONFIG).display().to_string();
+    let arguments = ["--config-file", &file, "--dump-config"];
+    let output = Programs::current()
+        .run(None, "abide-server", &arguments)
+        .await;
+    (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+/// The entries of all releases.
+fn released(file: &str) -> List {
+    let mut list = List::default();
+    for release in Release::all() {
+        list.read(&release.file(file));
+    }
+    list
+}

@@ -1,0 +1,149 @@
+//! The cluster of all recordings: two nodes with one partition each and no other replicas.
+//!
+//! While the second node is stopped, messages to its partition stay in the outbox of the first one. Start at [`Nodes`].
+
+use abide_test_cluster::{Cluster, Options};
+use serde_json::json;
+
+use crate::release::Programs;
+use crate::script::{Request, eventually};
+use crate::services::{Era, Services, URI};
+
+/// Results are retained for a century, so that the recordings do not expire.
+const CONFIG: &str = r#"
+default-num-partitions = 2
+default-idempotency-retention = "36500d"
+default-journal-retention = "36500d"
+default-workflow-completion-retention = "36500d"
+networking.failure-timeout = "20s"
+worker.durability-mode = "snapshot-only"
+"#;
+/// Waiting handlers are suspended soon, and a failed attempt is not repeated during the recording. A node that stops
+/// does not wait long for another replica to take over.
+const CONFIG_BEFORE: &str = r#"
+worker.invoker.inactivity-timeout = "200ms"
+default-retry-policy.initial-interval = "1h"
+default-retry-policy.max-interval = "1h"
+shutdown-timeout = "10s"
+"#;
+
+/// A cluster, the programs that it runs and its services.
+pub(crate) struct Nodes {
+    pub(crate) cluster: Cluster,
+    pub(crate) programs: Programs,
+    pub(crate) services: Services,
+}
+
+impl Nodes {
+    /// Creates a new cluster.
+    pub(crate) async fn create(programs: Programs) -> Nodes {
+        let mut nodes = Nodes::prepare(programs, Era::Before, false).await;
+        nodes.start().await;
+        for (partition, node) in [(0, "node1"), (1, "node2")] {
+            let place = format!(
+                "partitions placement set {partition} --replicas {node} --freeze recording"
+            );
+            nodes.programs.operate(&nodes.cluster, &place).await;
+        }
+        eventually(async || {
+            let list = "partitions list --replicas";
+            let rows = nodes.programs.try_operate(&nodes.cluster, list).await?;
+            let leaders = rows
+                .iter()
+                .map(|row| json!([row["node_name"], row["role"], row["state"]]));
+            let leaders = json!(leaders.collect::<Vec<_>>());
+            let placed =
+                leaders == json!([["node1", "leader", "active"], ["node2", "leader", "active"]]);
+            placed
+                .then_some(())
+                .ok_or_else(|| format!("the partitions have not moved: {leaders}"))
+        })
+        .await;
+        nodes
+    }
+
+    /// Registers the services and waits until the second node knows them.
+    pub(crate) async fn register(&self) {
+        self.cluster.register(URI).await;
+        let url = format!("{}/restate/health", self.cluster.ingress(1));
+        eventually(async || {
+            let health = self.cluster.api().get(&url).await.text();
+            health.contains("Work").then_some(()).ok_or(health)
+        })
+        .await;
+    }
+
+    /// Configures the nodes without starting them. Their snapshots are in the folder `snapshots` of the cluster.
+    pub(crate) async fn prepare(programs: Programs, era: Era, unprovisioned: bool) -> Nodes {
+        let services = Services::start(era).await;
+        let before = if era == Era::Before {
+            CONFIG_BEFORE
+        } else {
+            ""
+        };
+        let options = Options {
+            config: format!(
+                "{CONFIG}{before}worker.invoker.http-proxy = \"{}\"",
+                services.proxy
+            ),
+            unprovisioned,
+            ..Options::default()
+        };
+        let mut cluster = Cluster::prepare(2, options);
+        let snapshots = format!("file://{}/snapshots", cluster.folder().display());
+        std::fs::create_dir(cluster.folder().join("snapshots")).expect("create a folder");
+        let roles = [
+            r#"["metadata-server", "log-server", "worker", "http-ingress", "admin"]"#,
+            r#"["log-server", "worker", "http-ingress"]"#,
+        ];
+        for (node, roles) in roles.into_iter().enumerate() {
+            let variables = [
+                ("ABIDE_ROLES", roles),
+                ("ABIDE_WORKER__SNAPSHOTS__DESTINATION", &snapshots),
+            ];
+            let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+            cluster.set_environment(node, variables.into());
+            cluster.set_program(node, programs.path("abide-server"));
+        }
+        Nodes {
+            cluster,
+            programs,
+            services,
+        }
+    }
+
+    /// Starts both nodes and waits until all partitions serve.
+    pub(crate) async fn start(&mut self) {
+        // The first node replaces its stored address before the second one can read it.
+        self.cluster.start_node(0);
+        self.wait_for("nodes list", "liveness", "alive", 1).await;
+        self.cluster.start_node(1);
+        self.wait_until_active().await;
+    }
+
+    /// Waits until all partitions serve.
+    pub(crate) async fn wait_until_active(&mut self) {
+        self.cluster.wait_until_serving().await;
+        self.wait_for("partitions list", "state", "active", 2).await;
+    }
+
+    /// Waits until `count` rows of a command of `abidectl` have this value.
+    async fn wait_for(&self, command: &str, field: &str, value: &str, count: usize) {
+        eventually(async || {
+            let rows = self.programs.try_operate(&self.cluster, command).await?;
+            let found = rows.iter().filter(|row| row[field] == value).count();
+            (count <= found)
+                .then_some(())
+                .ok_or_else(|| format!("{command}: {rows:?}"))
+        })
+        .await;
+    }
+
+    /// Whether the admin API has this path.
+    pub(crate) async fn has_route(&self, path: &str) -> bool {
+        let document = Request::new("admin GET /openapi")
+            .check(&self.cluster)
+            .await;
+        document["paths"].get(path).is_some()
+    }
+}

@@ -1,0 +1,136 @@
+//! The released commits and their programs.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use abide_test_cluster::{Cluster, beside_the_test};
+use serde_json::Value;
+use tokio::process::Command;
+
+/// An address at which nothing can listen.
+pub(crate) const NOWHERE: &str = "127.0.0.1:0";
+
+/// A released commit.
+#[derive(Debug, Clone)]
+pub struct Release {
+    /// The abbreviated commit.
+    pub commit: String,
+}
+
+impl Release {
+    /// All recorded releases.
+    pub fn all() -> Vec<Release> {
+        let folders = fs::read_dir(releases()).expect("list the releases");
+        let mut commits: Vec<String> = folders
+            .map(|folder| folder.expect("list the releases").file_name())
+            .map(|name| name.to_string_lossy().into_owned())
+            .collect();
+        assert!(!commits.is_empty(), "no release is recorded");
+        commits.sort();
+        commits
+            .into_iter()
+            .map(|commit| Release { commit })
+            .collect()
+    }
+
+    /// The path of a recorded file.
+    pub fn file(&self, name: &str) -> PathBuf {
+        releases().join(&self.commit).join(name)
+    }
+
+    /// The programs that `scripts/released-programs` has built. Panics if they are missing.
+    pub fn programs(&self) -> Programs {
+        let current = Programs::current();
+        let target = current.folder.parent().expect("the target folder");
+        let programs = Programs {
+            folder: target.join("released").join(&self.commit),
+        };
+        let server = programs.path("abide-server");
+        assert!(
+            server.exists(),
+            "{} is missing; run `scripts/released-programs` first",
+            server.display()
+        );
+        programs
+    }
+}
+
+fn releases() -> PathBuf {
+    repository().join("tests/compatibility/releases")
+}
+
+/// The root of this checkout.
+pub(crate) fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// The programs of one commit.
+#[derive(Debug, Clone)]
+pub struct Programs {
+    folder: PathBuf,
+}
+
+impl Programs {
+    /// The programs of this checkout.
+    pub fn current() -> Programs {
+        let mut folder = beside_the_test("abide-server");
+        folder.pop();
+        Programs { folder }
+    }
+
+    /// The path of a program. Early releases do not have all programs.
+    pub fn path(&self, program: &str) -> PathBuf {
+        self.folder.join(program)
+    }
+
+    /// Runs a program. The tools connect to the first node of `cluster`, and never to their default addresses.
+    pub(crate) async fn run(
+        &self,
+        cluster: Option<&Cluster>,
+        program: &str,
+        arguments: &[&str],
+    ) -> Output {
+        let mut command = Command::new(self.path(program));
+        let addresses = cluster.map_or_else(
+            || [(); 3].map(|()| format!("http://{NOWHERE}")),
+            |cluster| {
+                let node = format!("http://{}", cluster.node_address(0));
+                [node, cluster.admin(0), cluster.ingress(0)]
+            },
+        );
+        if program != "abide-server" {
+            let variables = ["ABIDECTL_ADDRESS", "ABIDE_ADMIN_URL", "ABIDE_INGRESS_URL"];
+            command.envs(variables.into_iter().zip(addresses));
+        }
+        let output = command.args(arguments).kill_on_drop(true).output().await;
+        output.unwrap_or_else(|error| panic!("cannot run {program}: {error}"))
+    }
+
+    /// Runs `abidectl` with arguments that are separated by spaces. Returns one value for each line of its output.
+    pub(crate) async fn try_operate(
+        &self,
+        cluster: &Cluster,
+        arguments: &str,
+    ) -> Result<Vec<Value>, String> {
+        let words: Vec<&str> = arguments.split(' ').chain(["--json", "--yes"]).collect();
+        let output = self.run(Some(cluster), "abidectl", &words).await;
+        if !output.status.success() {
+            let error = String::from_utf8_lossy(&output.stderr);
+            return Err(format!("abidectl {arguments}: {error}"));
+        }
+        Ok(json_values(&output.stdout))
+    }
+
+    /// Like [`Self::try_operate`], but panics if the command fails.
+    pub(crate) async fn operate(&self, cluster: &Cluster, arguments: &str) -> Vec<Value> {
+        let rows = self.try_operate(cluster, arguments).await;
+        rows.unwrap_or_else(|error| panic!("{error}"))
+    }
+}
+
+/// The JSON values at the start of an output.
+pub(crate) fn json_values(output: &[u8]) -> Vec<Value> {
+    let values = serde_json::Deserializer::from_slice(output).into_iter();
+    values.map_while(Result::ok).collect()
+}

@@ -1,0 +1,350 @@
+//! Starts work of every kind and leaves it in flight. Start at [`Work::start`].
+//!
+//! Each function starts some work, waits until it has the intended status, and adds the requests that finish it to the
+//! script.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::nodes::Nodes;
+use crate::script::{Request, Script, eventually};
+use crate::services::{Job, Wait};
+
+/// Work in flight.
+pub(crate) struct Work<'a> {
+    nodes: &'a Nodes,
+    /// The ids of the invocations, by name.
+    pub(crate) ids: BTreeMap<String, String>,
+    /// The requests that finish the work.
+    pub(crate) script: Script,
+}
+
+impl<'a> Work<'a> {
+    /// Registers the services and starts all kinds of work that the cluster supports.
+    pub(crate) async fn start(nodes: &'a Nodes) -> Work<'a> {
+        let mut work = Work {
+            nodes,
+            ids: BTreeMap::new(),
+            script: Script::default(),
+        };
+        // The first release has no schedules, instances, paused keys or state that expires.
+        let has_schedules = nodes.has_route("/schedules").await;
+        // A node that knows the services then also knows the rules.
+        let rule = json!([{ "pattern": "tenant", "limits": { "concurrency": 1 } }]);
+        work.now(Request::new("admin PUT /limits/rules").body(rule))
+            .await;
+        if has_schedules {
+            work.now(pause_key(true).once_enabled()).await;
+        }
+        nodes.register().await;
+        if has_schedules {
+            work.instances().await;
+            work.schedules().await;
+            work.paused_key().await;
+        }
+        work.results().await;
+        work.attempts().await;
+        work.timers().await;
+        work.suspended().await;
+        work.queue_of_a_key().await;
+        work.limit().await;
+        work.workflows().await;
+        work
+    }
+
+    async fn results(&mut self) {
+        let call = job("ingress POST /Work/run", "succeeded", Wait::Nothing);
+        self.repeat(call.returns("before () before")).await;
+        let call = Request::new("ingress POST /Work/fail").header("idempotency-key", "failed");
+        self.repeat(call.fails(418, "before")).await;
+        let append = Request::new("ingress POST /Account/saved/append");
+        self.now(append.clone().body("a").returns("a")).await;
+        self.later(append.body("b").returns("ab"));
+    }
+
+    async fn attempts(&mut self) {
+        self.run("running", Wait::HangingStep, "running").await;
+        self.wait_for_step("running/hanging").await;
+        self.ends("running", "before (after) after", &["hanging", "last"]);
+
+        self.run("retrying", Wait::FailingStep, "backing-off").await;
+        self.ends("retrying", "before (after) after", &["failing", "last"]);
+
+        let id = self.run("paused", Wait::FailingStep, "backing-off").await;
+        self.now(operation(&id, "pause")).await;
+        self.now(has_status(&id, "paused")).await;
+        self.later(has_status(&id, "paused"));
+        self.later(operation(&id, "resume"));
+        self.ends("paused", "before (after) after", &["failing", "last"]);
+
+        let id = self.run("cancelled", Wait::Cancellation, "suspended").await;
+        self.now(operation(&id, "cancel")).await;
+        self.wait_for_step("cancelled/hanging").await;
+        self.ends("cancelled", "before (409) after", &["hanging", "last"]);
+    }
+
+    async fn timers(&mut self) {
+        self.run("sleeping", Wait::Sleep, "suspended").await;
+        self.ends("sleeping", "before (slept) after", &["last"]);
+
+        let send = job(
+            "ingress POST /Work/run/send?delay=1h",
+            "delayed",
+            Wait::Header,
+        );
+        let send = send.header("authorization", "Bearer example");
+        self.send("delayed", send, "scheduled").await;
+        self.ends(
+            "delayed",
+            "after (Bearer example) after",
+            &["first", "last"],
+        );
+
+        let send = job(
+            "ingress POST /Work/run/send?delay=36500d",
+            "distant",
+            Wait::Nothing,
+        );
+        let id = self.send("distant", send, "scheduled").await;
+        self.later(has_status(&id, "scheduled"));
+        self.later(operation(&id, "kill"));
+        self.later(attach(&id).fails(409, "killed"));
+    }
+
+    async fn suspended(&mut self) {
+        self.run("caller", Wait::Call, "suspended").await;
+        let callee = "select status from sys_invocation where invoked_by = 'service'";
+        self.now(Request::rows(callee, json!([{ "status": "suspended" }])))
+            .await;
+        self.ends("caller", "before (before (slept) after) after", &["last"]);
+        self.script.steps.push("callee/last".to_owned());
+
+        let id = self.run("awaiting", Wait::Awakeable, "suspended").await;
+        self.run("attached", Wait::Attach(id.clone()), "suspended")
+            .await;
+        self.later(has_status(&id, "suspended"));
+        self.resolve_later("awaiting");
+        self.ends("awaiting", "before (resolved) after", &["last"]);
+        self.ends(
+            "attached",
+            "before (before (resolved) after) after",
+            &["last"],
+        );
+
+        let id = self.run("signalled", Wait::Signal, "suspended").await;
+        self.later(Request::new("ingress POST /Work/signal").body(id));
+        self.ends("signalled", "before (signalled) after", &["last"]);
+    }
+
+    async fn queue_of_a_key(&mut self) {
+        let hold = Request::new("ingress POST /Account/held/hold/send");
+        self.send("holder", hold, "suspended").await;
+        let append = Request::new("ingress POST /Account/held/append/send");
+        let first = self
+            .send("queued", append.clone().body("1"), "pending")
+            .await;
+        let change = json!({ "object_key": "held", "new_state": { "words": b"\"changed\"" } });
+        self.now(Request::new("admin POST /services/Account/state").body(change))
+            .await;
+        self.send("queued-last", append.body("2"), "pending").await;
+        self.later(has_status(&first, "pending"));
+        self.resolve_later("holder");
+        self.ends("holder", "resolved", &[]);
+        self.ends("queued", "before1", &[]);
+        self.ends("queued-last", "changed2", &[]);
+    }
+
+    async fn limit(&mut self) {
+        let rules = "select concurrency from sys_rules where pattern = 'tenant'";
+        self.repeat(Request::rows(rules, json!([{ "concurrency": 1 }])))
+            .await;
+        let line = "ingress POST /restate/scope/tenant/send/Work/run";
+        self.send(
+            "admitted",
+            job(line, "admitted", Wait::HangingStep),
+            "running",
+        )
+        .await;
+        self.wait_for_step("admitted/hanging").await;
+        self.send("limited", job(line, "limited", Wait::Nothing), "pending")
+            .await;
+        self.ends("admitted", "before (after) after", &["hanging", "last"]);
+        self.ends("limited", "after () after", &["first", "last"]);
+
+        let query = Request::query("select vqueue_id from sys_invocation where scope = 'stopped'");
+        let line = "ingress POST /restate/scope/stopped/send/Work/run";
+        self.send("opener", job(line, "opener", Wait::Nothing), "completed")
+            .await;
+        let queue = text(&self.now(query).await["rows"][0]["vqueue_id"]);
+        self.now(Request::new(format!("admin POST /vqueues/{queue}/pause")))
+            .await;
+        let id = self
+            .send("stopped", job(line, "stopped", Wait::Nothing), "pending")
+            .await;
+        self.later(has_status(&id, "pending"));
+        self.later(Request::new(format!("admin POST /vqueues/{queue}/resume")));
+        self.ends("stopped", "after () after", &["first", "last"]);
+        self.ids.insert("queue".to_owned(), queue);
+    }
+
+    async fn workflows(&mut self) {
+        let run = |key| Request::new(format!("ingress POST /Order/{key}/run/send"));
+        let resolve =
+            |key, name| Request::new(format!("ingress POST /Order/{key}/resolve")).body(name);
+        // The handler has not asked for this promise yet.
+        self.now(resolve("open", "shipped")).await;
+        self.send("open", run("open"), "suspended").await;
+        self.later(resolve("open", "paid"));
+        self.ends("open", "before (paid shipped) after", &["last"]);
+
+        self.now(resolve("done", "paid")).await;
+        self.now(resolve("done", "shipped")).await;
+        self.send("done", run("done"), "completed").await;
+        self.later(run("done").returns(json!({ "status": "PreviouslyAccepted" })));
+        self.ends("done", "before (paid shipped) before", &[]);
+    }
+
+    async fn schedules(&mut self) {
+        let retention = json!({ "state_retention": "36500d" });
+        self.now(Request::new("admin PATCH /services/Account").body(retention))
+            .await;
+        let tomorrow = Request::query(
+            "select to_char(now() + interval '1 day', '%Y-%m-%dT%H:%M:%SZ') as time",
+        );
+        let tomorrow = self.now(tomorrow).await["rows"][0]["time"].take();
+        let words = |key| Request::new(format!("ingress POST /Account/{key}/get"));
+        for name in ["due", "halted"] {
+            let schedule = json!({
+                "service": "Account", "key": name, "handler": "append", "payload": "x",
+                "interval": "1s", "start": tomorrow, "max_runs": 2, "overlap": "allow",
+            });
+            self.now(
+                Request::new(format!("admin PUT /schedules/{name}"))
+                    .body(schedule)
+                    .once_enabled(),
+            )
+            .await;
+        }
+        self.now(
+            Request::new("admin POST /schedules/halted/pause").body(json!({ "note": "wait" })),
+        )
+        .await;
+        self.now(Request::new("admin POST /schedules/halted/trigger"))
+            .await;
+        self.now(words("halted").until("x")).await;
+        self.later(words("due").until("xx"));
+        self.later(words("halted").returns("x"));
+        self.later(Request::new("admin POST /schedules/halted/resume"));
+        self.later(words("halted").until("xxx"));
+    }
+
+    async fn paused_key(&mut self) {
+        let append = Request::new("ingress POST /Account/closed/append/send");
+        let id = self.send("closed", append.body("a"), "ready").await;
+        self.later(has_status(&id, "ready"));
+        self.later(pause_key(false));
+        self.ends("closed", "a", &[]);
+    }
+
+    /// A service with three instances keeps them for ten minutes without heartbeats.
+    async fn instances(&mut self) {
+        let ids = ["a", "b", "c"];
+        for id in ids {
+            let instance = json!({ "serviceId": "payments", "instanceId": id, "ip": "192.0.2.1", "port": 9080 });
+            self.now(
+                Request::new("ingress POST /api/v1/registry/instances")
+                    .body(instance)
+                    .once_enabled(),
+            )
+            .await;
+        }
+        let instances = json!({ "instances": ids.map(|id| json!({ "instanceId": id })) });
+        self.later(
+            Request::new("ingress GET /api/v1/discovery/instances/payments").returns(instances),
+        );
+    }
+
+    /// Sends `Work/run` and waits until it has this status. Returns its id.
+    async fn run(&mut self, name: &str, wait: Wait, status: &str) -> String {
+        let request = job("ingress POST /Work/run/send", name, wait);
+        self.send(name, request, status).await
+    }
+
+    async fn send(&mut self, name: &str, request: Request, status: &str) -> String {
+        let id = text(&self.now(request).await["invocationId"]);
+        self.now(has_status(&id, status)).await;
+        self.ids.insert(name.to_owned(), id.clone());
+        id
+    }
+
+    /// Waits until a step has started. The steps before it are recorded then.
+    async fn wait_for_step(&self, step: &str) {
+        eventually(async || {
+            let started = self.nodes.services.steps().iter().any(|it| it == step);
+            started
+                .then_some(())
+                .ok_or_else(|| format!("{step} has not started"))
+        })
+        .await;
+    }
+
+    fn resolve_later(&mut self, name: &str) {
+        let id = self.nodes.services.awakeable(name);
+        self.later(
+            Request::new(format!("ingress POST /restate/awakeables/{id}/resolve")).body("resolved"),
+        );
+    }
+
+    /// Expects that an invocation returns this result after these remaining steps.
+    fn ends(&mut self, name: &str, result: &str, steps: &[&str]) {
+        self.later(attach(&self.ids[name]).returns(result));
+        self.script
+            .steps
+            .extend(steps.iter().map(|step| format!("{name}/{step}")));
+    }
+
+    async fn now(&self, request: Request) -> Value {
+        request.check(&self.nodes.cluster).await
+    }
+
+    fn later(&mut self, request: Request) {
+        self.script.requests.push(request);
+    }
+
+    /// Expects the same response now and later.
+    async fn repeat(&mut self, request: Request) {
+        self.now(request.clone()).await;
+        self.later(request);
+    }
+}
+
+fn job(line: &str, name: &str, wait: Wait) -> Request {
+    let request = Request::new(line).header("idempotency-key", name);
+    let name = name.to_owned();
+    request.body(Job { name, wait })
+}
+
+fn pause_key(paused: bool) -> Request {
+    let rules = json!([{ "pattern": "key:Account/closed", "paused": paused }]);
+    Request::new("admin PATCH /limits/rules").body(rules)
+}
+
+fn has_status(id: &str, status: &str) -> Request {
+    Request::new(format!("admin GET /invocations/{id}")).until(json!({ "status": status }))
+}
+
+fn operation(id: &str, operation: &str) -> Request {
+    Request::new(format!("admin PATCH /invocations/{id}/{operation}"))
+}
+
+fn attach(id: &str) -> Request {
+    Request::new(format!("ingress GET /restate/attach/{id}"))
+}
+
+fn text(value: &Value) -> String {
+    value
+        .as_str()
+        .unwrap_or_else(|| panic!("{value} is not a text"))
+        .to_owned()
+}

@@ -1,0 +1,5 @@
+//! Tests that the data and the interfaces of released versions keep working.
+
+mod data;
+mod interface;
+mod rolling;

@@ -1,0 +1,79 @@
+//! Rolling restarts and upgrades, during which no request may fail. The upgrades need `scripts/released-programs`.
+
+use std::path::Path;
+
+use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::rolling::Users;
+use abide_test_cluster::under_load::wait_until_known;
+use abide_test_cluster::{Cluster, Options};
+use abide_test_compatibility::{Programs, Release};
+
+const NODES: usize = 3;
+const USERS_PER_INGRESS: usize = 4;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rolling_restart_fails_no_request() {
+    let server = Programs::current().path("abide-server");
+    roll(&server, &[(0, &server), (1, &server), (2, &server)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rolling_upgrade_with_a_downgrade_fails_no_request() {
+    let new = Programs::current().path("abide-server");
+    for release in Release::all() {
+        let old = release.programs().path("abide-server");
+        // A downgrade must be possible halfway. The last restart reads what the upgraded cluster has written.
+        let steps = [
+            (0, &*new),
+            (1, &new),
+            (1, &old),
+            (1, &new),
+            (2, &new),
+            (0, &new),
+        ];
+        roll(&old, &steps).await;
+    }
+}
+
+/// Starts a cluster under load, restarts one node after the other with the given server, and audits the responses.
+async fn roll(first: &Path, steps: &[(usize, &Path)]) {
+    let (mut cluster, users) = start(first).await;
+    for &(node, server) in steps {
+        users.take_slowest();
+        cluster.terminate(node).await;
+        users.wait_for_progress("with a node stopped").await;
+        cluster.set_program(node, server.to_owned());
+        cluster.start_node(node);
+        cluster.wait_until_node_serves(node).await;
+        users.wait_for_progress("with the node restarted").await;
+        println!(
+            "{} runs {}: the slowest request took {:?}, {} failed so far",
+            cluster.name(node),
+            server.display(),
+            users.take_slowest(),
+            users.failures().len()
+        );
+    }
+    users.stop_and_audit().await;
+    cluster.assert_healthy();
+}
+
+async fn start(server: &Path) -> (Cluster, Users) {
+    let uri = drill::serve(Ledger::default())
+        .await
+        .expect("serve the handlers");
+    let mut cluster = Cluster::prepare(NODES, Options::small());
+    for node in 0..NODES {
+        cluster.set_program(node, server.to_owned());
+        cluster.start_node(node);
+    }
+    cluster.wait_until_serving().await;
+    cluster.register(&uri).await;
+    for node in 0..NODES {
+        wait_until_known(&cluster, node).await;
+    }
+    let ingresses = (0..NODES).map(|node| cluster.ingress(node)).collect();
+    let users = Users::start(ingresses, USERS_PER_INGRESS);
+    users.wait_for_progress("at the start").await;
+    (cluster, users)
+}
