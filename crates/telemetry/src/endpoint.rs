@@ -3,10 +3,7 @@
 use std::str::FromStr;
 
 use http::Uri;
-use http::uri::{Authority, PathAndQuery, Scheme};
-
-/// The gRPC method that receives spans.
-const GRPC_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+use http::uri::Scheme;
 
 /// Why an endpoint is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +20,9 @@ pub enum EndpointError {
     /// A header is invalid.
     #[error("invalid header '{0}'")]
     Header(String),
+    /// The OTLP client rejected its settings.
+    #[error("cannot create a client for the endpoint: {0}")]
+    Client(String),
 }
 
 /// The protocol for sending spans.
@@ -37,9 +37,8 @@ pub(crate) enum Protocol {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     pub(crate) protocol: Protocol,
-    pub(crate) tls: bool,
-    pub(crate) authority: Authority,
-    pub(crate) path: PathAndQuery,
+    /// With the scheme `http` or `https`, and a port. For gRPC, the path is the prefix of methods.
+    pub(crate) uri: Uri,
 }
 
 impl FromStr for Endpoint {
@@ -48,69 +47,42 @@ impl FromStr for Endpoint {
     fn from_str(text: &str) -> Result<Self, EndpointError> {
         let bad = || EndpointError::Uri(text.to_owned());
         let (scheme, rest) = text.split_once("://").ok_or_else(bad)?;
-        let (protocol, tls) = match scheme {
-            "http" | "grpc" => (Protocol::Grpc, false),
-            "https" => (Protocol::Grpc, true),
-            "otlp+http" => (Protocol::HttpProtobuf, false),
-            "otlp+https" => (Protocol::HttpProtobuf, true),
-            "otlp+http+json" => (Protocol::HttpJson, false),
-            "otlp+https+json" => (Protocol::HttpJson, true),
+        let (protocol, scheme) = match scheme {
+            "http" | "grpc" => (Protocol::Grpc, "http"),
+            "https" => (Protocol::Grpc, "https"),
+            "otlp+http" => (Protocol::HttpProtobuf, "http"),
+            "otlp+https" => (Protocol::HttpProtobuf, "https"),
+            "otlp+http+json" => (Protocol::HttpJson, "http"),
+            "otlp+https+json" => (Protocol::HttpJson, "https"),
             _ => return Err(EndpointError::Scheme(text.to_owned())),
         };
-        let uri: Uri = format!("http://{rest}").parse().map_err(|_| bad())?;
-        let parts = uri.into_parts();
-        let authority = parts.authority.ok_or_else(bad)?;
-        if authority.host().is_empty() {
-            return Err(bad());
-        }
-        let given = parts
-            .path_and_query
-            .unwrap_or(PathAndQuery::from_static("/"));
-        let path = match protocol {
-            Protocol::Grpc => {
-                let base = given.path().trim_end_matches('/');
-                PathAndQuery::from_maybe_shared(format!("{base}{GRPC_PATH}")).map_err(|_| bad())?
+        let given: Uri = format!("http://{rest}").parse().map_err(|_| bad())?;
+        let host = given.host().filter(|host| !host.is_empty());
+        let host = host.ok_or_else(bad)?;
+        let (default_port, path) = match protocol {
+            Protocol::Grpc => (4317, given.path().trim_end_matches('/')),
+            Protocol::HttpProtobuf | Protocol::HttpJson => {
+                (4318, given.path_and_query().map_or("", |it| it.as_str()))
             }
-            Protocol::HttpProtobuf | Protocol::HttpJson => given,
         };
+        let port = given.port_u16().unwrap_or(default_port);
+        let uri = format!("{scheme}://{host}:{port}{path}");
         Ok(Self {
             protocol,
-            tls,
-            authority,
-            path,
+            uri: uri.parse().map_err(|_| bad())?,
         })
     }
 }
 
 impl Endpoint {
+    /// The name or IP address, without the brackets of IPv6.
     pub(crate) fn host(&self) -> &str {
-        let host = self.authority.host();
+        let host = self.uri.host().unwrap_or_default();
         host.trim_start_matches('[').trim_end_matches(']')
     }
 
-    pub(crate) fn port(&self) -> u16 {
-        self.authority.port_u16().unwrap_or(match self.protocol {
-            Protocol::Grpc => 4317,
-            Protocol::HttpProtobuf | Protocol::HttpJson => 4318,
-        })
-    }
-
-    /// The URI for requests.
-    pub(crate) fn uri(&self) -> Uri {
-        match self.protocol {
-            Protocol::Grpc => {
-                let mut parts = http::uri::Parts::default();
-                parts.scheme = Some(if self.tls {
-                    Scheme::HTTPS
-                } else {
-                    Scheme::HTTP
-                });
-                parts.authority = Some(self.authority.clone());
-                parts.path_and_query = Some(self.path.clone());
-                Uri::from_parts(parts).unwrap_or_default()
-            }
-            Protocol::HttpProtobuf | Protocol::HttpJson => Uri::from(self.path.clone()),
-        }
+    pub(crate) fn has_tls(&self) -> bool {
+        self.uri.scheme() == Some(&Scheme::HTTPS)
     }
 }
 
@@ -121,36 +93,24 @@ mod tests {
 
     #[test]
     fn the_scheme_determines_the_protocol() {
-        for (text, protocol, tls, port, path) in [
-            ("http://h", Protocol::Grpc, false, 4317, GRPC_PATH),
-            ("grpc://h:1", Protocol::Grpc, false, 1, GRPC_PATH),
-            ("https://h/", Protocol::Grpc, true, 4317, GRPC_PATH),
+        use Protocol::{Grpc, HttpJson, HttpProtobuf};
+        for (text, protocol, uri) in [
+            ("http://h", Grpc, "http://h:4317/"),
+            ("grpc://h:1", Grpc, "http://h:1/"),
+            ("https://h/", Grpc, "https://h:4317/"),
+            ("https://h/a/", Grpc, "https://h:4317/a"),
+            ("otlp+http://h", HttpProtobuf, "http://h:4318/"),
             (
-                "otlp+http://h/v1/traces",
-                Protocol::HttpProtobuf,
-                false,
-                4318,
-                "/v1/traces",
+                "otlp+https://h:443/t?a=b",
+                HttpProtobuf,
+                "https://h:443/t?a=b",
             ),
-            (
-                "otlp+https://h:443/v1/traces?a=b",
-                Protocol::HttpProtobuf,
-                true,
-                443,
-                "/v1/traces?a=b",
-            ),
-            (
-                "otlp+http+json://[::1]:9/v1/traces",
-                Protocol::HttpJson,
-                false,
-                9,
-                "/v1/traces",
-            ),
+            ("otlp+http+json://[::1]:9/t", HttpJson, "http://[::1]:9/t"),
+            ("otlp+https+json://h/t", HttpJson, "https://h:4318/t"),
         ] {
             let endpoint: Endpoint = text.parse().unwrap();
             assert_eq!(endpoint.protocol, protocol, "{text}");
-            assert_eq!((endpoint.tls, endpoint.port()), (tls, port), "{text}");
-            assert_eq!(endpoint.path, path, "{text}");
+            assert_eq!(endpoint.uri.to_string(), uri, "{text}");
         }
         assert_eq!(
             "otlp+http://[::1]:9/".parse::<Endpoint>().unwrap().host(),

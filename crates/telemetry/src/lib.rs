@@ -1,14 +1,15 @@
 //! Exports traces of invocations over OTLP.
 //!
-//! The code that handles an invocation creates a [`Span`] and passes it to the [`Tracer`]. A task
-//! sends the spans in batches to the configured endpoint. Without an endpoint the tracer is off;
-//! callers check [`Tracer::is_on`] before creating spans.
+//! The code that handles an invocation creates a [`Span`] and passes it to the [`Tracer`]. The
+//! OpenTelemetry SDK sends the spans in batches to the configured endpoint. Without an endpoint the
+//! tracer is off; callers check [`Tracer::is_on`] before creating spans.
 //!
 //! **Invariant:** recording never blocks. Spans that exceed the queue or cannot be sent are dropped
 //! and counted.
 
 mod endpoint;
-mod export;
+mod exporter;
+mod otlp;
 mod span;
 mod tracer;
 

@@ -1,18 +1,15 @@
 //! Spans and their attributes, as users see them.
 
 use std::fmt::Display;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use abide_types::{InvocationId, InvocationTarget, TraceContext};
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
-use opentelemetry_proto::tonic::trace::v1 as otlp;
-use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use opentelemetry::trace::{Event, Link, SpanContext, SpanKind, Status, TraceFlags, TraceState};
+use opentelemetry::{InstrumentationScope, KeyValue};
+use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanLinks};
 
 /// The maximum number of events per span. Further events are counted.
 const EVENTS_MAX: usize = 128;
-const SAMPLED: u32 = 1;
-const KNOWS_WHERE_PARENT_IS: u32 = 0x100;
-const PARENT_IS_REMOTE: u32 = 0x200;
 
 /// The stage in the life of an invocation that a span covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +70,7 @@ impl From<&str> for Value {
 
 /// A span that is ready to be sent.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Span(pub(crate) Box<otlp::Span>);
+pub struct Span(pub(crate) Box<SpanData>);
 
 impl Span {
     /// Creates a span that ends now. `context` identifies it. `parent` is 0 for the root of a
@@ -87,27 +84,27 @@ impl Span {
     ) -> Self {
         let target = subject.target;
         let keyed = if target.key.is_some() { "{key}/" } else { "" };
-        let parent_span_id = match parent {
-            0 => Vec::new(),
-            parent => parent.to_be_bytes().to_vec(),
-        };
-        let start = nanos(from);
-        let span = Self(Box::new(otlp::Span {
-            trace_id: context.trace_id.to_be_bytes().to_vec(),
-            span_id: context.span_id.to_be_bytes().to_vec(),
-            trace_state: context.state.clone(),
-            parent_span_id,
-            flags: SAMPLED | KNOWS_WHERE_PARENT_IS,
-            name: format!(
-                "{} {}/{keyed}{}",
-                stage.name(),
-                target.service,
-                target.handler
-            ),
-            kind: otlp::span::SpanKind::Internal as i32,
-            start_time_unix_nano: start,
-            end_time_unix_nano: nanos(SystemTime::now()).max(start),
-            ..Default::default()
+        let name = format!(
+            "{} {}/{keyed}{}",
+            stage.name(),
+            target.service,
+            target.handler
+        );
+        let span = Self(Box::new(SpanData {
+            // The W3C specification allows to discard an invalid state.
+            span_context: span_context(context, context.state.parse().unwrap_or_default()),
+            parent_span_id: parent.into(),
+            parent_span_is_remote: false,
+            span_kind: SpanKind::Internal,
+            name: name.into(),
+            start_time: from,
+            end_time: SystemTime::now().max(from),
+            attributes: Vec::new(),
+            dropped_attributes_count: 0,
+            events: SpanEvents::default(),
+            links: SpanLinks::default(),
+            status: Status::Unset,
+            instrumentation_scope: InstrumentationScope::builder("services").build(),
         }));
         let span = match stage {
             Stage::Attempt => span.with("rpc.system", "restate"),
@@ -123,7 +120,7 @@ impl Span {
     /// Marks the parent as a span of the client.
     #[must_use]
     pub fn below_client(mut self) -> Self {
-        self.0.flags |= PARENT_IS_REMOTE;
+        self.0.parent_span_is_remote = true;
         self
     }
 
@@ -142,74 +139,56 @@ impl Span {
         attributes: impl IntoIterator<Item = (&'static str, Value)>,
     ) {
         if self.0.events.len() >= EVENTS_MAX {
-            self.0.dropped_events_count += 1;
+            self.0.events.dropped_count += 1;
             return;
         }
-        self.0.events.push(otlp::span::Event {
-            time_unix_nano: nanos(at),
-            name: name.to_owned(),
-            attributes: (attributes.into_iter())
-                .map(|(key, value)| attribute(key, value))
-                .collect(),
-            dropped_attributes_count: 0,
-        });
+        let attributes = attributes.into_iter();
+        let attributes = attributes.map(|(key, value)| attribute(key, value));
+        let event = Event::new(name, at, attributes.collect(), 0);
+        self.0.events.events.push(event);
     }
 
     /// Links the span of another trace that caused this one.
     #[must_use]
     pub fn linked_to(mut self, other: &TraceContext) -> Self {
-        self.0.links.push(otlp::span::Link {
-            trace_id: other.trace_id.to_be_bytes().to_vec(),
-            span_id: other.span_id.to_be_bytes().to_vec(),
-            attributes: vec![attribute("restate.runtime", Value::Flag(true))],
-            flags: SAMPLED | KNOWS_WHERE_PARENT_IS,
-            ..Default::default()
-        });
+        let attributes = vec![KeyValue::new("restate.runtime", true)];
+        let link = Link::new(span_context(other, TraceState::NONE), attributes, 0);
+        self.0.links.links.push(link);
         self
     }
 
     /// Marks the span as successful.
     #[must_use]
     pub fn succeeded(self) -> Self {
-        self.ended(StatusCode::Ok, String::new())
+        self.ended(Status::Ok)
     }
 
     /// Marks the span as failed.
     #[must_use]
     pub fn failed(self, why: impl Display) -> Self {
-        self.ended(StatusCode::Error, why.to_string())
+        self.ended(Status::error(why.to_string()))
     }
 
-    fn ended(mut self, code: StatusCode, message: String) -> Self {
-        self.0.status = Some(otlp::Status {
-            message,
-            code: code as i32,
-        });
+    fn ended(mut self, status: Status) -> Self {
+        self.0.status = status;
         self.end_now();
         self
     }
 
     /// Sets the end of the span to the current time.
     pub fn end_now(&mut self) {
-        self.0.end_time_unix_nano = nanos(SystemTime::now()).max(self.0.start_time_unix_nano);
+        self.0.end_time = SystemTime::now().max(self.0.start_time);
     }
 }
 
-fn nanos(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).map_or(0, |since| {
-        u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
-    })
+fn span_context(context: &TraceContext, state: TraceState) -> SpanContext {
+    let (trace, span) = (context.trace_id.into(), context.span_id.into());
+    SpanContext::new(trace, span, TraceFlags::SAMPLED, false, state)
 }
 
-pub(crate) fn attribute(key: &str, value: Value) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue {
-            value: Some(match value {
-                Value::Text(text) => any_value::Value::StringValue(text),
-                Value::Flag(flag) => any_value::Value::BoolValue(flag),
-            }),
-        }),
-        ..Default::default()
+fn attribute(key: &'static str, value: Value) -> KeyValue {
+    match value {
+        Value::Text(text) => KeyValue::new(key, text),
+        Value::Flag(flag) => KeyValue::new(key, flag),
     }
 }

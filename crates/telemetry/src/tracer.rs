@@ -1,32 +1,31 @@
-//! Collects spans and sends them in batches.
+//! Passes spans to the batch processor of the OpenTelemetry SDK. Start at [`start`].
+//!
+//! Spans bypass the tracer of the SDK, because their ids come from the log of a partition.
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use metrics::Counter;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
-use opentelemetry_proto::tonic::resource::v1::Resource;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans};
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout_at};
+use opentelemetry::KeyValue;
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::{BatchConfigBuilder, BatchSpanProcessor, SpanProcessor as _};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 
 use crate::endpoint::{Endpoint, EndpointError};
-use crate::export::{ExportError, Exporter};
-use crate::span::{Span, Value, attribute};
+use crate::exporter::Exporter;
+use crate::otlp::Client;
+use crate::span::Span;
 
 /// The maximum number of spans that wait to be sent. Further spans are dropped.
 const QUEUE_MAX: usize = 8192;
 /// The maximum number of spans per message.
 const BATCH_MAX: usize = 512;
-/// How long the first span of a message waits for others.
-const BATCH_WITHIN: Duration = Duration::from_millis(500);
-/// The number of attempts per message, and the delay before the second, which then doubles.
-const TRIES: u32 = 4;
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// How often a message is sent that is not full.
+const BATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The receiver of spans and the resource attributes.
 #[derive(Debug, Clone)]
@@ -45,8 +44,11 @@ pub struct TelemetryOptions {
 #[derive(Clone, Default)]
 pub struct Tracer(Option<Arc<Queue>>);
 
+#[derive(Debug)]
 struct Queue {
-    sender: mpsc::Sender<Span>,
+    processor: BatchSpanProcessor,
+    /// The free places in the queue of the processor, which does not report the spans that it drops.
+    room: Arc<Semaphore>,
     dropped: Counter,
 }
 
@@ -63,10 +65,13 @@ impl Tracer {
 
     /// Records a span, or drops it if the queue is full.
     pub fn record(&self, span: Span) {
-        if let Some(queue) = &self.0
-            && queue.sender.try_send(span).is_err()
-        {
-            queue.dropped.increment(1);
+        let Some(queue) = &self.0 else { return };
+        match queue.room.try_acquire() {
+            Ok(place) => {
+                place.forget();
+                queue.processor.on_end(*span.0);
+            }
+            Err(_) => queue.dropped.increment(1),
         }
     }
 }
@@ -90,30 +95,25 @@ impl PartialEq for Tracer {
 
 impl Eq for Tracer {}
 
-/// The task that sends spans.
+/// The running export of spans.
 #[derive(Debug)]
-pub struct Exporting {
-    stop: mpsc::Sender<()>,
-    task: JoinHandle<()>,
-}
+pub struct Exporting(Arc<Queue>);
 
 impl Exporting {
     /// Sends the remaining spans and stops, after `within` at the latest.
     pub async fn finish(self, within: Duration) {
-        let deadline = Instant::now() + within;
-        drop(self.stop);
-        let mut task = self.task;
-        if timeout_at(deadline, &mut task).await.is_err() {
-            task.abort();
+        self.0.room.close();
+        let shutdown = move || self.0.processor.shutdown_with_timeout(within);
+        if !matches!(tokio::task::spawn_blocking(shutdown).await, Ok(Ok(()))) {
             tracing::warn!("dropping spans that were not sent before the shutdown");
         }
     }
 }
 
-/// Starts the export of spans.
+/// Starts the export of spans on the current Tokio runtime.
 ///
 /// # Errors
-/// A header is invalid.
+/// A header is invalid, or no client can be created for the endpoint.
 pub fn start(options: TelemetryOptions) -> Result<(Tracer, Exporting), EndpointError> {
     let mut headers = HeaderMap::new();
     for (name, value) in &options.headers {
@@ -123,138 +123,39 @@ pub fn start(options: TelemetryOptions) -> Result<(Tracer, Exporting), EndpointE
             HeaderValue::from_str(value).map_err(|_| bad())?,
         );
     }
-    let (sender, spans) = mpsc::channel(QUEUE_MAX);
-    let (stop, stopped) = mpsc::channel(1);
+    let client = Client::new(&options.endpoint, headers, &resource(&options))
+        .map_err(|error| EndpointError::Client(error.to_string()))?;
+    let room = Arc::new(Semaphore::new(QUEUE_MAX));
     let dropped = metrics::counter!("abide_telemetry_spans_dropped_total");
-    let collector = Collector {
-        spans,
-        stopped,
-        exporter: Exporter::new(options.endpoint.clone(), headers),
-        resource: resource(&options),
+    let exporter = Exporter {
+        client: Arc::new(client),
+        runtime: Handle::current(),
+        room: room.clone(),
         sent: metrics::counter!("abide_telemetry_spans_sent_total"),
         dropped: dropped.clone(),
-        is_failing: false,
+        is_failing: AtomicBool::new(false),
     };
-    let task = tokio::spawn(collector.run());
-    let queue = Queue { sender, dropped };
-    Ok((Tracer(Some(Arc::new(queue))), Exporting { stop, task }))
+    let batches = BatchConfigBuilder::default()
+        .with_max_queue_size(QUEUE_MAX)
+        .with_max_export_batch_size(BATCH_MAX)
+        .with_scheduled_delay(BATCH_INTERVAL);
+    let queue = Arc::new(Queue {
+        processor: BatchSpanProcessor::new(exporter, batches.build()),
+        room,
+        dropped,
+    });
+    Ok((Tracer(Some(queue.clone())), Exporting(queue)))
 }
 
 fn resource(options: &TelemetryOptions) -> Resource {
-    let text = |key, value: &str| attribute(key, Value::from(value));
-    let name = std::env::var("OTEL_SERVICE_NAME").unwrap_or_default();
-    Resource {
-        attributes: vec![
-            text(
-                "service.name",
-                if name.is_empty() { "Abide" } else { &name },
-            ),
-            text("service.namespace", "Abide"),
-            text("service.instance.id", &options.instance),
-            text("service.version", &options.version),
-        ],
-        ..Default::default()
-    }
-}
-
-struct Collector {
-    spans: mpsc::Receiver<Span>,
-    /// Closed when the remaining spans have to be sent immediately.
-    stopped: mpsc::Receiver<()>,
-    exporter: Exporter,
-    resource: Resource,
-    sent: Counter,
-    dropped: Counter,
-    /// The last message could not be sent, and this was logged.
-    is_failing: bool,
-}
-
-impl Collector {
-    async fn run(mut self) {
-        let mut batch = Vec::new();
-        loop {
-            let is_stopped = self.fill(&mut batch).await;
-            if !batch.is_empty() {
-                self.send(std::mem::take(&mut batch), is_stopped).await;
-            } else if is_stopped {
-                return;
-            }
-        }
-    }
-
-    /// Collects spans until the batch is full, the first span has waited long enough, or the export
-    /// is stopped. Returns whether it is stopped.
-    async fn fill(&mut self, batch: &mut Vec<Span>) -> bool {
-        let mut deadline = None;
-        while batch.len() < BATCH_MAX {
-            let room = BATCH_MAX - batch.len();
-            let waited = async {
-                match deadline {
-                    Some(deadline) => tokio::time::sleep_until(deadline).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                biased;
-                received = self.spans.recv_many(batch, room) => match received {
-                    0 => return true,
-                    _ => deadline = deadline.or_else(|| Some(Instant::now() + BATCH_WITHIN)),
-                },
-                _ = self.stopped.recv() => return true,
-                () = waited => return false,
-            }
-        }
-        false
-    }
-
-    async fn send(&mut self, batch: Vec<Span>, is_last_chance: bool) {
-        let count = batch.len() as u64;
-        let request = ExportTraceServiceRequest {
-            resource_spans: vec![ResourceSpans {
-                resource: Some(self.resource.clone()),
-                scope_spans: vec![ScopeSpans {
-                    scope: Some(InstrumentationScope {
-                        name: "services".to_owned(),
-                        ..Default::default()
-                    }),
-                    spans: batch.into_iter().map(|span| *span.0).collect(),
-                    schema_url: String::new(),
-                }],
-                schema_url: String::new(),
-            }],
-        };
-        match self.try_send(&request, is_last_chance).await {
-            Ok(()) => {
-                self.sent.increment(count);
-                if std::mem::take(&mut self.is_failing) {
-                    tracing::info!("sending spans works again");
-                }
-            }
-            Err(error) => {
-                self.dropped.increment(count);
-                if !std::mem::replace(&mut self.is_failing, true) {
-                    tracing::warn!(%error, spans = count, "cannot send spans; dropping them");
-                }
-            }
-        }
-    }
-
-    async fn try_send(
-        &mut self,
-        request: &ExportTraceServiceRequest,
-        is_last_chance: bool,
-    ) -> Result<(), ExportError> {
-        let mut pause = FIRST_PAUSE;
-        for _ in 1..TRIES {
-            match self.exporter.send(request).await {
-                Err(error) if error.is_retryable() && !is_last_chance => {
-                    tracing::debug!(%error, "retrying to send spans");
-                    tokio::time::sleep(pause).await;
-                    pause *= 2;
-                }
-                done => return done,
-            }
-        }
-        self.exporter.send(request).await
-    }
+    let name = std::env::var("OTEL_SERVICE_NAME").ok();
+    let name = name.filter(|name| !name.is_empty());
+    Resource::builder_empty()
+        .with_attributes([
+            KeyValue::new("service.name", name.unwrap_or_else(|| "Abide".to_owned())),
+            KeyValue::new("service.namespace", "Abide"),
+            KeyValue::new("service.instance.id", options.instance.clone()),
+            KeyValue::new("service.version", options.version.clone()),
+        ])
+        .build()
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use abide_telemetry::{Exporting, Span, Stage, Subject, TelemetryOptions, Tracer, Value, start};
 use abide_types::{HandlerKind, InvocationTarget, ServiceKind, TraceContext};
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -18,10 +19,11 @@ use opentelemetry_proto::tonic::trace::v1::Span as Received;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const PATIENCE: Duration = Duration::from_secs(60);
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 struct Receiver {
@@ -43,31 +45,51 @@ impl TraceService for Receiver {
             return Err(Status::unavailable("not now"));
         }
         assert_eq!(request.metadata().get("authorization").unwrap(), "secret");
+        assert!(!request.metadata().contains_key("x-ambient"));
         self.messages.send(request.into_inner()).unwrap();
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
 }
 
-/// A receiver that rejects the first messages.
-async fn receiver(
-    refusals: usize,
-) -> (
-    SocketAddr,
-    mpsc::UnboundedReceiver<ExportTraceServiceRequest>,
-) {
+type Messages = mpsc::UnboundedReceiver<ExportTraceServiceRequest>;
+
+/// A service that rejects the first messages.
+fn service(refusals: usize) -> (TraceServiceServer<Receiver>, Messages) {
+    let (messages, received) = mpsc::unbounded_channel();
+    let refusals = Arc::new(AtomicUsize::new(refusals));
+    let service = TraceServiceServer::new(Receiver { messages, refusals });
+    (service, received)
+}
+
+/// Serves gRPC at the root.
+async fn receiver(refusals: usize) -> (SocketAddr, Messages) {
+    let (service, received) = service(refusals);
+    let router = axum::Router::new().fallback_service(service);
+    (serve(router).await, received)
+}
+
+async fn serve(router: axum::Router) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (messages, received) = mpsc::unbounded_channel();
-    let receiver = Receiver {
-        messages,
-        refusals: Arc::new(AtomicUsize::new(refusals)),
-    };
-    tokio::spawn(
-        tonic::transport::Server::builder()
-            .add_service(TraceServiceServer::new(receiver))
-            .serve_with_incoming(TcpListenerStream::new(listener)),
-    );
-    (address, received)
+    tokio::spawn(axum::serve(listener, router).into_future());
+    address
+}
+
+/// A tracer whose metrics can be read with [`counted`].
+fn counting_tracer(endpoint: &str) -> (Tracer, Exporting, PrometheusHandle) {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let (tracer, exporting) = metrics::with_local_recorder(&recorder, || tracer(endpoint));
+    (tracer, exporting, recorder.handle())
+}
+
+/// The numbers of sent and of dropped spans.
+fn counted(metrics: &PrometheusHandle) -> [u64; 2] {
+    let text = metrics.render();
+    ["sent", "dropped"].map(|outcome| {
+        let name = format!("abide_telemetry_spans_{outcome}_total ");
+        let value = text.lines().find_map(|line| line.strip_prefix(&name));
+        value.unwrap().parse().unwrap()
+    })
 }
 
 fn tracer(endpoint: &str) -> (Tracer, Exporting) {
@@ -102,7 +124,7 @@ fn span() -> Span {
     )
 }
 
-async fn next(received: &mut mpsc::UnboundedReceiver<ExportTraceServiceRequest>) -> Vec<Received> {
+async fn next(received: &mut Messages) -> Vec<Received> {
     let message = tokio::time::timeout(PATIENCE, received.recv()).await;
     let message = message.expect("the receiver gets spans").unwrap();
     let mut spans = Vec::new();
@@ -169,7 +191,7 @@ async fn spans_are_resent_after_an_outage_of_the_receiver() {
 #[tokio::test]
 async fn queued_spans_are_sent_at_shutdown() {
     let (address, mut received) = receiver(0).await;
-    let (tracer, exporting) = tracer(&format!("http://{address}"));
+    let (tracer, exporting, metrics) = counting_tracer(&format!("http://{address}"));
     for _ in 0..700 {
         tracer.record(span());
     }
@@ -179,20 +201,42 @@ async fn queued_spans_are_sent_at_shutdown() {
         spans += message.resource_spans[0].scope_spans[0].spans.len();
     }
     assert_eq!(spans, 700);
+    tracer.record(span());
+    assert_eq!(counted(&metrics), [700, 1]);
+}
+
+#[tokio::test]
+async fn spans_are_dropped_and_counted_after_the_last_retry() {
+    let (address, _received) = receiver(4).await;
+    let (tracer, exporting, metrics) = counting_tracer(&format!("http://{address}"));
+    tracer.record(span());
+    exporting.finish(PATIENCE).await;
+    assert_eq!(counted(&metrics), [0, 1]);
+}
+
+#[tokio::test]
+async fn a_grpc_receiver_can_be_below_a_path() {
+    let (service, mut received) = service(1);
+    let address = serve(axum::Router::new().nest_service("/otlp", service)).await;
+    let (tracer, _exporting) = tracer(&format!("http://{address}/otlp/"));
+    tracer.record(span());
+    assert_eq!(next(&mut received).await.len(), 1);
 }
 
 #[tokio::test]
 async fn recording_never_blocks() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (tracer, exporting) = tracer(&format!("http://{address}"));
-    // The receiver accepts no connection, and the spans exceed the queue.
-    for _ in 0..50_000 {
+    let (tracer, exporting, metrics) = counting_tracer(&format!("http://{address}"));
+    // The runtime of the test cannot send during the loop. One batch can leave the queue.
+    for _ in 0..10_000 {
         tracer.record(span());
     }
-    let begun = std::time::Instant::now();
+    let [sent, dropped] = counted(&metrics);
+    assert_eq!(sent, 0);
+    assert!((1_296..=1_808).contains(&dropped), "{dropped}");
+    // The receiver accepts no connection.
     exporting.finish(Duration::from_millis(100)).await;
-    assert!(begun.elapsed() < PATIENCE);
 }
 
 /// Returns the head and the body of each HTTP/1.1 request.
@@ -236,6 +280,7 @@ async fn spans_are_exported_over_http_as_protobuf_or_json() {
         "{head}"
     );
     assert!(head.contains("authorization: secret\r\n"), "{head}");
+    assert!(!head.contains("x-ambient"), "{head}");
     let message: ExportTraceServiceRequest = prost::Message::decode(&body[..]).unwrap();
     assert_eq!(message.resource_spans[0].scope_spans[0].spans.len(), 1);
 
@@ -250,4 +295,87 @@ async fn spans_are_exported_over_http_as_protobuf_or_json() {
     let span = &message["resourceSpans"][0]["scopeSpans"][0]["spans"][0];
     assert_eq!(span["traceId"], "0af7651916cd43dd8448eb211c80319c");
     assert_eq!(span["parentSpanId"], "b7ad6b7169203331");
+}
+
+/// Runs a test of this module in a new process, because a test cannot set variables safely.
+fn run_with_variables(test: &str, variables: &[(&str, &str)]) {
+    let output = std::process::Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", &format!("export::{test}")])
+        .envs(variables.iter().copied())
+        .output()
+        .unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains("ok. 1 passed"), "{report}");
+}
+
+#[test]
+fn variables_of_other_programs_change_nothing() {
+    let variables = [
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", "not a URI"),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "authorization=x,x-ambient=1"),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json"),
+        ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"),
+        ("OTEL_EXPORTER_OTLP_TIMEOUT", "0"),
+        ("OTEL_BSP_MAX_QUEUE_SIZE", "1"),
+        ("OTEL_BSP_SCHEDULE_DELAY", "3600000"),
+        ("OTEL_TRACES_SAMPLER", "always_off"),
+        ("OTEL_SDK_DISABLED", "true"),
+    ];
+    for test in [
+        "spans_are_resent_after_an_outage_of_the_receiver",
+        "queued_spans_are_sent_at_shutdown",
+        "spans_are_exported_over_http_as_protobuf_or_json",
+    ] {
+        run_with_variables(test, &variables);
+    }
+}
+
+/// Terminates TLS in front of `behind`.
+async fn tls_proxy(config: rustls::ServerConfig, behind: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+    let mut sockets = TcpListenerStream::new(listener);
+    tokio::spawn(async move {
+        while let Some(Ok(socket)) = sockets.next().await {
+            let mut client = acceptor.accept(socket).await.unwrap();
+            let mut server = tokio::net::TcpStream::connect(behind).await.unwrap();
+            let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn spans_are_exported_over_tls_with_the_certificates_of_the_system() {
+    const MARKER: &str = "TEST_CERTIFICATE_FILE";
+    let Some(path) = std::env::var_os(MARKER) else {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().to_str().unwrap();
+        let test = "spans_are_exported_over_tls_with_the_certificates_of_the_system";
+        return run_with_variables(test, &[(MARKER, path), ("SSL_CERT_FILE", path)]);
+    };
+    let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    std::fs::write(path, pair.cert.pem()).unwrap();
+    let key = pair.signing_key.serialize_der().try_into().unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![pair.cert.der().clone()], key)
+        .unwrap();
+
+    let (behind, mut received) = receiver(0).await;
+    let address = tls_proxy(config.clone(), behind).await;
+    let (grpc, _exporting) = tracer(&format!("https://{address}"));
+    grpc.record(span());
+    assert_eq!(next(&mut received).await.len(), 1);
+
+    let (behind, mut received) = http_receiver().await;
+    let address = tls_proxy(config, behind).await;
+    let (http, _exporting) = tracer(&format!("otlp+https://{address}/v1/traces"));
+    http.record(span());
+    let request = tokio::time::timeout(PATIENCE, received.recv()).await;
+    assert!(request.unwrap().unwrap().0.starts_with("post /v1/traces "));
 }
