@@ -1,13 +1,17 @@
-//! Verifies signatures with `ring`, like the rest of the server.
+//! Creates and verifies signatures with `ring`, like the rest of the server.
 
-use jsonwebtoken::crypto::{CryptoProvider, JwkUtils, JwtVerifier};
+use std::sync::Arc;
+
+use ::ring::rand::SystemRandom;
+use jsonwebtoken::crypto::{CryptoProvider, JwkUtils, JwtSigner, JwtVerifier};
 use jsonwebtoken::errors::{ErrorKind, Result, new_error};
-use jsonwebtoken::signature::{Error as SignatureError, Verifier};
-use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
+use jsonwebtoken::signature::{Error as SignatureError, Signer, Verifier};
+use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, EncodingKey};
+use parking_lot::RwLock;
 use ring::signature as ring;
 
 static PROVIDER: CryptoProvider = CryptoProvider {
-    signer_factory: |_, _| Err(new_error(ErrorKind::InvalidAlgorithm)),
+    signer_factory,
     verifier_factory,
     jwk_utils: JwkUtils::new_unimplemented(),
 };
@@ -15,6 +19,60 @@ static PROVIDER: CryptoProvider = CryptoProvider {
 /// Sets the cryptography of the process. Repetitions have no effect.
 pub(crate) fn install() {
     let _ = PROVIDER.install_default();
+}
+
+fn signer_factory(algorithm: &Algorithm, key: &EncodingKey) -> Result<Box<dyn JwtSigner>> {
+    let signer = match algorithm {
+        Algorithm::EdDSA => ed25519_pair(key).map(RingSigner::Ed25519),
+        Algorithm::RS256 => ring::RsaKeyPair::from_der(key.inner())
+            .ok()
+            .map(|pair| RingSigner::Rsa(Box::new(pair))),
+        _ => return Err(new_error(ErrorKind::InvalidAlgorithm)),
+    };
+    Ok(Box::new(signer.ok_or(ErrorKind::InvalidKeyFormat)?))
+}
+
+/// Remembers the last key. `jsonwebtoken` creates a signer for each token, every attempt needs a
+/// token, and parsing a key takes as long as signing.
+fn ed25519_pair(key: &EncodingKey) -> Option<Arc<ring::Ed25519KeyPair>> {
+    static LAST: RwLock<Option<(EncodingKey, Arc<ring::Ed25519KeyPair>)>> = RwLock::new(None);
+    if let Some((last, pair)) = &*LAST.read()
+        && last.inner() == key.inner()
+    {
+        return Some(pair.clone());
+    }
+    let pair = Arc::new(ring::Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.inner()).ok()?);
+    *LAST.write() = Some((key.clone(), pair.clone()));
+    Some(pair)
+}
+
+enum RingSigner {
+    Ed25519(Arc<ring::Ed25519KeyPair>),
+    Rsa(Box<ring::RsaKeyPair>),
+}
+
+impl JwtSigner for RingSigner {
+    fn algorithm(&self) -> Algorithm {
+        match self {
+            Self::Ed25519(_) => Algorithm::EdDSA,
+            Self::Rsa(_) => Algorithm::RS256,
+        }
+    }
+}
+
+impl Signer<Vec<u8>> for RingSigner {
+    fn try_sign(&self, message: &[u8]) -> std::result::Result<Vec<u8>, SignatureError> {
+        match self {
+            Self::Ed25519(pair) => Ok(pair.sign(message).as_ref().to_vec()),
+            Self::Rsa(pair) => {
+                let mut signature = vec![0; pair.public().modulus_len()];
+                let random = SystemRandom::new();
+                pair.sign(&ring::RSA_PKCS1_SHA256, &random, message, &mut signature)
+                    .map_err(|_| SignatureError::new())?;
+                Ok(signature)
+            }
+        }
+    }
 }
 
 fn verifier_factory(algorithm: &Algorithm, key: &DecodingKey) -> Result<Box<dyn JwtVerifier>> {

@@ -4,18 +4,16 @@
 //! the public key. The key file is checked periodically; a new valid key replaces the current one.
 //! Start at [`Identity::load`].
 
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use base64::Engine as _;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use abide_access::jwt::SigningKey;
 use http::{HeaderMap, HeaderValue};
 use parking_lot::RwLock;
-use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
+use serde::Serialize;
 
 /// How often the key file is checked.
 pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -66,10 +64,18 @@ struct Shared {
 struct Key {
     /// The content of the file, to detect changes.
     pem: Vec<u8>,
-    pair: Ed25519KeyPair,
-    /// The JOSE header, encoded.
-    header: String,
+    signer: SigningKey,
     public_key: String,
+}
+
+#[derive(Serialize)]
+struct Claims<'a> {
+    aud: String,
+    exp: u64,
+    iat: u64,
+    nbf: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sub: Option<&'a str>,
 }
 
 impl Identity {
@@ -169,18 +175,14 @@ impl Key {
         if keys.next().is_some() {
             return Err(bad_pem(&"more than one private key found"));
         }
-        // Keys of other tools lack the public key, which the checked function requires.
-        let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_pkcs8_der()).map_err(
-            |error| IdentityError::Key {
+        let signer =
+            SigningKey::ed25519(der.secret_pkcs8_der()).map_err(|error| IdentityError::Key {
                 path: path.to_owned(),
                 reason: error.to_string(),
-            },
-        )?;
-        let public_key = format!("publickeyv1_{}", base58(pair.public_key().as_ref()));
-        let header = format!(r#"{{"typ":"JWT","alg":"EdDSA","kid":"{public_key}"}}"#);
+            })?;
+        let public_key = format!("publickeyv1_{}", base58(signer.public_key()));
         Ok(Self {
-            header: BASE64_URL_SAFE_NO_PAD.encode(header),
-            pair,
+            signer: signer.with_id(public_key.clone()),
             public_key,
             pem,
         })
@@ -191,22 +193,15 @@ impl Key {
             .duration_since(UNIX_EPOCH)
             .map_or(0, |since| since.as_secs());
         let window = window.as_secs();
-        let mut claims = String::from(r#"{"aud":""#);
-        for segment in path {
-            // Names of services and handlers need no escaping.
-            let _ = write!(claims, "/{segment}");
-        }
-        let (expires, begins) = (now.saturating_add(window), now.saturating_sub(window));
-        let _ = write!(claims, r#"","exp":{expires},"iat":{now},"nbf":{begins}"#);
-        if let Some(key) = key {
-            let _ = write!(claims, r#","sub":{}"#, serde_json::Value::from(key));
-        }
-        claims.push('}');
-        let mut token = format!("{}.{}", self.header, BASE64_URL_SAFE_NO_PAD.encode(claims));
-        let signature = self.pair.sign(token.as_bytes());
-        token.push('.');
-        BASE64_URL_SAFE_NO_PAD.encode_string(signature, &mut token);
-        token
+        let claims = Claims {
+            aud: path.iter().flat_map(|segment| ["/", segment]).collect(),
+            exp: now.saturating_add(window),
+            iat: now,
+            nbf: now.saturating_sub(window),
+            sub: key,
+        };
+        let token = self.signer.sign(&claims);
+        token.expect("a valid Ed25519 key signs any message")
     }
 }
 
@@ -240,6 +235,8 @@ fn base58(bytes: &[u8]) -> String {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use base64::Engine as _;
+    use base64::prelude::BASE64_URL_SAFE_NO_PAD;
     use ring::signature::{ED25519, UnparsedPublicKey};
 
     /// A key of 32 equal bytes, in the format of `openssl genpkey -algorithm ed25519`.
@@ -294,7 +291,7 @@ mod tests {
             r#"{"aud":"/invoke/Counter/add","exp":1000060,"iat":1000000,"nbf":999940,"sub":"k\"1"}"#
         );
         let signed = token.rsplit_once('.').unwrap().0;
-        UnparsedPublicKey::new(&ED25519, key.pair.public_key().as_ref())
+        UnparsedPublicKey::new(&ED25519, key.signer.public_key())
             .verify(
                 signed.as_bytes(),
                 &BASE64_URL_SAFE_NO_PAD.decode(parts[2]).unwrap(),

@@ -5,13 +5,12 @@
 use std::path::Path;
 use std::time::SystemTime;
 
+use abide_access::jwt::SigningKey;
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::STANDARD;
 use reqwest::{Client, RequestBuilder};
-use ring::rand::SystemRandom;
-use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// How long a signed request is valid, in seconds. Google accepts at most an hour.
 const VALID_FOR: u64 = 300;
@@ -21,7 +20,7 @@ const VALID_FOR: u64 = 300;
 pub(crate) struct ServiceAccount {
     email: String,
     token_url: String,
-    key: RsaKeyPair,
+    key: SigningKey,
 }
 
 impl ServiceAccount {
@@ -47,7 +46,7 @@ impl ServiceAccount {
         Ok(Self {
             email: file.client_email,
             token_url: file.token_uri,
-            key: RsaKeyPair::from_pkcs8(&key).map_err(|error| invalid(&error))?,
+            key: SigningKey::rsa(&key).map_err(|error| invalid(&error))?,
         })
     }
 
@@ -70,7 +69,10 @@ impl ServiceAccount {
             "exp": now + VALID_FOR,
             claim: value,
         });
-        let assertion = self.sign(&claims)?;
+        let assertion = self
+            .key
+            .sign(&claims)
+            .map_err(|error| format!("cannot sign with the key of the service account: {error}"))?;
         let body = format!(
             "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion={assertion}"
         );
@@ -78,20 +80,5 @@ impl ServiceAccount {
         Ok(request
             .header("content-type", "application/x-www-form-urlencoded")
             .body(body))
-    }
-
-    fn sign(&self, claims: &Value) -> Result<String, String> {
-        let header = URL_SAFE_NO_PAD.encode(r#"{"alg":"RS256","typ":"JWT"}"#);
-        let message = format!("{header}.{}", URL_SAFE_NO_PAD.encode(claims.to_string()));
-        let mut signature = vec![0; self.key.public().modulus_len()];
-        let random = SystemRandom::new();
-        let signed = self.key.sign(
-            &RSA_PKCS1_SHA256,
-            &random,
-            message.as_bytes(),
-            &mut signature,
-        );
-        signed.map_err(|_| "cannot sign with the key of the service account".to_owned())?;
-        Ok(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 }
