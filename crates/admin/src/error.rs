@@ -17,6 +17,7 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::engine::StoreError;
 use crate::ports::OperatorError;
@@ -193,9 +194,12 @@ pub(crate) enum ScheduleError {
 /// Maximum number of invocations or deployments in one batch.
 pub(crate) const BATCH_MAX: usize = 1000;
 
-#[derive(Serialize)]
-struct Body {
+#[derive(Serialize, ToSchema)]
+#[schema(as = ErrorDescriptionResponse)]
+pub(crate) struct Body {
+    /// Description of the error.
     message: String,
+    /// The documented code of the error, such as META0003.
     restate_code: Option<&'static str>,
 }
 

@@ -10,6 +10,8 @@ use abide_types::{NodeId, PartitionId, Timestamp};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::Stream;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 /// Renders all metrics of the node as Prometheus text.
 pub type MetricsText = Arc<dyn Fn() -> String + Send + Sync>;
@@ -95,8 +97,9 @@ pub struct ClusterEvent {
     pub message: String,
 }
 
-/// The kind of a [`ClusterEvent`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The kind of an event in the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
 pub enum ClusterEventKind {
     /// A partition has another leader.
     LeaderChanged,
@@ -108,19 +111,6 @@ pub enum ClusterEventKind {
     Problem,
     /// A problem is resolved.
     ProblemResolved,
-}
-
-impl ClusterEventKind {
-    /// The name in the API.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::LeaderChanged => "leader-changed",
-            Self::NodeFailed => "node-failed",
-            Self::NodeReturned => "node-returned",
-            Self::Problem => "problem",
-            Self::ProblemResolved => "problem-resolved",
-        }
-    }
 }
 
 /// Changes the placement of partitions, with the checks of `abidectl`.

@@ -31,7 +31,8 @@ use crate::ports::{MetricsText, Observer, Operator, Sql};
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
     cluster, deployments, invocation_events, invocations, kafka_clusters, limits, object_state,
-    payloads, placement, query, schedules, services, subscriptions, summary, system, web_ui,
+    openapi, payloads, placement, query, schedules, services, subscriptions, summary, system,
+    web_ui,
 };
 use crate::{authorize, browser};
 
@@ -215,6 +216,7 @@ impl Admin {
 fn routes(version: ApiVersion) -> RouteTable {
     RouteTable::default()
         .merge(system::router())
+        .merge(openapi::router())
         .merge(cluster::router())
         .merge(placement::router())
         .merge(query::router())

@@ -1,4 +1,6 @@
-//! OpenAPI documents: `document` describes this API, `service` describes the ingress routes of one registered service.
+//! Parts of OpenAPI documents. `service` describes the ingress routes of one registered service. `parameters` and
+//! `responses` have what the descriptions of the routes of this API share.
 
-pub(crate) mod document;
+pub(crate) mod parameters;
+pub(crate) mod responses;
 pub(crate) mod service;

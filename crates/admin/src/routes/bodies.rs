@@ -7,20 +7,15 @@ use std::marker::PhantomData;
 use std::str::FromStr;
 use std::time::Duration;
 
-use abide_partition_client::api::{InvocationInfo, Outcome};
 use abide_schema::{
     Defaults, Deployment, EagerState, Handler, HttpVersion, KafkaProperties, Note, OnMaxAttempts,
     ProtocolType, RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView,
     is_secret_property,
 };
-use abide_types::{HandlerKind, ServiceKind, Timestamp, duration};
-use serde::{Deserializer, Serialize, de};
+use abide_types::{DeploymentId, HandlerKind, ServiceKind, Timestamp, duration};
+use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
-
-/// An object with one field, the form of every list.
-pub(super) fn listing<T: Serialize>(name: &'static str, items: Vec<T>) -> impl Serialize {
-    BTreeMap::from([(name, items)])
-}
+use utoipa::ToSchema;
 
 /// A time in UTC with nine fractional digits.
 pub(super) fn time(at: Timestamp) -> String {
@@ -68,132 +63,189 @@ where
     from.deserialize_str(Text(PhantomData))
 }
 
+/// The id of a deployment.
+#[derive(ToSchema)]
+#[schema(as = DeploymentId, value_type = String)]
+pub(super) struct DeploymentIdText(pub(super) DeploymentId);
+
+impl<'de> Deserialize<'de> for DeploymentIdText {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        parsed(deserializer).map(Self)
+    }
+}
+
 fn is_empty(map: &BTreeMap<String, String>) -> bool {
     map.is_empty()
 }
 
 /// A remark on a deployment, service or handler, such as a setting that the server limits.
-#[derive(Serialize)]
-struct NoteBody {
-    code: &'static str,
-    message: String,
+#[derive(Serialize, ToSchema)]
+#[schema(as = SchemaInfo)]
+pub(super) struct NoteBody {
+    /// A documented code, such as RT0021.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(super) code: Option<&'static str>,
+    pub(super) message: String,
 }
 
 fn notes(notes: Vec<Note>) -> Vec<NoteBody> {
     let notes = notes.into_iter();
     notes
         .map(|note| NoteBody {
-            code: note.code().as_str(),
+            code: Some(note.code().as_str()),
             message: note.to_string(),
         })
         .collect()
 }
 
-/// Where the endpoint of a deployment is.
-#[derive(Serialize)]
-#[serde(untagged)]
-enum AddressBody<'a> {
-    Http {
-        uri: &'a str,
-        protocol_type: &'static str,
-        http_version: &'static str,
-    },
-    Function {
-        arn: &'a str,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        assume_role_arn: Option<&'a str>,
-    },
+/// Whether the endpoint is an HTTP server or an AWS Lambda function.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum DeploymentType {
+    Http,
+    Lambda,
 }
 
-impl<'a> AddressBody<'a> {
-    fn new(deployment: &'a Deployment) -> Self {
-        if deployment.is_function() {
-            return Self::Function {
-                arn: &deployment.uri,
-                assume_role_arn: deployment.role.as_deref(),
-            };
-        }
-        Self::Http {
-            uri: &deployment.uri,
-            protocol_type: match deployment.protocol_type {
-                ProtocolType::BidiStream => "BidiStream",
-                ProtocolType::RequestResponse => "RequestResponse",
-            },
-            http_version: match deployment.http_version {
-                HttpVersion::Http11 => "HTTP/1.1",
-                HttpVersion::Http2 => "HTTP/2.0",
-            },
-        }
-    }
+/// Whether the request stays open during an attempt. Only of the type http.
+#[derive(Serialize, ToSchema)]
+enum ProtocolTypeBody {
+    BidiStream,
+    RequestResponse,
 }
 
-/// A deployment. `S` is [`ServiceBody`] or [`ServiceName`].
-#[derive(Serialize)]
-pub(super) struct DeploymentBody<'a, S> {
+/// Only of the type http.
+#[derive(Serialize, ToSchema)]
+enum HttpVersionBody {
+    #[serde(rename = "HTTP/1.1")]
+    Http11,
+    #[serde(rename = "HTTP/2.0")]
+    Http2,
+}
+
+/// A deployment without its services.
+#[derive(Serialize, ToSchema)]
+struct DeploymentFields<'a> {
+    #[schema(value_type = DeploymentIdText)]
     id: String,
     #[serde(rename = "type")]
-    ty: &'static str,
-    #[serde(flatten)]
-    address: AddressBody<'a>,
+    #[schema(inline)]
+    ty: DeploymentType,
+    /// URI of the endpoint. Only of the type http.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    uri: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(inline, nullable = false)]
+    protocol_type: Option<ProtocolTypeBody>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(inline, nullable = false)]
+    http_version: Option<HttpVersionBody>,
+    /// ARN of the AWS Lambda function. Only of the type lambda.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    arn: Option<&'a str>,
+    /// ARN of the role with which the function is called.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    assume_role_arn: Option<&'a str>,
     #[serde(skip_serializing_if = "is_empty")]
     additional_headers: &'a BTreeMap<String, String>,
     #[serde(skip_serializing_if = "is_empty")]
     metadata: &'a BTreeMap<String, String>,
+    #[schema(format = DateTime)]
     created_at: String,
     min_protocol_version: u32,
     max_protocol_version: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     sdk_version: Option<&'a str>,
-    services: Vec<S>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    info: Vec<NoteBody>,
 }
 
-impl<'a, S> DeploymentBody<'a, S> {
-    fn new(deployment: &'a Deployment, services: Vec<S>) -> Self {
+impl<'a> DeploymentFields<'a> {
+    fn new(deployment: &'a Deployment) -> Self {
+        let is_http = !deployment.is_function();
         Self {
             id: deployment.id.to_string(),
-            ty: if deployment.is_function() {
-                "lambda"
+            ty: if is_http {
+                DeploymentType::Http
             } else {
-                "http"
+                DeploymentType::Lambda
             },
-            address: AddressBody::new(deployment),
+            uri: is_http.then_some(&deployment.uri),
+            protocol_type: is_http.then_some(match deployment.protocol_type {
+                ProtocolType::BidiStream => ProtocolTypeBody::BidiStream,
+                ProtocolType::RequestResponse => ProtocolTypeBody::RequestResponse,
+            }),
+            http_version: is_http.then_some(match deployment.http_version {
+                HttpVersion::Http11 => HttpVersionBody::Http11,
+                HttpVersion::Http2 => HttpVersionBody::Http2,
+            }),
+            arn: (!is_http).then_some(&deployment.uri),
+            assume_role_arn: deployment.role.as_deref().filter(|_| !is_http),
             additional_headers: &deployment.additional_headers,
             metadata: &deployment.metadata,
             created_at: time(deployment.created_at),
             min_protocol_version: deployment.min_protocol_version,
             max_protocol_version: deployment.max_protocol_version,
             sdk_version: deployment.sdk_version.as_deref(),
-            services,
-            info: notes(deployment.notes()),
         }
     }
 }
 
+/// A deployment with the names of its services.
+#[derive(Serialize, ToSchema)]
+#[schema(as = DeploymentResponse)]
+pub(super) struct DeploymentSummary<'a> {
+    #[serde(flatten)]
+    #[schema(inline)]
+    fields: DeploymentFields<'a>,
+    services: Vec<ServiceName<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    info: Vec<NoteBody>,
+}
+
+/// A deployment with the details of its services.
+#[derive(Serialize, ToSchema)]
+#[schema(as = DetailedDeploymentResponse)]
+pub(super) struct DeploymentBody<'a> {
+    #[serde(flatten)]
+    #[schema(inline)]
+    fields: DeploymentFields<'a>,
+    services: Vec<ServiceBody<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    info: Vec<NoteBody>,
+}
+
 /// A service in a list of deployments.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = ServiceNameRevPair)]
 pub(super) struct ServiceName<'a> {
     name: &'a str,
     revision: u32,
 }
 
 /// A deployment in a list.
-pub(super) fn deployment_summary(deployment: &Deployment) -> DeploymentBody<'_, ServiceName<'_>> {
+pub(super) fn deployment_summary(deployment: &Deployment) -> DeploymentSummary<'_> {
     let services = deployment.services.values();
     let services = services.map(|service| ServiceName {
         name: &service.name,
         revision: service.revision,
     });
-    DeploymentBody::new(deployment, services.collect())
+    DeploymentSummary {
+        fields: DeploymentFields::new(deployment),
+        services: services.collect(),
+        info: notes(deployment.notes()),
+    }
 }
 
 /// A deployment with all details of its services.
-pub(super) fn deployment<'a>(
-    schema: &'a Schema,
-    deployment: &'a Deployment,
-) -> DeploymentBody<'a, ServiceBody<'a>> {
-    DeploymentBody::new(deployment, services_of(schema, deployment))
+pub(super) fn deployment<'a>(schema: &'a Schema, deployment: &'a Deployment) -> DeploymentBody<'a> {
+    DeploymentBody {
+        fields: DeploymentFields::new(deployment),
+        services: services_of(schema, deployment),
+        info: notes(deployment.notes()),
+    }
 }
 
 fn services_of<'a>(schema: &'a Schema, deployment: &'a Deployment) -> Vec<ServiceBody<'a>> {
@@ -204,13 +256,16 @@ fn services_of<'a>(schema: &'a Schema, deployment: &'a Deployment) -> Vec<Servic
 }
 
 /// The response to a registration.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = RegisterDeploymentResponse)]
 pub(super) struct RegisteredBody<'a> {
+    #[schema(value_type = DeploymentIdText)]
     id: String,
     services: Vec<ServiceBody<'a>>,
     min_protocol_version: u32,
     max_protocol_version: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     sdk_version: Option<&'a str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     info: Vec<NoteBody>,
@@ -259,7 +314,7 @@ impl<'a> Offer<'a> {
 }
 
 /// The state that is sent with an invocation. An empty list means none.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 enum StatePreloadPolicy {
     All,
     Partial(BTreeSet<String>),
@@ -274,29 +329,53 @@ impl From<EagerState> for StatePreloadPolicy {
     }
 }
 
+/// The kind of a service.
+#[derive(Serialize, ToSchema)]
+enum ServiceType {
+    Service,
+    VirtualObject,
+    Workflow,
+}
+
 /// A service with its handlers and effective settings.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = ServiceMetadata)]
 pub(super) struct ServiceBody<'a> {
     name: &'a str,
-    ty: &'static str,
+    #[schema(inline)]
+    ty: ServiceType,
     handlers: Vec<HandlerBody<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     documentation: Option<&'a str>,
     #[serde(skip_serializing_if = "is_empty")]
     metadata: &'a BTreeMap<String, String>,
+    #[schema(value_type = DeploymentIdText)]
     deployment_id: String,
     revision: u32,
+    /// Whether clients can call the service through the ingress.
     public: bool,
+    /// Retention of the result of an idempotent call.
     idempotency_retention: String,
+    /// Retention of the result of a workflow.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     workflow_completion_retention: Option<String>,
+    /// Retention of journals.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     journal_retention: Option<String>,
+    /// Idle time after which the handler is asked to suspend.
     inactivity_timeout: String,
+    /// Further idle time after which the attempt is aborted.
     abort_timeout: String,
+    /// Time after the last use at which the state of an object is deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     state_retention: Option<String>,
+    /// Maximum size of an object's state in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, minimum = 1)]
     state_size_limit: Option<u64>,
     enable_lazy_state: bool,
     state_preload_policy: StatePreloadPolicy,
@@ -317,9 +396,9 @@ impl<'a> ServiceBody<'a> {
         Self {
             name: &view.name,
             ty: match view.kind {
-                ServiceKind::Service => "Service",
-                ServiceKind::VirtualObject => "VirtualObject",
-                ServiceKind::Workflow => "Workflow",
+                ServiceKind::Service => ServiceType::Service,
+                ServiceKind::VirtualObject => ServiceType::VirtualObject,
+                ServiceKind::Workflow => ServiceType::Workflow,
             },
             handlers: service
                 .handlers
@@ -360,13 +439,17 @@ pub(super) fn service<'a>(schema: &'a Schema, view: &'a ServiceView) -> Option<S
     Some(ServiceBody::new(view, Offer::of(schema, deployment, view)?))
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = ServiceRetryPolicyMetadata)]
 struct RetryPolicyBody {
     initial_interval: String,
     exponentiation_factor: f64,
+    /// Maximum number of attempts; null means no limit.
+    #[schema(required = true)]
     max_attempts: Option<u32>,
     max_interval: String,
-    on_max_attempts: &'static str,
+    #[schema(inline)]
+    on_max_attempts: OnMaxAttemptsBody,
 }
 
 impl From<&RetryPolicy> for RetryPolicyBody {
@@ -381,34 +464,58 @@ impl From<&RetryPolicy> for RetryPolicyBody {
     }
 }
 
-fn on_max_attempts(choice: OnMaxAttempts) -> &'static str {
+/// What happens to an invocation after its last attempt.
+#[derive(Serialize, ToSchema)]
+enum OnMaxAttemptsBody {
+    Pause,
+    Kill,
+}
+
+fn on_max_attempts(choice: OnMaxAttempts) -> OnMaxAttemptsBody {
     match choice {
-        OnMaxAttempts::Pause => "Pause",
-        OnMaxAttempts::Kill => "Kill",
+        OnMaxAttempts::Pause => OnMaxAttemptsBody::Pause,
+        OnMaxAttempts::Kill => OnMaxAttemptsBody::Kill,
     }
 }
 
+/// The kind of a handler of a virtual object or workflow.
+#[derive(Serialize, ToSchema)]
+enum HandlerType {
+    Exclusive,
+    Shared,
+    Workflow,
+}
+
 /// A handler with the settings that it overrides.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = HandlerMetadata)]
 pub(super) struct HandlerBody<'a> {
     name: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    ty: Option<&'static str>,
+    #[schema(inline, nullable = false)]
+    ty: Option<HandlerType>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     documentation: Option<&'a str>,
     #[serde(skip_serializing_if = "is_empty")]
     metadata: &'a BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     idempotency_retention: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     journal_retention: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     inactivity_timeout: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     abort_timeout: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     enable_lazy_state: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     state_preload_policy: Option<StatePreloadPolicy>,
     public: bool,
     input_description: String,
@@ -430,9 +537,9 @@ impl<'a> HandlerBody<'a> {
             name: &handler.name,
             ty: match handler.kind {
                 HandlerKind::Plain => None,
-                HandlerKind::Exclusive => Some("Exclusive"),
-                HandlerKind::Shared => Some("Shared"),
-                HandlerKind::Workflow => Some("Workflow"),
+                HandlerKind::Exclusive => Some(HandlerType::Exclusive),
+                HandlerKind::Shared => Some(HandlerType::Shared),
+                HandlerKind::Workflow => Some(HandlerType::Workflow),
             },
             documentation: handler.documentation.as_deref(),
             metadata: &handler.metadata,
@@ -454,18 +561,24 @@ impl<'a> HandlerBody<'a> {
     }
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = HandlerRetryPolicyMetadata)]
 struct RetryOverridesBody {
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     initial_interval: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     exponentiation_factor: Option<f64>,
     // Always present, because clients require it.
+    #[schema(required = true)]
     max_attempts: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     max_interval: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    on_max_attempts: Option<&'static str>,
+    #[schema(inline, nullable = false)]
+    on_max_attempts: Option<OnMaxAttemptsBody>,
 }
 
 impl From<&RetryOverrides> for RetryOverridesBody {
@@ -476,87 +589,6 @@ impl From<&RetryOverrides> for RetryOverridesBody {
             max_attempts: retry.max_attempts,
             max_interval: retry.max_interval.map(duration::format),
             on_max_attempts: retry.on_max_attempts.map(on_max_attempts),
-        }
-    }
-}
-
-/// An invocation. The fields have the names of the columns of `sys_invocation`.
-#[derive(Serialize)]
-pub(super) struct InvocationBody {
-    id: String,
-    partition: u16,
-    target: String,
-    target_service_name: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    target_service_key: Option<String>,
-    target_handler_name: String,
-    target_service_ty: &'static str,
-    status: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    idempotency_key: Option<String>,
-    invoked_by: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    invoked_by_id: Option<String>,
-    created_at: String,
-    modified_at: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    scheduled_start_at: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pinned_deployment_id: Option<String>,
-    journal_size: u32,
-    retry_count: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_failure: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_failure_error_code: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    completion_result: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    completion_failure: Option<String>,
-}
-
-impl From<InvocationInfo> for InvocationBody {
-    fn from(info: InvocationInfo) -> Self {
-        let (last_failure, last_failure_error_code) = match info.last_failure {
-            Some((code, message, documented)) => (Some(format!("[{code}] {message}")), documented),
-            None => (None, None),
-        };
-        Self {
-            id: info.id.to_string(),
-            partition: info.partition.0,
-            target: info.target.to_string(),
-            target_service_ty: match info.target.service_kind {
-                ServiceKind::Service => "service",
-                ServiceKind::VirtualObject => "virtual_object",
-                ServiceKind::Workflow => "workflow",
-            },
-            target_service_name: info.target.service,
-            target_service_key: info.target.key,
-            target_handler_name: info.target.handler,
-            status: info.status.name(),
-            idempotency_key: info.idempotency_key,
-            invoked_by: if info.invoked_by.is_some() {
-                "service"
-            } else {
-                "ingress"
-            },
-            invoked_by_id: info.invoked_by.map(|id| id.to_string()),
-            created_at: time(info.created_at),
-            modified_at: time(info.modified_at),
-            scheduled_start_at: info.execute_at.map(time),
-            pinned_deployment_id: info.deployment.map(|id| id.to_string()),
-            journal_size: info.journal_length,
-            retry_count: info.retry_count,
-            last_failure,
-            last_failure_error_code,
-            completion_result: info.outcome.as_ref().map(|outcome| match outcome {
-                Outcome::Value(_) => "success",
-                Outcome::Failure(_) => "failure",
-            }),
-            completion_failure: match info.outcome {
-                Some(Outcome::Failure(failure)) => Some(failure.to_string()),
-                _ => None,
-            },
         }
     }
 }

@@ -7,42 +7,65 @@ use abide_types::DeploymentId;
 use axum::Json;
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-use super::bodies::parsed;
+use super::bodies::DeploymentIdText;
 use crate::context::Context;
 use crate::document_change::SchemaChange;
 use crate::error::{AdminError, BATCH_MAX};
+use crate::openapi::responses::{BadRequest, ServerError};
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = BulkDeleteDeploymentsRequest)]
 pub(super) struct DeleteBody {
-    deployment_ids: Vec<IdText>,
+    #[schema(max_items = 1000)]
+    deployment_ids: Vec<DeploymentIdText>,
+    /// Required, as for one deployment.
     #[serde(default)]
+    #[schema(default = false)]
     force: bool,
 }
 
-struct IdText(DeploymentId);
-
-impl<'de> Deserialize<'de> for IdText {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        parsed(deserializer).map(Self)
-    }
-}
-
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = BulkDeleteDeploymentsResponse)]
 pub(super) struct DeletedBody {
+    #[schema(value_type = Vec<DeploymentIdText>)]
     succeeded: Vec<String>,
     failed: Vec<FailedBody>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = FailedDeploymentDeletion)]
 struct FailedBody {
+    #[schema(value_type = DeploymentIdText)]
     deployment_id: String,
-    reason: &'static str,
+    #[schema(inline)]
+    reason: DeletionFailure,
+    /// Description of the error.
     error: String,
 }
 
-/// Deletes the deployments that exist and reports the others.
+/// Why a deployment was not deleted.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum DeletionFailure {
+    NotFound,
+}
+
+/// Delete many deployments
+///
+/// Deletes up to 1000 deployments with one change. Invocations that are pinned to them fail until they are resumed at
+/// another deployment.
+#[utoipa::path(
+    post, path = "/deployments/bulk-delete", operation_id = "bulk_delete_deployments", tag = "deployment",
+    request_body = DeleteBody,
+    responses(
+        (status = 200, description = "The deleted deployments, and those that do not exist.", body = DeletedBody),
+        (status = 501, description = "`force` is not set.", body = crate::error::Body),
+        BadRequest, ServerError,
+    ),
+)]
 pub(super) async fn delete(
     State(context): State<Arc<Context>>,
     body: Result<Json<DeleteBody>, JsonRejection>,
@@ -57,7 +80,7 @@ pub(super) async fn delete(
     if !force && !deployment_ids.is_empty() {
         return Err(AdminError::NeedsForce);
     }
-    let ids: BTreeSet<_> = deployment_ids.into_iter().map(|IdText(id)| id).collect();
+    let ids: BTreeSet<_> = deployment_ids.into_iter().map(|id| id.0).collect();
     let mut known = BTreeSet::new();
     context
         .change_schema(|schema| {
@@ -74,7 +97,7 @@ pub(super) async fn delete(
     }
     let failed = ids.difference(&known).map(|id| FailedBody {
         deployment_id: id.to_string(),
-        reason: "not_found",
+        reason: DeletionFailure::NotFound,
         error: AdminError::DeploymentNotFound(*id).to_string(),
     });
     Ok(Json(DeletedBody {

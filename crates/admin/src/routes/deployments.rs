@@ -18,19 +18,36 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::bodies::{self, RegisteredBody, listing};
+use super::bodies::{self, DeploymentBody, DeploymentSummary, RegisteredBody};
 use super::deployment_batches;
 use super::table::{ApiVersion, RouteTable};
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::document_change::SchemaChange;
 use crate::error::AdminError;
+use crate::openapi::responses::{
+    BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, NotImplemented, ServerError,
+};
 
+#[derive(OpenApi)]
+#[openapi(paths(
+    list,
+    register,
+    get_one,
+    update,
+    update_under_v2,
+    delete,
+    deployment_batches::delete
+))]
+pub(super) struct Api;
+
+#[expect(deprecated, reason = "deprecated routes keep working")]
 pub(crate) fn router(version: ApiVersion) -> RouteTable {
     let put_one = match version {
-        ApiVersion::V2 => put(update),
+        ApiVersion::V2 => put(update_under_v2),
         ApiVersion::Current => put(|| async { AdminError::PutIsGone }),
     };
     RouteTable::default()
@@ -92,20 +109,35 @@ impl Address {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = RegisterDeploymentRequest)]
 struct RegisterFields {
+    /// Absolute URI of the endpoint.
+    #[schema(value_type = Option<String>, nullable = false)]
     uri: Option<UriText>,
+    /// ARN of a version or alias of an AWS Lambda function, in place of a URI.
+    #[schema(nullable = false)]
     arn: Option<String>,
+    /// ARN of a role with which the function is called.
     assume_role_arn: Option<String>,
+    /// Headers of the discovery and of every invocation.
+    #[schema(value_type = Option<BTreeMap<String, String>>)]
     additional_headers: Option<Headers>,
+    /// Labels.
     #[serde(default)]
     metadata: BTreeMap<String, String>,
+    /// Use HTTP/1.1 only.
     #[serde(default)]
     use_http_11: bool,
+    /// How requests to the URI are authenticated.
+    #[schema(inline)]
     auth: Option<Auth>,
+    /// Allow services to change their type.
     #[serde(default)]
     breaking: bool,
+    /// Replace the deployment that is registered at the same address. Implies `breaking`.
     force: Option<bool>,
+    /// Validate the request and return the response without storing anything.
     #[serde(default)]
     dry_run: bool,
 }
@@ -129,10 +161,12 @@ impl TryFrom<RegisterFields> for RegisterBody {
 }
 
 /// How requests to the endpoint are authenticated.
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 enum Auth {
     GoogleIdToken {
+        /// For whom the token is. By default, the origin of the URI.
         audience: Option<String>,
+        /// E-mail address of the service account to use.
         impersonate_service_account: Option<String>,
     },
 }
@@ -181,6 +215,29 @@ impl<'de> Deserialize<'de> for Headers {
     }
 }
 
+/// Register a deployment
+///
+/// Discovers the services of an endpoint and makes them the latest revisions. Under `/v2`, `force` defaults to true,
+/// replacing a deployment answers 201, and a known deployment without `force` answers 409.
+#[utoipa::path(
+    post, path = "/deployments", operation_id = "create_deployment", tag = "deployment",
+    request_body = RegisterFields,
+    responses(
+        (
+            status = 200,
+            description = "The address was registered before. Nothing changes unless `force` is set.",
+            body = RegisteredBody,
+            headers(("location" = String, description = "Path of the resource, relative to the API.")),
+        ),
+        (
+            status = 201,
+            description = "The deployment is registered.",
+            body = RegisteredBody,
+            headers(("location" = String, description = "Path of the resource, relative to the API.")),
+        ),
+        BadRequest, Conflict, InvalidJson, ServerError,
+    ),
+)]
 async fn register(
     State(context): State<Arc<Context>>,
     version: ApiVersion,
@@ -298,6 +355,16 @@ fn show_registered(status: StatusCode, schema: &Schema, deployment: &Deployment)
     (status, location, body).into_response()
 }
 
+#[derive(Serialize, ToSchema)]
+struct ListDeploymentsResponse<'a> {
+    deployments: Vec<DeploymentSummary<'a>>,
+}
+
+/// List deployments
+#[utoipa::path(
+    get, path = "/deployments", operation_id = "list_deployments", tag = "deployment",
+    responses((status = 200, description = "All deployments.", body = ListDeploymentsResponse)),
+)]
 async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Response {
     let schema = context.schema();
     let deployments = schema.deployments();
@@ -308,7 +375,7 @@ async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) 
         .iter()
         .map(|deployment| bodies::deployment_summary(deployment))
         .collect();
-    Json(listing("deployments", deployments)).into_response()
+    Json(ListDeploymentsResponse { deployments }).into_response()
 }
 
 /// A deployment with the services that the sender may read. `None` if it has none of them.
@@ -322,6 +389,17 @@ fn visible_part<'a>(deployment: &'a Deployment, visible: &Visible) -> Option<Cow
     (!services.is_empty()).then_some(Cow::Owned(deployment))
 }
 
+/// Get a deployment
+#[utoipa::path(
+    get, path = "/deployments/{deployment}", operation_id = "get_deployment", tag = "deployment",
+    params(
+        ("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr"),
+    ),
+    responses(
+        (status = 200, description = "The deployment with its services.", body = DeploymentBody),
+        BadRequest, NotFound,
+    ),
+)]
 async fn get_one(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
@@ -341,19 +419,43 @@ fn show(schema: &Schema, id: DeploymentId) -> Result<Response, AdminError> {
     Ok(Json(bodies::deployment(schema, deployment)).into_response())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = UpdateDeploymentRequest)]
 struct UpdateBody {
+    /// The new address.
+    #[schema(value_type = Option<String>)]
     uri: Option<UriText>,
+    /// The new AWS Lambda function.
     arn: Option<String>,
+    /// ARN of a role with which the function is called.
     assume_role_arn: Option<String>,
+    /// Replaces all headers.
+    #[schema(value_type = Option<BTreeMap<String, String>>)]
     additional_headers: Option<Headers>,
+    /// Use HTTP/1.1 only.
     use_http_11: Option<bool>,
+    /// Replace the recorded services by those of the new address.
     #[serde(default)]
     overwrite: bool,
+    /// Validate the request and return the response without storing anything.
     #[serde(default)]
     dry_run: bool,
 }
 
+/// Update a deployment in place
+///
+/// Moves a deployment, with the invocations that are pinned to it, to another address.
+#[utoipa::path(
+    patch, path = "/deployments/{deployment}", operation_id = "update_deployment", tag = "deployment",
+    params(
+        ("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr"),
+    ),
+    request_body = UpdateBody,
+    responses(
+        (status = 200, description = "The updated deployment.", body = DeploymentBody),
+        BadRequest, NotFound, Conflict, InvalidJson, ServerError,
+    ),
+)]
 async fn update(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
@@ -416,12 +518,46 @@ async fn update(
     show(&schema, id)
 }
 
-#[derive(Deserialize)]
+/// Update a deployment in place, under /v2 only
+#[utoipa::path(
+    put, path = "/deployments/{deployment}", operation_id = "put_deployment", tag = "deployment",
+    params(
+        ("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr"),
+    ),
+    request_body = UpdateBody,
+    responses(
+        (status = 200, description = "The updated deployment.", body = DeploymentBody),
+        BadRequest, NotFound, MethodNotAllowed, Conflict, InvalidJson, ServerError,
+    ),
+)]
+#[deprecated]
+async fn update_under_v2(
+    context: State<Arc<Context>>,
+    id: Path<String>,
+    body: Json<UpdateBody>,
+) -> Result<Response, AdminError> {
+    update(context, id, body).await
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct DeleteQuery {
+    /// Must be true, because the server does not wait until the deployment is idle.
     #[serde(default)]
     force: bool,
 }
 
+/// Delete a deployment
+///
+/// Invocations that are pinned to the deployment cannot continue.
+#[utoipa::path(
+    delete, path = "/deployments/{deployment}", operation_id = "delete_deployment", tag = "deployment",
+    params(
+        ("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr"),
+        DeleteQuery,
+    ),
+    responses((status = 202, description = "Deleted."), BadRequest, NotFound, ServerError, NotImplemented),
+)]
 async fn delete(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,

@@ -13,6 +13,7 @@ use axum::routing::get;
 use futures::{Stream, stream};
 use serde::Serialize;
 use tokio::time::Instant;
+use utoipa::OpenApi;
 
 use super::bodies::time;
 use super::invocations::parse_id;
@@ -20,15 +21,38 @@ use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
+use crate::openapi::responses::BadRequest;
 use crate::watches::INTERVAL;
 
 /// Maximum number of invocations that one client watches.
 const MAX_IDS: usize = 100;
 
+#[derive(OpenApi)]
+#[openapi(paths(watch))]
+pub(super) struct Api;
+
 pub(crate) fn router() -> RouteTable {
     RouteTable::default().route("/api/v1/watch", get(watch))
 }
 
+/// Watch invocations
+///
+/// Sends an event with the state of each invocation, and another one after each change, until the client disconnects.
+/// Events can skip intermediate states.
+#[utoipa::path(
+    get, path = "/api/v1/watch", operation_id = "watch_invocations", tag = "invocation",
+    params(
+        ("id" = Vec<String>, Query, description = "Repeat it for each invocation.", min_items = 1, max_items = 100),
+    ),
+    responses(
+        (
+            status = 200,
+            description = "Server-sent events. `data` is a JSON object with `id`, `status`, `modified_at` and `journal_size`; all but `id` are null if the invocation does not exist.",
+            content((String = "text/event-stream")),
+        ),
+        BadRequest,
+    ),
+)]
 async fn watch(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,

@@ -17,12 +17,18 @@ use futures::StreamExt as _;
 use http::StatusCode;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::bodies::{InvocationBody, listing};
+use super::invocation_bodies::InvocationBody;
 use super::table::RouteTable;
 use crate::authorize::{Readable, allow_invocation};
 use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
+use crate::openapi::parameters::{BatchOperation, DeleteModeName, StatusName};
+use crate::openapi::responses::{
+    BadRequest, Conflict, Gone, InvalidJson, NotFound, ServerError, ServiceUnavailable, TooEarly,
+    UnprocessableEntity,
+};
 
 /// Concurrent operations of one batch.
 const BATCH_CONCURRENCY: usize = 32;
@@ -31,6 +37,23 @@ const LIST_MAX: usize = 10_000;
 /// Number of invocations in a list for which the client sets no limit.
 const LIST_DEFAULT: usize = 1_000;
 
+#[derive(OpenApi)]
+#[openapi(paths(
+    list,
+    get_one,
+    delete,
+    cancel,
+    kill,
+    pause,
+    resume,
+    purge,
+    purge_journal,
+    restart_as_new,
+    batch
+))]
+pub(super) struct Api;
+
+#[expect(deprecated, reason = "deprecated routes keep working")]
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
         .route("/invocations", get(list))
@@ -54,14 +77,34 @@ pub(crate) fn router() -> RouteTable {
         )
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct ListQuery {
+    /// Filter by service.
     service: Option<String>,
+    /// Filter by key.
     key: Option<String>,
+    /// Filter by status.
+    #[param(value_type = Option<StatusName>, inline)]
     status: Option<String>,
+    /// Maximum number of invocations.
     limit: Option<usize>,
 }
 
+#[derive(Serialize, ToSchema)]
+struct ListInvocationsResponse {
+    invocations: Vec<InvocationBody>,
+}
+
+/// List invocations
+#[utoipa::path(
+    get, path = "/invocations", operation_id = "list_invocations", tag = "invocation",
+    params(ListQuery),
+    responses(
+        (status = 200, description = "The matching invocations.", body = ListInvocationsResponse),
+        BadRequest, ServerError,
+    ),
+)]
 async fn list(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
@@ -78,7 +121,7 @@ async fn list(
         false => context.engine.list(filter).await?,
     };
     let invocations: Vec<_> = invocations.into_iter().map(InvocationBody::from).collect();
-    Ok(Json(listing("invocations", invocations)).into_response())
+    Ok(Json(ListInvocationsResponse { invocations }).into_response())
 }
 
 /// Lists only the invocations that the sender may read.
@@ -124,6 +167,17 @@ pub(super) fn parse_status(text: &str) -> Result<InvocationStatus, AdminError> {
     })
 }
 
+/// Get an invocation
+#[utoipa::path(
+    get, path = "/invocations/{invocation_id}", operation_id = "get_invocation", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+    ),
+    responses(
+        (status = 200, description = "The invocation.", body = InvocationBody),
+        BadRequest, NotFound, ServiceUnavailable,
+    ),
+)]
 async fn get_one(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
@@ -181,30 +235,121 @@ async fn operate(
     operation_status(id, operation, context.engine.operate(id, operation).await?)
 }
 
-macro_rules! operations {
-    ($($name:ident => $operation:ident,)*) => {
-        $(async fn $name(
-            State(context): State<Arc<Context>>,
-            Path(id): Path<String>,
-        ) -> Result<StatusCode, AdminError> {
-            operate(&context, parse_id(&id)?, Operation::$operation).await
-        })*
-    };
+/// Cancel an invocation
+///
+/// Signals the handler, which can clean up.
+#[utoipa::path(
+    patch, path = "/invocations/{invocation_id}/cancel", operation_id = "cancel_invocation", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+    ),
+    responses(
+        (status = 200, description = "The operation is complete."),
+        (status = 202, description = "Accepted."),
+        BadRequest, NotFound, Conflict, ServiceUnavailable,
+    ),
+)]
+async fn cancel(
+    State(context): State<Arc<Context>>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, AdminError> {
+    operate(&context, parse_id(&id)?, Operation::Cancel).await
 }
 
-operations! {
-    cancel => Cancel,
-    kill => Kill,
-    pause => Pause,
-    purge => Purge,
-    purge_journal => PurgeJournal,
+/// Kill an invocation
+///
+/// Ends the invocation at once, without involving its handler.
+#[utoipa::path(
+    patch, path = "/invocations/{invocation_id}/kill", operation_id = "kill_invocation", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+    ),
+    responses(
+        (status = 200, description = "The operation is complete."),
+        BadRequest, NotFound, Conflict, ServiceUnavailable,
+    ),
+)]
+async fn kill(
+    State(context): State<Arc<Context>>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, AdminError> {
+    operate(&context, parse_id(&id)?, Operation::Kill).await
 }
 
-#[derive(Deserialize)]
+/// Pause an invocation
+#[utoipa::path(
+    patch, path = "/invocations/{invocation_id}/pause", operation_id = "pause_invocation", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+    ),
+    responses(
+        (status = 200, description = "The operation is complete."),
+        (status = 202, description = "Accepted."),
+        BadRequest, NotFound, Conflict, ServiceUnavailable,
+    ),
+)]
+async fn pause(
+    State(context): State<Arc<Context>>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, AdminError> {
+    operate(&context, parse_id(&id)?, Operation::Pause).await
+}
+
+/// Purge a completed invocation
+#[utoipa::path(
+    patch, path = "/invocations/{invocation_id}/purge", operation_id = "purge_invocation", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+    ),
+    responses(
+        (status = 200, description = "The operation is complete."),
+        BadRequest, NotFound, Conflict, ServiceUnavailable,
+    ),
+)]
+async fn purge(
+    State(context): State<Arc<Context>>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, AdminError> {
+    operate(&context, parse_id(&id)?, Operation::Purge).await
+}
+
+/// Purge the journal of a completed invocation
+#[utoipa::path(
+    patch, path = "/invocations/{invocation_id}/purge-journal", operation_id = "purge_journal", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+    ),
+    responses(
+        (status = 200, description = "The operation is complete."),
+        BadRequest, NotFound, Conflict, ServiceUnavailable,
+    ),
+)]
+async fn purge_journal(
+    State(context): State<Arc<Context>>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, AdminError> {
+    operate(&context, parse_id(&id)?, Operation::PurgeJournal).await
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct ResumeQuery {
+    /// Deployment that continues the invocation: `keep`, `latest` or an id. The default is `keep`.
     deployment: Option<String>,
 }
 
+/// Resume an invocation
+#[utoipa::path(
+    patch, path = "/invocations/{invocation_id}/resume", operation_id = "resume_invocation", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+        ResumeQuery,
+    ),
+    responses(
+        (status = 200, description = "The operation is complete."),
+        BadRequest, NotFound, Conflict, TooEarly, ServiceUnavailable,
+    ),
+)]
 async fn resume(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
@@ -227,27 +372,44 @@ async fn resume_one(
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct RestartQuery {
+    /// Last journal entry to copy. The default is 0, the input.
     #[serde(default)]
     from: u32,
+    /// Deployment that runs the new invocation: `keep`, `latest` or an id. The default is `latest`.
     deployment: Option<String>,
 }
 
+#[derive(Serialize, ToSchema)]
+struct RestartAsNewInvocationResponse {
+    new_invocation_id: String,
+}
+
+/// Restart a completed invocation as a new one
+#[utoipa::path(
+    patch, path = "/invocations/{invocation_id}/restart-as-new",
+    operation_id = "restart_as_new_invocation", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+        RestartQuery,
+    ),
+    responses(
+        (status = 200, description = "The new invocation.", body = RestartAsNewInvocationResponse),
+        BadRequest, NotFound, Conflict, Gone, UnprocessableEntity, TooEarly, ServiceUnavailable,
+    ),
+)]
 async fn restart_as_new(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
     Query(query): Query<RestartQuery>,
 ) -> Result<Response, AdminError> {
-    #[derive(Serialize)]
-    struct Body {
-        new_invocation_id: String,
-    }
     let id = parse_id(&id)?;
     let deployment = in_query(query.deployment.as_deref(), DeploymentChoice::Latest)?;
     let new = restart_one(&context, id, query.from, deployment).await?;
     let new_invocation_id = new.to_string();
-    Ok(Json(Body { new_invocation_id }).into_response())
+    Ok(Json(RestartAsNewInvocationResponse { new_invocation_id }).into_response())
 }
 
 async fn restart_one(
@@ -326,9 +488,12 @@ fn in_body(text: Option<&str>, default: DeploymentChoice) -> Result<DeploymentCh
     })
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct DeleteQuery {
+    /// The operation.
     #[serde(default)]
+    #[param(value_type = DeleteModeName, inline)]
     mode: DeleteMode,
 }
 
@@ -343,7 +508,16 @@ enum DeleteMode {
     Purge,
 }
 
-/// The deprecated form of cancel, kill and purge. It answers 202 whatever the outcome.
+/// Cancel, kill or purge an invocation
+#[utoipa::path(
+    delete, path = "/invocations/{invocation_id}", operation_id = "delete_invocation", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+        DeleteQuery,
+    ),
+    responses((status = 202, description = "Accepted, whatever the outcome."), BadRequest, ServiceUnavailable),
+)]
+#[deprecated]
 async fn delete(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
@@ -380,27 +554,39 @@ impl<'de> Deserialize<'de> for IdText {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = BatchOperationRequest)]
 struct BatchBody {
+    #[schema(value_type = Vec<String>, max_items = 1000)]
     invocation_ids: Vec<IdText>,
+    /// For resume and restart-as-new: `keep`, `latest` or an id.
     deployment: Option<String>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = FailedInvocationOperation)]
 struct Failed {
     invocation_id: String,
     error: String,
 }
 
-#[derive(Serialize)]
-struct RestartedBody {
-    old_invocation_id: String,
-    new_invocation_id: String,
+/// An id; for restart-as-new, the old and the new id.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+enum Succeeded {
+    Id(String),
+    Restarted {
+        old_invocation_id: String,
+        new_invocation_id: String,
+    },
 }
 
-#[derive(Serialize)]
-struct BatchResult<T> {
-    succeeded: Vec<T>,
+#[derive(Serialize, ToSchema)]
+#[schema(as = BatchOperationResult)]
+struct BatchResult {
+    /// Ids; for restart-as-new, pairs of old and new ids.
+    #[schema(inline)]
+    succeeded: Vec<Succeeded>,
     failed: Vec<Failed>,
 }
 
@@ -409,6 +595,18 @@ async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(
     allowed.map_err(AdminError::Denied)
 }
 
+/// Operate on several invocations
+#[utoipa::path(
+    post, path = "/internal/invocations_batch_operations/{operation}",
+    operation_id = "batch_invocations", tag = "invocation",
+    params(("operation" = inline(BatchOperation), Path, description = "The operation.")),
+    request_body = BatchBody,
+    responses(
+        (status = 200, description = "Successful and failed invocations.", body = BatchResult),
+        (status = 404, description = "Unknown operation. The response has no body."),
+        BadRequest, InvalidJson,
+    ),
+)]
 async fn batch(
     State(context): State<Arc<Context>>,
     Extension(sender): Extension<Sender>,
@@ -432,7 +630,7 @@ async fn batch(
             let resumed = each(ids, |id| async move {
                 check(context, sender, id).await?;
                 resume_one(context, id, deployment).await?;
-                Ok(id.to_string())
+                Ok(Succeeded::Id(id.to_string()))
             });
             return Ok(resumed.await);
         }
@@ -441,7 +639,7 @@ async fn batch(
             let restarted = each(ids, |id| async move {
                 check(context, sender, id).await?;
                 let new = restart_one(context, id, 0, deployment).await?;
-                Ok(RestartedBody {
+                Ok(Succeeded::Restarted {
                     old_invocation_id: id.to_string(),
                     new_invocation_id: new.to_string(),
                 })
@@ -453,16 +651,15 @@ async fn batch(
     let operated = each(ids, |id| async move {
         check(context, sender, id).await?;
         operate(context, id, operation).await?;
-        Ok(id.to_string())
+        Ok(Succeeded::Id(id.to_string()))
     });
     Ok(operated.await)
 }
 
 /// Applies `operate` to each invocation and reports which succeeded.
-async fn each<T, F>(ids: Vec<IdText>, operate: impl Fn(InvocationId) -> F) -> Response
+async fn each<F>(ids: Vec<IdText>, operate: impl Fn(InvocationId) -> F) -> Response
 where
-    T: Serialize,
-    F: Future<Output = Result<T, AdminError>>,
+    F: Future<Output = Result<Succeeded, AdminError>>,
 {
     let results = futures::stream::iter(ids)
         .map(|IdText(id)| {

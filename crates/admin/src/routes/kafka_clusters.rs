@@ -13,15 +13,21 @@ use axum::routing::get;
 use http::uri::Authority;
 use http::{StatusCode, header};
 use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::bodies::{HIDDEN_SECRET, listing, parsed, time, without_secrets};
+use super::bodies::{HIDDEN_SECRET, NoteBody, parsed, time, without_secrets};
 use super::subscriptions::SubscriptionBody;
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::document_change::SchemaChange;
 use crate::error::AdminError;
+use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
 
 const CONFIGURED_IN_FILE: &str = "This Kafka cluster was configured in the static cluster configuration, this is deprecated. Please register it using the new Kafka Admin functionalities.";
+
+#[derive(OpenApi)]
+#[openapi(paths(list, create, show, update, delete))]
+pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
@@ -33,13 +39,32 @@ pub(crate) fn router() -> RouteTable {
 }
 
 /// A name is valid if it can be the host of a subscription's `source` URI.
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = CreateKafkaClusterRequest)]
 struct CreateBody {
+    /// Name of the cluster, in the form of a host name.
     #[serde(deserialize_with = "parsed")]
+    #[schema(value_type = String)]
     name: Authority,
+    /// Options of the Kafka client. `bootstrap.servers` is required.
+    #[schema(value_type = BTreeMap<String, String>)]
     properties: KafkaProperties,
 }
 
+/// Create a Kafka cluster
+#[utoipa::path(
+    post, path = "/kafka-clusters", operation_id = "create_kafka_cluster", tag = "kafka_cluster",
+    request_body = CreateBody,
+    responses(
+        (
+            status = 201,
+            description = "Created.",
+            body = ClusterBody,
+            headers(("location" = String, description = "Path of the resource, relative to the API.")),
+        ),
+        BadRequest, Conflict, InvalidJson, ServerError,
+    ),
+)]
 async fn create(
     State(context): State<Arc<Context>>,
     Json(body): Json<CreateBody>,
@@ -68,21 +93,42 @@ async fn create(
     Ok((StatusCode::CREATED, location, body).into_response())
 }
 
+#[derive(Serialize, ToSchema)]
+struct ListKafkaClustersResponse<'a> {
+    clusters: Vec<ClusterBody<'a>>,
+}
+
+/// List Kafka clusters
+#[utoipa::path(
+    get, path = "/kafka-clusters", operation_id = "list_kafka_clusters", tag = "kafka_cluster",
+    responses((status = 200, description = "All Kafka clusters.", body = ListKafkaClustersResponse)),
+)]
 async fn list(State(context): State<Arc<Context>>) -> Response {
     let schema = context.schema();
     let clusters = schema.kafka_clusters();
     let clusters: Vec<_> = clusters
         .map(|cluster| ClusterBody::new(&schema, cluster))
         .collect();
-    Json(listing("clusters", clusters)).into_response()
+    Json(ListKafkaClustersResponse { clusters }).into_response()
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct GetQuery {
+    /// Include the subscriptions of the cluster.
     #[serde(default)]
     include_subscriptions: bool,
 }
 
+/// Get a Kafka cluster
+#[utoipa::path(
+    get, path = "/kafka-clusters/{cluster_name}", operation_id = "get_kafka_cluster", tag = "kafka_cluster",
+    params(
+        ("cluster_name" = String, Path, description = "Name of the Kafka cluster.", example = "my-cluster"),
+        GetQuery,
+    ),
+    responses((status = 200, description = "The Kafka cluster.", body = DetailedClusterBody), BadRequest, NotFound),
+)]
 async fn show(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -95,18 +141,33 @@ async fn show(
     let readers = schema
         .subscriptions()
         .filter(|subscription| query.include_subscriptions && subscription.cluster == name);
-    let body = ClusterBody {
-        subscriptions: Some(readers.map(SubscriptionBody::from).collect()),
-        ..ClusterBody::new(&schema, cluster)
+    let ClusterBody { fields, info } = ClusterBody::new(&schema, cluster);
+    let body = DetailedClusterBody {
+        fields,
+        subscriptions: readers.map(SubscriptionBody::from).collect(),
+        info,
     };
     Ok(Json(body).into_response())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = UpdateKafkaClusterRequest)]
 struct UpdateBody {
+    /// Replaces all properties.
+    #[schema(value_type = BTreeMap<String, String>)]
     properties: KafkaProperties,
 }
 
+/// Replace the properties of a Kafka cluster
+#[utoipa::path(
+    patch, path = "/kafka-clusters/{cluster_name}", operation_id = "update_kafka_cluster", tag = "kafka_cluster",
+    params(("cluster_name" = String, Path, description = "Name of the Kafka cluster.", example = "my-cluster")),
+    request_body = UpdateBody,
+    responses(
+        (status = 200, description = "The updated Kafka cluster.", body = ClusterBody),
+        BadRequest, NotFound, InvalidJson, ServerError,
+    ),
+)]
 async fn update(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -149,12 +210,23 @@ fn restore_secrets(
     properties
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct DeleteQuery {
+    /// Delete the subscriptions of the cluster, too.
     #[serde(default)]
     force: bool,
 }
 
+/// Delete a Kafka cluster
+#[utoipa::path(
+    delete, path = "/kafka-clusters/{cluster_name}", operation_id = "delete_kafka_cluster", tag = "kafka_cluster",
+    params(
+        ("cluster_name" = String, Path, description = "Name of the Kafka cluster.", example = "my-cluster"),
+        DeleteQuery,
+    ),
+    responses((status = 202, description = "Deleted."), BadRequest, NotFound, Conflict, ServerError),
+)]
 async fn delete(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -176,36 +248,53 @@ async fn delete(
     Ok(StatusCode::ACCEPTED)
 }
 
-#[derive(Serialize)]
-struct ClusterBody<'a> {
+#[derive(Serialize, ToSchema)]
+struct ClusterFields<'a> {
     name: &'a str,
     properties: BTreeMap<&'a str, &'a str>,
+    #[schema(format = DateTime)]
     created_at: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    subscriptions: Option<Vec<SubscriptionBody<'a>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    info: Option<[Info; 1]>,
 }
 
-#[derive(Serialize)]
-struct Info {
-    message: &'static str,
+#[derive(Serialize, ToSchema)]
+#[schema(as = SimpleKafkaClusterResponse)]
+struct ClusterBody<'a> {
+    #[serde(flatten)]
+    #[schema(inline)]
+    fields: ClusterFields<'a>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    info: Vec<NoteBody>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = KafkaClusterResponse)]
+struct DetailedClusterBody<'a> {
+    #[serde(flatten)]
+    #[schema(inline)]
+    fields: ClusterFields<'a>,
+    subscriptions: Vec<SubscriptionBody<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    info: Vec<NoteBody>,
 }
 
 impl<'a> ClusterBody<'a> {
     fn new(schema: &Schema, cluster: &'a KafkaCluster) -> Self {
         let configured = schema.is_configured_kafka_cluster(&cluster.name);
+        let note = configured.then(|| NoteBody {
+            code: None,
+            message: CONFIGURED_IN_FILE.to_owned(),
+        });
         Self {
-            name: &cluster.name,
-            properties: without_secrets(&cluster.properties),
-            created_at: match configured {
-                true => "1970-01-01T00:00:00Z".to_owned(),
-                false => time(cluster.created_at),
+            fields: ClusterFields {
+                name: &cluster.name,
+                properties: without_secrets(&cluster.properties),
+                created_at: if configured {
+                    "1970-01-01T00:00:00Z".to_owned()
+                } else {
+                    time(cluster.created_at)
+                },
             },
-            subscriptions: None,
-            info: configured.then_some([Info {
-                message: CONFIGURED_IN_FILE,
-            }]),
+            info: note.into_iter().collect(),
         }
     }
 }

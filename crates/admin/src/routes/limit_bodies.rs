@@ -6,6 +6,7 @@ use std::str::FromStr;
 use abide_schema::{Limits, Pattern, Precondition, Rate, Rule, RuleBook, RuleChange};
 use abide_types::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, de};
+use utoipa::ToSchema;
 
 use super::bodies::time;
 use crate::error::AdminError;
@@ -19,38 +20,57 @@ pub(super) enum Missing {
     Keep,
 }
 
-/// A rule in a request. `Some(None)` is an explicit `null`.
-#[derive(Deserialize)]
+/// A rule in a request.
+#[derive(Deserialize, ToSchema)]
+#[schema(as = UpsertRuleRequest)]
 pub(super) struct RuleRequest {
+    /// `*`, `scope[/level1[/level2]]`, `key:S/k`, `service:S[/handler]`, `deployment:ID` or `client:NAME`.
     #[serde(deserialize_with = "pattern")]
+    #[schema(value_type = String)]
     pattern: Pattern,
     #[serde(default)]
     limits: LimitsRequest,
+    /// Head start over other waiting invocations, in seconds.
     #[serde(default)]
+    #[schema(nullable = false)]
     priority: Option<u32>,
+    /// Whether nothing starts until the subject is resumed.
     #[serde(default)]
+    #[schema(nullable = false)]
     paused: Option<bool>,
+    /// Nothing starts before this time.
     #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<String>, format = DateTime)]
     closed_until: Option<Option<jiff::Timestamp>>,
     #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<String>)]
     description: Option<Option<String>>,
     #[serde(default)]
+    #[schema(nullable = false)]
     disabled: Option<bool>,
     #[serde(default)]
     precondition: PreconditionBody,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, ToSchema)]
+#[schema(as = UserLimits)]
 struct LimitsRequest {
+    /// Maximum number of concurrent invocations; null means no limit.
     #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<u32>, minimum = 1)]
     concurrency: Option<Option<NonZeroU32>>,
+    /// Number of starts per second, minute or hour, such as `100/second`.
     #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<String>)]
     rate: Option<Option<Rate>>,
+    /// Number of starts at once after a quiet time.
     #[serde(default, deserialize_with = "present")]
+    #[schema(value_type = Option<u32>, minimum = 1)]
     burst: Option<Option<NonZeroU32>>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, ToSchema)]
+#[schema(as = Precondition)]
 #[serde(tag = "type", rename_all = "snake_case")]
 enum PreconditionBody {
     #[default]
@@ -61,7 +81,7 @@ enum PreconditionBody {
     DoesNotExist,
 }
 
-/// Distinguishes `null` from a missing field.
+/// Distinguishes `null`, which becomes `Some(None)`, from a missing field.
 fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Option<T>>, D::Error> {
@@ -120,15 +140,23 @@ impl RuleRequest {
 }
 
 /// A rule in a response. Fields that other servers do not have are left out unless they are set.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = RuleResponse)]
 pub(super) struct RuleBody {
     pattern: String,
+    #[schema(value_type = LimitsRequest)]
     limits: LimitsBody,
+    /// Head start over other waiting invocations, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     priority: Option<u32>,
+    /// Whether nothing starts until the subject is resumed.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     paused: Option<bool>,
+    /// Nothing starts before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime)]
     closed_until: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     description: Option<String>,

@@ -11,12 +11,18 @@ use axum::extract::{Path, State};
 use axum::routing::{post, put};
 use http::StatusCode;
 use serde::Deserialize;
+use utoipa::{OpenApi, ToSchema};
 
 use super::limit_bodies::{Missing, RuleBody, RuleRequest, pattern};
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::engine::StoreError;
 use crate::error::AdminError;
+use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
+
+#[derive(OpenApi)]
+#[openapi(paths(replace, update, delete, pause, resume))]
+pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
@@ -26,15 +32,27 @@ pub(crate) fn router() -> RouteTable {
         .route("/vqueues/{vqueue_id}/resume", post(resume))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = DeleteRuleRequest)]
 struct DeleteRule {
     #[serde(deserialize_with = "pattern")]
+    #[schema(value_type = String)]
     pattern: Pattern,
     #[serde(default)]
     expected_version: Option<u64>,
 }
 
+/// Create or replace rules atomically
+///
 /// Creates or replaces all of the rules or none.
+#[utoipa::path(
+    put, path = "/limits/rules", operation_id = "upsert_rules", tag = "rule",
+    request_body = Vec<RuleRequest>,
+    responses(
+        (status = 200, description = "The written rules.", body = Vec<RuleBody>),
+        BadRequest, Conflict, InvalidJson, ServerError,
+    ),
+)]
 async fn replace(
     State(context): State<Arc<Context>>,
     Json(rules): Json<Vec<RuleRequest>>,
@@ -42,7 +60,15 @@ async fn replace(
     change(&context, &rules, Missing::Reset).await
 }
 
-/// Creates or changes all of the rules or none.
+/// Create or change rules atomically; missing fields keep their values
+#[utoipa::path(
+    patch, path = "/limits/rules", operation_id = "update_rules", tag = "rule",
+    request_body = Vec<RuleRequest>,
+    responses(
+        (status = 200, description = "The written rules.", body = Vec<RuleBody>),
+        BadRequest, Conflict, InvalidJson, ServerError,
+    ),
+)]
 async fn update(
     State(context): State<Arc<Context>>,
     Json(rules): Json<Vec<RuleRequest>>,
@@ -74,7 +100,17 @@ async fn change(
     Ok(Json(written.collect()))
 }
 
+/// Delete rules atomically
+///
 /// Deletes all of the rules or none. Absent rules count as deleted.
+#[utoipa::path(
+    post, path = "/limits/rules/bulk-delete", operation_id = "bulk_delete_rules", tag = "rule",
+    request_body = Vec<DeleteRule>,
+    responses(
+        (status = 200, description = "The patterns of the deleted rules.", body = Vec<String>),
+        BadRequest, Conflict, InvalidJson, ServerError,
+    ),
+)]
 async fn delete(
     State(context): State<Arc<Context>>,
     Json(rules): Json<Vec<DeleteRule>>,
@@ -89,6 +125,12 @@ async fn delete(
     Ok(Json(removed.iter().map(Pattern::to_string).collect()))
 }
 
+/// Pause a virtual queue
+#[utoipa::path(
+    post, path = "/vqueues/{vqueue_id}/pause", operation_id = "pause_vqueue", tag = "vqueue",
+    params(("vqueue_id" = String, Path, description = "Id of the virtual queue.")),
+    responses((status = 202, description = "Accepted."), BadRequest, NotFound, ServerError),
+)]
 async fn pause(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
@@ -96,6 +138,12 @@ async fn pause(
     set_paused(&context, &id, true).await
 }
 
+/// Resume a virtual queue
+#[utoipa::path(
+    post, path = "/vqueues/{vqueue_id}/resume", operation_id = "resume_vqueue", tag = "vqueue",
+    params(("vqueue_id" = String, Path, description = "Id of the virtual queue.")),
+    responses((status = 202, description = "Accepted."), BadRequest, NotFound, ServerError),
+)]
 async fn resume(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,

@@ -1,18 +1,21 @@
 //! The routes of the API, one file per resource.
 //!
-//! Each resource exports `router()`, which returns a [`table::RouteTable`]; the server merges them. `bodies` has the
-//! JSON that several resources share.
+//! Each resource exports `router()`, which returns a [`table::RouteTable`]; the server merges them. It also exports
+//! `Api`, its part of the document that `openapi` serves. `bodies` has the JSON that several resources share.
 
 mod bodies;
 pub(crate) mod cluster;
+mod cluster_stats;
 mod deployment_batches;
 pub(crate) mod deployments;
+mod invocation_bodies;
 pub(crate) mod invocation_events;
 pub(crate) mod invocations;
 pub(crate) mod kafka_clusters;
 mod limit_bodies;
 pub(crate) mod limits;
 pub(crate) mod object_state;
+pub(crate) mod openapi;
 pub(crate) mod payloads;
 pub(crate) mod placement;
 pub(crate) mod query;

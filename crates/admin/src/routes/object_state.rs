@@ -13,22 +13,44 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use utoipa::openapi::{ArrayBuilder, ObjectBuilder, Type};
+use utoipa::{OpenApi, ToSchema};
 
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
+use crate::openapi::responses::{BadRequest, InvalidJson, NotFound, ServerError};
+
+#[derive(OpenApi)]
+#[openapi(paths(change))]
+pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default().route("/services/{service}/state", post(change))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = ModifyServiceStateRequest)]
 struct ChangeBody {
     object_key: String,
     /// The whole new state of the key. Entries that are absent here are removed.
+    #[schema(schema_with = state_schema)]
     new_state: BTreeMap<String, Value>,
+    /// Apply the change only if the current state has this version.
     version: Option<String>,
     scope: Option<String>,
+}
+
+fn state_schema() -> ObjectBuilder {
+    let byte = ObjectBuilder::new()
+        .schema_type(Type::Integer)
+        .minimum(Some(0))
+        .maximum(Some(255));
+    ObjectBuilder::new()
+        .description(Some(
+            "The whole new state: a value, as an array of bytes, for each key.",
+        ))
+        .additional_properties(Some(ArrayBuilder::new().items(byte)))
 }
 
 /// A value, written as an array of bytes or as a string.
@@ -66,7 +88,19 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 }
 
-/// Accepts a change, which is applied in order with the exclusive invocations of the key.
+/// Replace the state of a key
+#[utoipa::path(
+    post, path = "/services/{service}/state", operation_id = "modify_service_state", tag = "service",
+    params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),
+    request_body = ChangeBody,
+    responses(
+        (
+            status = 202,
+            description = "Accepted. The change is applied in order with the exclusive invocations of the key.",
+        ),
+        BadRequest, NotFound, InvalidJson, ServerError,
+    ),
+)]
 async fn change(
     State(context): State<Arc<Context>>,
     Path(service): Path<String>,

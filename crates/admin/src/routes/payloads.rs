@@ -10,11 +10,18 @@ use axum::routing::get;
 use bytes::Bytes;
 use http::header;
 use serde::Serialize;
+use utoipa::{OpenApi, ToSchema};
 
 use super::invocations::parse_id;
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
+use crate::openapi::parameters::PayloadName;
+use crate::openapi::responses::{BadRequest, NotFound, ServerError};
+
+#[derive(OpenApi)]
+#[openapi(paths(journal_payload, state, state_value))]
+pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
@@ -26,6 +33,27 @@ pub(crate) fn router() -> RouteTable {
         .route("/api/v1/state/{service}/{key}/{name}", get(state_value))
 }
 
+/// Download a payload of a journal entry
+///
+/// The input is what the entry passes on, such as the argument of a call. The output is the result. For a command, it
+/// comes from the notification that completes it.
+#[utoipa::path(
+    get, path = "/api/v1/invocations/{invocation_id}/journal/{index}/{payload}",
+    operation_id = "get_journal_payload", tag = "payload",
+    params(
+        ("invocation_id" = String, Path),
+        ("index" = u32, Path, description = "Index in the journal."),
+        ("payload" = inline(PayloadName), Path),
+    ),
+    responses(
+        (
+            status = 200,
+            description = "The bytes. `content-disposition` and `x-content-type-options` keep browsers from interpreting them.",
+            content(("application/octet-stream")),
+        ),
+        BadRequest, NotFound, ServerError,
+    ),
+)]
 async fn journal_payload(
     State(context): State<Arc<Context>>,
     Path((id, index, payload)): Path<(String, u32, String)>,
@@ -41,18 +69,35 @@ async fn journal_payload(
     Ok(download(found.ok_or_else(missing)?))
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = StateSummary)]
 struct StateBody {
+    /// The version to send with a change of the state.
     version: String,
     entries: Vec<EntryBody>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = StateEntry)]
 struct EntryBody {
     name: String,
+    /// Size of the value in bytes.
     size: usize,
 }
 
+/// List the state of a key
+#[utoipa::path(
+    get, path = "/api/v1/state/{service}/{key}", operation_id = "get_state", tag = "payload",
+    params(("service" = String, Path), ("key" = String, Path)),
+    responses(
+        (
+            status = 200,
+            description = "The names and sizes of the values. An unknown key has no entries.",
+            body = StateBody,
+        ),
+        ServerError,
+    ),
+)]
 async fn state(
     State(context): State<Arc<Context>>,
     Path((service, key)): Path<(String, String)>,
@@ -68,6 +113,19 @@ async fn state(
     Ok(Json(body).into_response())
 }
 
+/// Download a value of a key's state
+#[utoipa::path(
+    get, path = "/api/v1/state/{service}/{key}/{name}", operation_id = "get_state_value", tag = "payload",
+    params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path)),
+    responses(
+        (
+            status = 200,
+            description = "The bytes. `content-disposition` and `x-content-type-options` keep browsers from interpreting them.",
+            content(("application/octet-stream")),
+        ),
+        NotFound, ServerError,
+    ),
+)]
 async fn state_value(
     State(context): State<Arc<Context>>,
     Path((service, key, name)): Path<(String, String, String)>,

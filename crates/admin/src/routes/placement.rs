@@ -7,16 +7,24 @@ use axum::extract::{Path, Query, State};
 use axum::routing::{get, post};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
+use crate::openapi::responses::{
+    BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServiceUnavailable,
+};
 use crate::ports::{NodeChange, NodeChangeRequest, Operator};
 
 const DRAIN: &str = "/api/v1/cluster/nodes/{node}/drain";
 const ACTIVATE: &str = "/api/v1/cluster/nodes/{node}/activate";
 const MOVE: &str = "/api/v1/cluster/partitions/{partition}/move";
 const PIN: &str = "/api/v1/cluster/partitions/{partition}/pin";
+
+#[derive(OpenApi)]
+#[openapi(paths(drain, activate, move_leader, pinned, pin, unpin))]
+pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
@@ -26,20 +34,38 @@ pub(crate) fn router() -> RouteTable {
         .route(PIN, get(pinned).put(pin).delete(unpin))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct ChangeQuery {
+    /// Only return the effects.
     #[serde(default)]
+    #[param(default = false)]
     dry_run: bool,
+    /// Accept fewer replicas than the write quorum. Never accepts data loss.
     #[serde(default)]
+    #[param(default = false)]
     force: bool,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = NodeChangeEffects)]
 struct EffectsBody {
     /// One sentence each.
     effects: Vec<String>,
 }
 
+/// Drain a node
+///
+/// Moves all replicas and leaders to other nodes, like `abidectl nodes drain`. Returns when the change is stored; the
+/// data moves afterwards.
+#[utoipa::path(
+    post, path = DRAIN, operation_id = "drain_node", tag = "placement",
+    params(("node" = String, Path, description = "Id or name, such as `N2` or `node2`."), ChangeQuery),
+    responses(
+        (status = 200, description = "The effects of the change, one sentence each.", body = EffectsBody),
+        BadRequest, NotFound, Conflict, NotImplemented, ServiceUnavailable,
+    ),
+)]
 async fn drain(
     State(context): State<Arc<Context>>,
     Path(node): Path<String>,
@@ -48,6 +74,15 @@ async fn drain(
     change(operator(&context, DRAIN)?, node, NodeChange::Drain, query).await
 }
 
+/// Use a drained node again
+#[utoipa::path(
+    post, path = ACTIVATE, operation_id = "activate_node", tag = "placement",
+    params(("node" = String, Path, description = "Id or name, such as `N2` or `node2`."), ChangeQuery),
+    responses(
+        (status = 200, description = "The effects of the change, one sentence each.", body = EffectsBody),
+        BadRequest, NotFound, Conflict, NotImplemented, ServiceUnavailable,
+    ),
+)]
 async fn activate(
     State(context): State<Arc<Context>>,
     Path(node): Path<String>,
@@ -73,8 +108,10 @@ async fn change(
     Ok(Json(EffectsBody { effects }))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = LeaderRequest)]
 struct LeaderBody {
+    /// Id or name of the node, such as `N2` or `node2`.
     to: String,
 }
 
@@ -92,6 +129,18 @@ impl LeaderBody {
     }
 }
 
+/// Move the leader of a partition
+///
+/// The node must have a replica that has caught up. Requests wait during the move.
+#[utoipa::path(
+    post, path = MOVE, operation_id = "move_partition_leader", tag = "placement",
+    params(("partition" = u32, Path)),
+    request_body = LeaderBody,
+    responses(
+        (status = 202, description = "The new leader is taking over."),
+        BadRequest, NotFound, Conflict, InvalidJson, NotImplemented, ServiceUnavailable,
+    ),
+)]
 async fn move_leader(
     State(context): State<Arc<Context>>,
     Path(partition): Path<u32>,
@@ -102,11 +151,27 @@ async fn move_leader(
     Ok(StatusCode::ACCEPTED)
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = PreferredLeader)]
 struct PinBody {
+    /// Id of the node, such as `N2`.
+    #[schema(required = true)]
     node: Option<String>,
 }
 
+/// Show the preferred leader of a partition
+#[utoipa::path(
+    get, path = PIN, operation_id = "get_preferred_leader", tag = "placement",
+    params(("partition" = u32, Path)),
+    responses(
+        (
+            status = 200,
+            description = "The node that leads the partition whenever it can, if there is one.",
+            body = PinBody,
+        ),
+        BadRequest, NotImplemented, ServiceUnavailable,
+    ),
+)]
 async fn pinned(
     State(context): State<Arc<Context>>,
     Path(partition): Path<u32>,
@@ -117,6 +182,18 @@ async fn pinned(
     }))
 }
 
+/// Prefer a node as the leader of a partition
+///
+/// The node must have a replica. It leads the partition whenever it can, regardless of its load.
+#[utoipa::path(
+    put, path = PIN, operation_id = "prefer_leader", tag = "placement",
+    params(("partition" = u32, Path)),
+    request_body = LeaderBody,
+    responses(
+        (status = 202, description = "The node takes over if it does not lead yet."),
+        BadRequest, NotFound, Conflict, InvalidJson, NotImplemented, ServiceUnavailable,
+    ),
+)]
 async fn pin(
     State(context): State<Arc<Context>>,
     Path(partition): Path<u32>,
@@ -127,6 +204,15 @@ async fn pin(
     Ok(StatusCode::ACCEPTED)
 }
 
+/// Allow all nodes to lead a partition
+#[utoipa::path(
+    delete, path = PIN, operation_id = "allow_other_leaders", tag = "placement",
+    params(("partition" = u32, Path)),
+    responses(
+        (status = 200, description = "Balancing can move the leader again."),
+        BadRequest, NotFound, Conflict, NotImplemented, ServiceUnavailable,
+    ),
+)]
 async fn unpin(
     State(context): State<Arc<Context>>,
     Path(partition): Path<u32>,

@@ -11,24 +11,58 @@ use axum::routing::post;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode, header};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::{OpenApi, ToSchema};
 
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
+use crate::openapi::responses::{BadRequest, InvalidJson, ServerError};
 use crate::ports::{SqlError, SqlFormat};
+
+#[derive(OpenApi)]
+#[openapi(paths(query))]
+pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default().route("/query", post(query))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = QueryRequest)]
 struct QueryBody {
+    /// The SQL statement.
     query: String,
 }
 
+/// The rows of a query as JSON.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "the query engine streams this document")]
+struct QueryResponse {
+    #[schema(value_type = Vec<Object>)]
+    rows: Vec<Value>,
+    /// Why the rows are incomplete. Only set if the query failed after its first rows.
+    #[schema(nullable = false)]
+    error: Option<String>,
+}
+
+/// Run a SQL query
+///
+/// With `accept: application/json` the response is JSON, otherwise an Arrow stream.
+#[utoipa::path(
+    post, path = "/query", operation_id = "query", tag = "introspection",
+    request_body = QueryBody,
+    responses(
+        (
+            status = 200,
+            description = "The rows.",
+            content((QueryResponse = "application/json"), ("application/vnd.apache.arrow.stream")),
+        ),
+        BadRequest, InvalidJson, ServerError,
+    ),
+)]
 async fn query(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
@@ -68,6 +102,11 @@ fn close_after_error(piece: Result<Bytes, SqlError>) -> Result<Bytes, Infallible
     }))
 }
 
+#[derive(Serialize)]
+struct FailureBody {
+    message: String,
+}
+
 /// The response to a failed query. Unlike other errors of the API, it has no `restate_code`.
 fn failure(error: &SqlError) -> Response {
     let status = match error {
@@ -77,7 +116,9 @@ fn failure(error: &SqlError) -> Response {
         SqlError::Overloaded(_) => StatusCode::TOO_MANY_REQUESTS,
         SqlError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
-    let body = Json(json!({ "message": error.to_string() }));
+    let body = Json(FailureBody {
+        message: error.to_string(),
+    });
     match error {
         SqlError::Overloaded(_) | SqlError::Unavailable(_) => {
             (status, [(header::RETRY_AFTER, "1")], body).into_response()

@@ -13,53 +13,77 @@ use abide_types::{InvocationId, Timestamp, duration};
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::Value;
+use utoipa::ToSchema;
 
 use super::bodies::time;
 
 const CATCH_UP_DEFAULT: Duration = Duration::from_hours(1);
 
 /// What a schedule runs, and when. Unknown fields are errors, so that an option that does not exist has no silent effect.
-#[derive(Deserialize, Serialize)]
+#[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = ScheduleRequest)]
 pub(super) struct DefinitionBody {
     service: String,
     handler: String,
+    /// The key of the object. For a workflow, the beginning of the keys; its default is the name of the schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key: Option<String>,
+    /// The input of the handler, as JSON.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     payload: Value,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, String>,
+    /// Cron expressions with five or six fields; the first of six is the second.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     cron: Vec<String>,
+    /// The time zone of the expressions, such as `Europe/Berlin`. The default is UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     time_zone: Option<String>,
+    /// The time between runs, instead of `cron`. Runs are aligned to the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     interval: Option<Span>,
+    /// Moves all runs of an interval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     offset: Option<Span>,
+    /// The first possible run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
     start: Option<Moment>,
+    /// The last possible run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
     end: Option<Moment>,
+    /// Delays each run by a random duration up to this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     jitter: Option<Span>,
     #[serde(default)]
+    #[schema(inline)]
     overlap: OverlapBody,
+    /// How late a run may start after an outage. At least `10s`.
     #[serde(default = "catch_up_default")]
+    #[schema(value_type = String, default = "1h")]
     catch_up_window: Span,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>, minimum = 1)]
     max_runs: Option<NonZeroU64>,
-    /// Only in requests. 0: the schedule must not exist.
-    #[serde(default, skip_serializing)]
+    /// Replace only this version. 0: only create.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(write_only)]
     pub(super) expected_version: Option<u64>,
-    /// Only in requests. Checks the definition without changing the schedule.
-    #[serde(default, skip_serializing)]
+    /// Check the schedule and return it without saving it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[schema(write_only, default = false)]
     pub(super) dry_run: bool,
 }
 
-#[derive(Clone, Copy, Default, Deserialize, Serialize)]
+/// What happens to a run that is due while the previous one has not ended.
+#[derive(Clone, Copy, Default, Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
+#[schema(default = "skip")]
 enum OverlapBody {
     #[default]
     Skip,
@@ -190,57 +214,99 @@ impl From<ScheduleDefinition> for DefinitionBody {
 }
 
 /// A schedule and its state.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = ScheduleResponse)]
 pub(super) struct ScheduleBody {
     name: String,
+    /// 0: not saved.
     version: u64,
     #[serde(flatten)]
+    #[schema(inline)]
     definition: DefinitionBody,
+    #[schema(format = DateTime)]
     created_at: String,
+    #[schema(format = DateTime)]
     modified_at: String,
     paused: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     note: String,
+    /// The number of started runs.
     runs: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, format = DateTime)]
     next_run_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     last_run: Option<RunBody>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     last_skipped: Option<RunBody>,
+    /// Past times that run at present.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     backfill: Option<BackfillBody>,
-    /// The latest runs and skipped times, the latest first. Not in lists.
+    /// The last 20 runs and skipped times, the latest first. Not in lists.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     history: Vec<RunBody>,
-    /// Why a run that is due cannot start.
+    /// Why a run that is due cannot start yet.
     #[serde(skip_serializing_if = "String::is_empty")]
     problem: String,
 }
 
 /// A run, or times that were skipped.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = ScheduleRun)]
 struct RunBody {
+    #[schema(format = DateTime)]
     scheduled_at: String,
-    status: &'static str,
+    #[schema(inline)]
+    status: RunStatus,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, format = DateTime)]
     started_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     invocation_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     failure: Option<String>,
+    /// Whether a backfill has started it.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     backfill: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<&'static str>,
+    #[schema(inline, nullable = false)]
+    reason: Option<SkipReasonBody>,
     /// The last of the skipped times.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, format = DateTime)]
     until: Option<String>,
 }
 
-#[derive(Serialize)]
+/// The state of a run.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum RunStatus {
+    Running,
+    Succeeded,
+    Failed,
+    Skipped,
+}
+
+/// Why times were skipped.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+enum SkipReasonBody {
+    Missed,
+    StillRunning,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = ScheduleBackfill)]
 struct BackfillBody {
+    #[schema(format = DateTime)]
     done_until: String,
+    #[schema(format = DateTime)]
     until: String,
 }
 
@@ -281,18 +347,18 @@ impl From<&ScheduleRun> for RunBody {
         Self {
             scheduled_at: shown(run.nominal),
             status: match (is_skipped, run.running, &run.failure) {
-                (true, _, _) => "skipped",
-                (false, true, _) => "running",
-                (false, false, None) => "succeeded",
-                (false, false, Some(_)) => "failed",
+                (true, _, _) => RunStatus::Skipped,
+                (false, true, _) => RunStatus::Running,
+                (false, false, None) => RunStatus::Succeeded,
+                (false, false, Some(_)) => RunStatus::Failed,
             },
             started_at: (!is_skipped).then(|| shown(run.started_at)),
             invocation_id: id.map(|id| id.to_string()),
             failure: (run.failure.as_ref()).map(|failure| failure.message.clone()),
             backfill: run.is_backfill.then_some(true),
             reason: is_skipped.then(|| match run.skip_reason() {
-                SkipReason::Missed => "missed",
-                SkipReason::StillRunning => "still-running",
+                SkipReason::Missed => SkipReasonBody::Missed,
+                SkipReason::StillRunning => SkipReasonBody::StillRunning,
             }),
             until: is_skipped.then(|| shown(run.skipped_until)),
         }
@@ -300,10 +366,14 @@ impl From<&ScheduleRun> for RunBody {
 }
 
 /// Past times to run.
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct BackfillRequest {
+    /// The first possible time.
+    #[schema(value_type = String, format = DateTime)]
     from: Moment,
+    /// The last possible time. The default is now.
+    #[schema(value_type = Option<String>, format = DateTime)]
     until: Option<Moment>,
 }
 

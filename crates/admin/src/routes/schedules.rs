@@ -1,6 +1,5 @@
 //! Schedules, which invoke handlers at given times. `schedule_bodies` has their JSON.
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -18,15 +17,19 @@ use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use utoipa::openapi::{ArrayBuilder, KnownFormat, ObjectBuilder, SchemaFormat, Type};
+use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::bodies::{listing, time};
+use super::bodies::time;
 use super::schedule_bodies::{BackfillRequest, DefinitionBody, ScheduleBody};
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::{AdminError, ScheduleError};
+use crate::openapi::responses::{
+    BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError,
+};
 
 /// Times of one response.
 const TIMES_DEFAULT: usize = 10;
@@ -37,6 +40,10 @@ const BACKFILL_MAX: usize = 1_000;
 const CATCH_UP_MIN_MS: u64 = 10_000;
 /// The prefix of headers that only the server sets for handlers.
 const RESERVED_PREFIX: &str = "x-restate-";
+
+#[derive(OpenApi)]
+#[openapi(paths(list, show, write, delete, pause, resume, trigger, backfill, times))]
+pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
@@ -91,17 +98,34 @@ fn is_visible(schedule: &Schedule, visible: &Visible) -> bool {
         })
 }
 
+#[derive(Serialize, ToSchema)]
+struct ListSchedulesResponse {
+    schedules: Vec<ScheduleBody>,
+}
+
+/// List all schedules
+#[utoipa::path(
+    get, path = "/schedules", operation_id = "list_schedules", tag = "schedule",
+    responses(
+        (
+            status = 200,
+            description = "The schedules, ordered by name, without their payloads.",
+            body = ListSchedulesResponse,
+        ),
+        ServerError,
+    ),
+)]
 async fn list(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
 ) -> Result<Response, AdminError> {
     let schedules = context.engine.schedules().await?;
-    let bodies = schedules
+    let schedules = schedules
         .into_iter()
         .filter(|schedule| is_visible(schedule, &visible))
         .map(|schedule| body(schedule).without_history())
         .collect();
-    Ok(Json(listing("schedules", bodies)).into_response())
+    Ok(Json(ListSchedulesResponse { schedules }).into_response())
 }
 
 impl Context {
@@ -145,6 +169,12 @@ impl Context {
     }
 }
 
+/// Get a schedule
+#[utoipa::path(
+    get, path = "/schedules/{name}", operation_id = "get_schedule", tag = "schedule",
+    params(("name" = String, Path, description = "Name of the schedule.")),
+    responses((status = 200, description = "The schedule.", body = ScheduleBody), NotFound, ServerError),
+)]
 async fn show(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
@@ -154,6 +184,18 @@ async fn show(
     Ok(Json(body(schedule)))
 }
 
+/// Create or replace a schedule
+///
+/// A replaced schedule keeps its number of runs and remains paused if it was.
+#[utoipa::path(
+    put, path = "/schedules/{name}", operation_id = "put_schedule", tag = "schedule",
+    params(("name" = String, Path, description = "Name of the schedule.")),
+    request_body = DefinitionBody,
+    responses(
+        (status = 200, description = "The schedule.", body = ScheduleBody),
+        BadRequest, NotFound, Conflict, InvalidJson, ServerError, NotImplemented,
+    ),
+)]
 async fn write(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -221,11 +263,22 @@ fn check(context: &Context, name: &str, definition: &ScheduleDefinition) -> Resu
     input.map_err(|error| error.to_string())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct DeleteQuery {
+    /// Delete only this version.
     expected_version: Option<u64>,
 }
 
+/// Delete a schedule
+#[utoipa::path(
+    delete, path = "/schedules/{name}", operation_id = "delete_schedule", tag = "schedule",
+    params(("name" = String, Path, description = "Name of the schedule."), DeleteQuery),
+    responses(
+        (status = 204, description = "Deleted. Its invocations continue."),
+        BadRequest, NotFound, Conflict, ServerError, NotImplemented,
+    ),
+)]
 async fn delete(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -236,13 +289,25 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = PauseScheduleRequest)]
 struct PauseBody {
+    /// The reason, for other operators.
     #[serde(default)]
     note: String,
 }
 
+/// Pause a schedule
+#[utoipa::path(
+    post, path = "/schedules/{name}/pause", operation_id = "pause_schedule", tag = "schedule",
+    params(("name" = String, Path, description = "Name of the schedule.")),
+    request_body = Option<PauseBody>,
+    responses(
+        (status = 200, description = "The schedule.", body = ScheduleBody),
+        BadRequest, NotFound, InvalidJson, ServerError, NotImplemented,
+    ),
+)]
 async fn pause(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -254,6 +319,17 @@ async fn pause(
     Ok(Json(body(context.schedule(&name).await?)))
 }
 
+/// Resume a schedule
+///
+/// Times that passed during the pause do not run.
+#[utoipa::path(
+    post, path = "/schedules/{name}/resume", operation_id = "resume_schedule", tag = "schedule",
+    params(("name" = String, Path, description = "Name of the schedule.")),
+    responses(
+        (status = 200, description = "The schedule.", body = ScheduleBody),
+        NotFound, ServerError, NotImplemented,
+    ),
+)]
 async fn resume(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -263,7 +339,22 @@ async fn resume(
     Ok(Json(body(context.schedule(&name).await?)))
 }
 
-/// Starts an additional run now. The schedule does not change.
+#[derive(Serialize, ToSchema)]
+struct TriggerScheduleResponse {
+    invocation_id: String,
+}
+
+/// Start an additional run now
+///
+/// Starts even if the schedule is paused or another run has not ended.
+#[utoipa::path(
+    post, path = "/schedules/{name}/trigger", operation_id = "trigger_schedule", tag = "schedule",
+    params(("name" = String, Path, description = "Name of the schedule.")),
+    responses(
+        (status = 202, description = "The run is durably accepted.", body = TriggerScheduleResponse),
+        BadRequest, NotFound, ServerError,
+    ),
+)]
 async fn trigger(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -298,11 +389,25 @@ async fn trigger(
         client: None,
     };
     context.engine.send(invocation).await?;
-    let body = Json(json!({"invocation_id": run.id.to_string()}));
+    let body = Json(TriggerScheduleResponse {
+        invocation_id: run.id.to_string(),
+    });
     Ok((StatusCode::ACCEPTED, body).into_response())
 }
 
-/// Runs past times that have not run.
+/// Run past times
+///
+/// The times of a range run one after the other, beside the regular runs. Times whose invocation is retained do not run
+/// again.
+#[utoipa::path(
+    post, path = "/schedules/{name}/backfill", operation_id = "backfill_schedule", tag = "schedule",
+    params(("name" = String, Path, description = "Name of the schedule.")),
+    request_body = BackfillRequest,
+    responses(
+        (status = 200, description = "The schedule.", body = ScheduleBody),
+        BadRequest, NotFound, InvalidJson, ServerError, NotImplemented,
+    ),
+)]
 async fn backfill(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -342,18 +447,46 @@ async fn backfill(
     Ok(Json(body(context.schedule(&name).await?)))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct TimesQuery {
+    /// The number of times, at most 100.
+    #[param(default = 10)]
     count: Option<usize>,
 }
 
+#[derive(Serialize, ToSchema)]
+struct ScheduleTimesResponse {
+    #[schema(schema_with = times_schema)]
+    times: Vec<String>,
+}
+
+fn times_schema() -> ArrayBuilder {
+    let format = SchemaFormat::KnownFormat(KnownFormat::DateTime);
+    ArrayBuilder::new().items(
+        ObjectBuilder::new()
+            .schema_type(Type::String)
+            .format(Some(format)),
+    )
+}
+
+/// List the next times of a schedule
+#[utoipa::path(
+    get, path = "/schedules/{name}/times", operation_id = "get_schedule_times", tag = "schedule",
+    params(("name" = String, Path, description = "Name of the schedule."), TimesQuery),
+    responses(
+        (status = 200, description = "The times, without jitter.", body = ScheduleTimesResponse),
+        BadRequest, NotFound, ServerError,
+    ),
+)]
 async fn times(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
     Path(name): Path<String>,
     Query(query): Query<TimesQuery>,
-) -> Result<Json<BTreeMap<&'static str, Vec<String>>>, AdminError> {
+) -> Result<Json<ScheduleTimesResponse>, AdminError> {
     let count = query.count.unwrap_or(TIMES_DEFAULT).min(TIMES_MAX);
     let schedule = context.readable_schedule(&name, &visible).await?;
-    Ok(Json([("times", upcoming(&schedule, now(), count))].into()))
+    let times = upcoming(&schedule, now(), count);
+    Ok(Json(ScheduleTimesResponse { times }))
 }

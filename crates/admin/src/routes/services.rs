@@ -13,15 +13,24 @@ use axum::routing::{get, post};
 use bytes::Bytes;
 use http::StatusCode;
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::{OpenApi, ToSchema};
 
-use super::bodies::{self, HandlerBody, Offer, listing};
+use super::bodies::{self, HandlerBody, Offer, ServiceBody};
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::document_change::SchemaChange;
 use crate::error::AdminError;
+use crate::openapi::parameters::SerdesDirection;
+use crate::openapi::responses::{
+    BadRequest, InternalServerError, InvalidJson, NotFound, ServerError,
+};
 use crate::openapi::service::service_document;
+
+#[derive(OpenApi)]
+#[openapi(paths(list, get_one, update, openapi, handlers, handler, serdes))]
+pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
@@ -37,6 +46,16 @@ pub(crate) fn router() -> RouteTable {
         )
 }
 
+#[derive(Serialize, ToSchema)]
+struct ListServicesResponse<'a> {
+    services: Vec<ServiceBody<'a>>,
+}
+
+/// List services
+#[utoipa::path(
+    get, path = "/services", operation_id = "list_services", tag = "service",
+    responses((status = 200, description = "The latest revision of every service.", body = ListServicesResponse)),
+)]
 async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Response {
     let schema = context.schema();
     let services = schema.services();
@@ -44,9 +63,15 @@ async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) 
     let services: Vec<_> = services
         .filter_map(|view| bodies::service(&schema, view))
         .collect();
-    Json(listing("services", services)).into_response()
+    Json(ListServicesResponse { services }).into_response()
 }
 
+/// Get a service
+#[utoipa::path(
+    get, path = "/services/{service}", operation_id = "get_service", tag = "service",
+    params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),
+    responses((status = 200, description = "The latest revision of the service.", body = ServiceBody), NotFound),
+)]
 async fn get_one(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -61,6 +86,20 @@ fn show(schema: &Schema, name: &str) -> Result<Response, AdminError> {
     Ok(Json(body).into_response())
 }
 
+#[derive(Serialize, ToSchema)]
+struct ListServiceHandlersResponse<'a> {
+    handlers: Vec<HandlerBody<'a>>,
+}
+
+/// List the handlers of a service
+#[utoipa::path(
+    get, path = "/services/{service}/handlers", operation_id = "list_service_handlers", tag = "service_handler",
+    params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),
+    responses(
+        (status = 200, description = "All handlers of the service.", body = ListServiceHandlersResponse),
+        NotFound,
+    ),
+)]
 async fn handlers(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -71,9 +110,18 @@ async fn handlers(
     let handlers: Vec<_> = handlers
         .map(|handler| HandlerBody::new(offer, handler))
         .collect();
-    Ok(Json(listing("handlers", handlers)).into_response())
+    Ok(Json(ListServiceHandlersResponse { handlers }).into_response())
 }
 
+/// Get a handler
+#[utoipa::path(
+    get, path = "/services/{service}/handlers/{handler}", operation_id = "get_service_handler", tag = "service_handler",
+    params(
+        ("service" = String, Path, description = "Name of the service.", example = "Greeter"),
+        ("handler" = String, Path, description = "Name of the handler.", example = "greet"),
+    ),
+    responses((status = 200, description = "The handler.", body = HandlerBody), NotFound),
+)]
 async fn handler(
     State(context): State<Arc<Context>>,
     Path((name, handler)): Path<(String, String)>,
@@ -90,6 +138,15 @@ async fn handler(
     }
 }
 
+/// Get the OpenAPI document of a service
+#[utoipa::path(
+    get, path = "/services/{service}/openapi", operation_id = "get_service_openapi", tag = "service",
+    params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),
+    responses(
+        (status = 200, description = "Describes the ingress routes of the public handlers.", body = Object),
+        NotFound,
+    ),
+)]
 async fn openapi(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
@@ -100,9 +157,29 @@ async fn openapi(
     Ok(Json(service_document(offer.service, ingress)).into_response())
 }
 
-/// Lets the endpoint decode or encode a payload with one of its serializers.
+/// Decode or encode a payload with a serializer of the endpoint
 ///
-/// The response has no content type, because only the caller knows it.
+/// Forwards the payload to the deployment of the latest revision, under the path
+/// `/serdes/{service}/{operation}/{serde}`.
+#[utoipa::path(
+    post, path = "/internal/services/{service}/serdes/{operation}/{serde}",
+    operation_id = "service_serdes", tag = "service",
+    params(
+        ("service" = String, Path, description = "Name of the service.", example = "Greeter"),
+        ("operation" = inline(SerdesDirection), Path, description = "Direction of the conversion."),
+        ("serde" = String, Path, description = "Name of the serializer. Those of a handler are `<handler>/input` and `<handler>/output`; the slash may be sent as it is.", example = "greet/input"),
+    ),
+    request_body(content(("application/octet-stream"), ("application/json"))),
+    responses(
+        (
+            status = 200,
+            description = "The response of the endpoint.",
+            content(("application/json"), ("application/octet-stream")),
+        ),
+        (status = 404, description = "Unknown service, with an error description; or unknown operation, without one."),
+        BadRequest, InternalServerError,
+    ),
+)]
 async fn serdes(
     State(context): State<Arc<Context>>,
     Path((service, operation, serde)): Path<(String, String, String)>,
@@ -125,6 +202,7 @@ async fn serdes(
         body,
     };
     let answer = context.engine.serdes(request).await?;
+    // The response has no content type, because only the caller knows it.
     Ok(axum::body::Body::from(answer).into_response())
 }
 
@@ -140,17 +218,30 @@ impl<'de> Deserialize<'de> for HumanDuration {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
+#[schema(as = ModifyServiceRequest)]
 struct UpdateBody {
+    /// Whether clients can call the service through the ingress.
     public: Option<bool>,
+    /// Retention of the result of an idempotent call. Such as `10s`, `2 days` or ISO 8601.
+    #[schema(value_type = Option<String>)]
     idempotency_retention: Option<HumanDuration>,
+    /// Retention of the result of a workflow. Such as `10s`, `2 days` or ISO 8601.
+    #[schema(value_type = Option<String>)]
     workflow_completion_retention: Option<HumanDuration>,
+    /// Retention of journals. Such as `10s`, `2 days` or ISO 8601.
+    #[schema(value_type = Option<String>)]
     journal_retention: Option<HumanDuration>,
+    /// Idle time after which the handler is asked to suspend. Such as `10s`, `2 days` or ISO 8601.
+    #[schema(value_type = Option<String>)]
     inactivity_timeout: Option<HumanDuration>,
+    /// Further idle time after which the attempt is aborted. Such as `10s`, `2 days` or ISO 8601.
+    #[schema(value_type = Option<String>)]
     abort_timeout: Option<HumanDuration>,
-    /// Zero removes the limit.
+    /// Time after the last use at which the state of an object is deleted, such as `30 days`. `0s`: never.
+    #[schema(value_type = Option<String>)]
     state_retention: Option<HumanDuration>,
-    /// Zero removes the limit.
+    /// Maximum size of an object's state in bytes. `0`: unlimited.
     state_size_limit: Option<u64>,
 }
 
@@ -173,6 +264,18 @@ impl From<UpdateBody> for ServiceChanges {
     }
 }
 
+/// Change settings of a service
+///
+/// The changes apply until the service is registered again.
+#[utoipa::path(
+    patch, path = "/services/{service}", operation_id = "modify_service", tag = "service",
+    params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),
+    request_body = UpdateBody,
+    responses(
+        (status = 200, description = "The changed service.", body = ServiceBody),
+        BadRequest, NotFound, InvalidJson, ServerError,
+    ),
+)]
 async fn update(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,

@@ -10,6 +10,7 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::routing::get;
 use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::bodies::time;
 use super::invocations::parse_status;
@@ -17,68 +18,119 @@ use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
+use crate::openapi::parameters::StatusName;
+use crate::openapi::responses::{BadRequest, ServerError};
 
 /// Invocations of one page.
 const LIMIT_DEFAULT: usize = 50;
 const LIMIT_MAX: usize = 200;
 
+#[derive(OpenApi)]
+#[openapi(paths(summary))]
+pub(super) struct Api;
+
 pub(crate) fn router() -> RouteTable {
     RouteTable::default().route("/api/v1/invocations/summary", get(summary))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 struct SummaryQuery {
+    /// Only invocations of this service.
     service: Option<String>,
+    /// Only list invocations with this status. Counts include all.
+    #[param(value_type = Option<StatusName>, inline)]
     status: Option<String>,
-    /// `next` of the last response.
+    /// `next` of the last response, to list the following invocations.
     before: Option<String>,
+    /// Maximum number of listed invocations.
+    #[param(maximum = 200, default = 50)]
     limit: Option<usize>,
+    /// Which invocations come first.
     #[serde(default)]
+    #[param(inline)]
     order: Order,
 }
 
 /// Which invocations come first.
-#[derive(Deserialize, Default, PartialEq, Eq)]
+#[derive(Deserialize, Default, PartialEq, Eq, ToSchema)]
 #[serde(rename_all = "lowercase")]
+#[schema(default = "newest")]
 enum Order {
     #[default]
     Newest,
     Oldest,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = InvocationSummary)]
 struct SummaryBody {
     counts: Vec<CountBody>,
+    /// The newest first.
     latest: Vec<LatestBody>,
+    /// False while leaders are still counting after a failover, or if a partition has no leader.
     complete: bool,
+    /// The parameter `before` of the next page; null if there is none.
+    #[schema(required = true)]
     next: Option<String>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = InvocationCount)]
 struct CountBody {
     service: String,
     status: &'static str,
+    #[schema(minimum = 1)]
     count: u64,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = SummarizedInvocation)]
 struct LatestBody {
     id: String,
     target: String,
     service: String,
+    #[schema(required = true)]
     key: Option<String>,
     handler: String,
     status: &'static str,
+    #[schema(format = DateTime)]
     created_at: String,
+    #[schema(format = DateTime)]
     modified_at: String,
+    #[schema(required = true)]
     deployment: Option<String>,
     retry_count: u32,
+    #[schema(required = true, format = DateTime)]
     next_retry_at: Option<String>,
+    #[schema(required = true)]
     last_failure: Option<String>,
-    completion_result: Option<&'static str>,
+    #[schema(inline, required = true)]
+    completion_result: Option<CompletionResult>,
+    #[schema(required = true)]
     completion_failure: Option<String>,
 }
 
+/// How an invocation ended.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum CompletionResult {
+    Success,
+    Failure,
+}
+
+/// Count invocations and list the latest
+///
+/// Answers from the memory of the leaders, however many invocations there are. Invocations that wait for a free slot
+/// are counted as running.
+#[utoipa::path(
+    get, path = "/api/v1/invocations/summary", operation_id = "summarize_invocations", tag = "invocation",
+    params(SummaryQuery),
+    responses(
+        (status = 200, description = "The counts and the latest invocations.", body = SummaryBody),
+        BadRequest, ServerError,
+    ),
+)]
 async fn summary(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
@@ -159,8 +211,10 @@ async fn summarize_visible(
 impl From<InvocationInfo> for LatestBody {
     fn from(info: InvocationInfo) -> Self {
         let (completion_result, completion_failure) = match info.outcome {
-            Some(Outcome::Value(_)) => (Some("success"), None),
-            Some(Outcome::Failure(failure)) => (Some("failure"), Some(failure.to_string())),
+            Some(Outcome::Value(_)) => (Some(CompletionResult::Success), None),
+            Some(Outcome::Failure(failure)) => {
+                (Some(CompletionResult::Failure), Some(failure.to_string()))
+            }
             None => (None, None),
         };
         Self {

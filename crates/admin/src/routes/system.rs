@@ -1,4 +1,4 @@
-//! The server itself: version, health, metrics and the OpenAPI document.
+//! The server itself: version, health and metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,61 +9,91 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::{StatusCode, header};
 use serde::Serialize;
+use utoipa::{OpenApi, ToSchema};
 
 use super::table::RouteTable;
 use crate::context::Context;
-use crate::openapi::document::{self, INTERFACE_VERSION};
 
-/// Experimental features that tools look for. All of them are off.
-const DISABLED_FEATURES: [&str; 11] = [
-    "gcp_workload_identity_federation",
-    "inconsistent_state_mutation_cleanup",
-    "invocation_source_ingestion",
-    "kafka_scope",
-    "preflight_invocation_termination_retention",
-    "preflight_signal_recording",
-    "schema_bilrost_encoding",
-    "scoped_promise_table_migration",
-    "scoped_state_table_migration",
-    "vqueue_obsolete_cleanup",
-    "vqueues_async_refill",
+/// Experimental features that tools look for, and whether they are on. A key that was released stays.
+const FEATURES: [(&str, bool); 17] = [
+    ("gcp_workload_identity_federation", false),
+    ("inconsistent_state_mutation_cleanup", false),
+    ("invocation_source_ingestion", false),
+    ("invoker_yield", false),
+    ("kafka_scope", false),
+    ("preflight_invocation_termination_retention", false),
+    ("preflight_signal_recording", false),
+    ("protocol_v7", true),
+    ("schema_bilrost_encoding", false),
+    ("scoped_promise_table_migration", false),
+    ("scoped_state_table_migration", false),
+    ("scoped_virtual_objects", false),
+    ("unique_random_seeds", false),
+    ("vqueue_obsolete_cleanup", false),
+    ("vqueues", false),
+    ("vqueues_async_refill", false),
+    ("vqueues_migration_skip_completed", false),
 ];
+
+#[derive(OpenApi)]
+#[openapi(paths(version, health, metrics))]
+pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
         .route("/version", get(version))
-        .route("/health", get(|| async { StatusCode::OK }))
+        .route("/health", get(health))
         .route("/metrics", get(metrics))
-        .route("/openapi", get(openapi))
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = VersionInformation)]
 struct VersionBody<'a> {
+    /// Semantic version of the interface. Clients select the form of their requests by it.
     version: &'static str,
+    /// Lowest supported version prefix.
     min_admin_api_version: u8,
+    /// Highest supported version prefix.
     max_admin_api_version: u8,
+    /// URL of the ingress for clients.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     ingress_endpoint: Option<&'a str>,
+    /// Experimental features and whether they are enabled.
     features: BTreeMap<&'static str, bool>,
 }
 
+/// Get version information
+#[utoipa::path(
+    get, path = "/version", operation_id = "version", tag = "version",
+    responses((status = 200, description = "Version of the interface.", body = VersionBody)),
+)]
 async fn version(State(context): State<Arc<Context>>) -> Response {
     let body = VersionBody {
-        version: INTERFACE_VERSION,
+        version: abide_types::INTERFACE_VERSION,
         min_admin_api_version: 2,
         max_admin_api_version: 5,
         ingress_endpoint: context.options.ingress_endpoint.as_deref(),
-        features: DISABLED_FEATURES.map(|name| (name, false)).into(),
+        features: FEATURES.into(),
     };
     Json(body).into_response()
 }
 
+/// Check this node
+#[utoipa::path(
+    get, path = "/health", operation_id = "health", tag = "health",
+    responses((status = 200, description = "The node is healthy.")),
+)]
+async fn health() -> StatusCode {
+    StatusCode::OK
+}
+
+/// Get the metrics of this node
+#[utoipa::path(
+    get, path = "/metrics", operation_id = "metrics", tag = "metrics",
+    responses((status = 200, description = "Metrics as Prometheus text.", content((String = "text/plain")))),
+)]
 async fn metrics(State(context): State<Arc<Context>>) -> Response {
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
     (content_type, (context.metrics)()).into_response()
-}
-
-async fn openapi() -> Response {
-    let content_type = [(header::CONTENT_TYPE, "application/json")];
-    (content_type, document::encoded()).into_response()
 }

@@ -62,7 +62,7 @@ async fn rows_are_compressed_up_to_their_end() {
 async fn every_route_serves_clients_that_accept_gzip() {
     let api = api();
     api.register(json!({"uri": "http://endpoint:9080"})).await;
-    let document = crate::openapi::document::document();
+    let document = crate::routes::openapi::document();
     for (path, item) in document["paths"].as_object().unwrap() {
         let path = path
             .replace("{service}", "greeter")
