@@ -43,6 +43,8 @@ impl Peer {
         );
         let file = folder.path().join("peer.toml");
         fs::write(&file, config).expect("write the configuration");
+        // The peer runs in another folder.
+        let program = program.canonicalize().expect("find the peer's program");
         let mut command = Command::new(program);
         command
             .args(["--no-logo", "--config-file"])

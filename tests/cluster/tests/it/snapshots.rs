@@ -57,15 +57,15 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
     let place = TempDir::new().unwrap();
     let uri = drill::serve(Ledger::default()).await.unwrap();
     let options = Options {
+        partitions: Some(1),
         config: format!(
-            "default-num-partitions = 1\n\
-             worker.snapshots.destination = \"{}\"\n\
+            "worker.snapshots.destination = \"{}\"\n\
              worker.snapshots.num-retained = 2\n\
              worker.storage.flush-interval = \"1s\"\n\
              worker.trim-check-interval = \"200ms\"",
             url(place.path())
         ),
-        ..Options::default()
+        ..Options::small()
     };
     let mut cluster = Cluster::start(3, options).await;
     cluster.register(&uri).await;
@@ -144,9 +144,9 @@ async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted(
     let place = TempDir::new().unwrap();
     let uri = drill::serve(Ledger::default()).await.unwrap();
     let options = Options {
+        partitions: Some(1),
         config: format!(
-            "default-num-partitions = 1\n\
-             worker.snapshots.destination = \"{}\"\n\
+            "worker.snapshots.destination = \"{}\"\n\
              worker.snapshots.snapshot-interval-num-records = 40\n\
              worker.storage.flush-interval = \"1s\"\n\
              worker.trim-delay-interval = \"0s\"\n\
@@ -154,7 +154,7 @@ async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted(
              worker.trim-check-interval = \"100ms\"",
             url(place.path())
         ),
-        ..Options::default()
+        ..Options::small()
     };
     let mut cluster = Cluster::start(1, options).await;
     cluster.register(&uri).await;
@@ -317,12 +317,13 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     let accounts = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(HttpServer::new(Endpoint::builder().bind(Account).build()).serve(listener));
 
-    let config = "default-num-partitions = 6\nworker.trim-check-interval = \"200ms\"".to_owned();
+    let config = "worker.trim-check-interval = \"200ms\"".to_owned();
     let mut old = Cluster::start(
         3,
         Options {
             config: config.clone(),
-            ..Options::default()
+            partitions: Some(6),
+            ..Options::small()
         },
     )
     .await;
@@ -381,8 +382,9 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
 
     let options = Options {
         config,
+        partitions: Some(6),
         unprovisioned: true,
-        ..Options::default()
+        ..Options::small()
     };
     let mut new = Cluster::start(3, options).await;
     let deadline = Instant::now() + WITHIN;
