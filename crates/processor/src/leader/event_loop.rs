@@ -343,7 +343,10 @@ impl<'a> Leader<'a> {
                     state.proposals.propose(command, Callback::None);
                 }
             }
-            Deadline::StatusIndex => state.index.step(state.store, now)?,
+            Deadline::StatusIndex => {
+                state.index.step(state.store, now)?;
+                state.index.answer_waiting(&state.attempts, now);
+            }
             Deadline::Retention => self.maintenance.purge(now, state)?,
             Deadline::StateExpiry => self.maintenance.expire_state(now, state)?,
             Deadline::Backup => self.maintenance.update_hold(now, state),

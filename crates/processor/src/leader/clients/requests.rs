@@ -71,10 +71,10 @@ pub(crate) fn on_request(
             return Ok(());
         }
         Request::Summarize(filter) => {
-            let summary = (state.index).summarize(&filter, &state.attempts, abide_clock::now());
-            // It can have begun to count again.
+            let now = abide_clock::now();
+            state.index.ask(filter, responder, &state.attempts, now);
+            // It can count earlier now, or have begun to count again.
             state.deadlines.touch(Deadline::StatusIndex);
-            responder.answer(Response::Summary(summary));
             return Ok(());
         }
         query @ (Request::Attach(_) | Request::Output(_) | Request::Get(_)) => {

@@ -1,7 +1,7 @@
 //! Counts the invocations of the partition by service and status, and remembers the latest and the oldest of each.
 //!
 //! Every change of a status updates the counts. A new leader counts the invocations that it finds by a walk over all
-//! rows, some at a time. Start at [`StatusIndex::change`] and [`StatusIndex::summarize`].
+//! rows, some at a time. Start at [`StatusIndex::change`] and [`StatusIndex::ask`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
+use abide_partition_client::Responder;
 use abide_partition_client::api::InvocationStatus;
+use abide_partition_client::protocol::Response;
 use abide_partition_client::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status};
@@ -31,6 +33,10 @@ const BYTES_A_STEP: usize = 1 << 20;
 const STEP_AFTER: Duration = Duration::from_millis(20);
 /// A new leader has more urgent work at first.
 const FIRST_STEP_AFTER: Duration = Duration::from_secs(1);
+/// How long a request waits for the first walk. Shorter than the time after which the client leaves the partition out.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+/// Requests that wait for the first walk. Any more get an incomplete summary at once.
+const WAITING_MAX: usize = 256;
 /// Invocations that are counted as backing off. Any more are counted as running.
 const FAILING_MAX: usize = 5000;
 /// A walk that only refreshes the latest invocations starts no earlier after the last one.
@@ -43,6 +49,15 @@ pub(crate) struct StatusIndex {
     walk: Option<Walk>,
     /// When the walk continues, or when the next one may start.
     next_step: Instant,
+    /// Invariant: empty unless the first walk is in progress, whose steps answer them.
+    waiting: Vec<Waiting>,
+}
+
+/// A request that waits for the first walk.
+struct Waiting {
+    filter: SummaryFilter,
+    responder: Responder,
+    until: Instant,
 }
 
 /// A walk over all rows.
@@ -59,6 +74,7 @@ impl StatusIndex {
             counted: None,
             walk: Some(Walk::new()),
             next_step: now + FIRST_STEP_AFTER,
+            waiting: Vec::new(),
         }
     }
 
@@ -100,8 +116,39 @@ impl StatusIndex {
         Ok(())
     }
 
+    /// Answers with a summary when all invocations are counted, or with an incomplete one after [`WAIT_MAX`].
+    pub(crate) fn ask(
+        &mut self,
+        filter: SummaryFilter,
+        responder: Responder,
+        attempts: &Attempts,
+        now: Instant,
+    ) {
+        if self.counted.is_some() || self.waiting.len() == WAITING_MAX {
+            return responder.answer(Response::Summary(self.summarize(&filter, attempts, now)));
+        }
+        self.next_step = self.next_step.min(now + STEP_AFTER);
+        self.waiting.push(Waiting {
+            filter,
+            responder,
+            until: now + WAIT_MAX,
+        });
+    }
+
+    /// Answers the requests whose wait has ended. Call it after each step.
+    pub(crate) fn answer_waiting(&mut self, attempts: &Attempts, now: Instant) {
+        for request in std::mem::take(&mut self.waiting) {
+            if self.counted.is_some() || request.until <= now {
+                let summary = self.summarize(&request.filter, attempts, now);
+                request.responder.answer(Response::Summary(summary));
+            } else {
+                self.waiting.push(request);
+            }
+        }
+    }
+
     /// Returns the counts and the latest invocations.
-    pub(crate) fn summarize(
+    fn summarize(
         &mut self,
         filter: &SummaryFilter,
         attempts: &Attempts,

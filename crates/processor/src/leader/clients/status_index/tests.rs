@@ -48,7 +48,30 @@ impl World {
         };
         self.now = next;
         self.index.step(&self.rows, next).unwrap();
+        self.index.answer_waiting(&Attempts::new(next), next);
         self.index.next_step().is_some()
+    }
+
+    /// Asks as a client does, and lets time pass until the answer arrives. Returns it with the time that it took.
+    fn ask(&mut self) -> (PartitionSummary, Duration) {
+        let (sender, mut answer) = tokio::sync::oneshot::channel();
+        let (filter, asked) = (SummaryFilter::default(), self.now);
+        self.index.ask(
+            filter,
+            Responder::Local(sender),
+            &Attempts::new(asked),
+            asked,
+        );
+        loop {
+            if let Ok(Response::Summary(summary)) = answer.try_recv() {
+                return (summary, self.now - asked);
+            }
+            assert!(
+                self.index.next_step().is_some(),
+                "the request is never answered"
+            );
+            self.step();
+        }
     }
 
     fn summarize(&mut self, filter: &SummaryFilter) -> PartitionSummary {
@@ -198,4 +221,29 @@ fn a_step_ends_after_a_large_row() {
     assert_eq!(world.counts(), [(Paused, 1)]);
     assert!(!world.step());
     assert_eq!(world.counts(), [(Paused, 2)]);
+}
+
+#[test]
+fn a_request_to_a_new_leader_waits_until_all_invocations_are_counted() {
+    let mut world = World::new();
+    let rows = ROWS_A_STEP as u64 + 1;
+    (1..=rows).for_each(|number| world.set(number, Status::Completed));
+    let (summary, took) = world.ask();
+    assert_eq!((summary.complete, summary.counts[0].count), (true, rows));
+    assert_eq!(took, 2 * STEP_AFTER);
+    assert_eq!(world.ask(), (summary, Duration::ZERO));
+}
+
+#[test]
+fn a_request_gets_an_incomplete_summary_at_its_deadline() {
+    let mut world = World::new();
+    let steps = WAIT_MAX.div_duration_f64(STEP_AFTER).round() as u64;
+    let counted = steps * ROWS_A_STEP as u64;
+    (0..=counted).for_each(|number| world.set(number, Status::Completed));
+    let (summary, took) = world.ask();
+    assert_eq!(
+        (summary.complete, summary.counts[0].count),
+        (false, counted)
+    );
+    assert_eq!(took, WAIT_MAX);
 }
