@@ -7,6 +7,7 @@ use std::time::Duration;
 use abide_rpc::proto::metadata as pb;
 use abide_supervisor::guard;
 use abide_types::{Generation, NodeId};
+use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 
@@ -80,7 +81,14 @@ impl Core {
     }
 
     /// Starts raft with the identity of this directory. Does nothing if it is running.
-    pub(crate) async fn start_raft(self: &Arc<Self>) -> Result<(), StartError> {
+    ///
+    /// The future is boxed here, because each crate that awaited it would otherwise compile all of openraft again.
+    #[inline(never)]
+    pub(crate) fn start_raft(self: &Arc<Self>) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(self.create_raft())
+    }
+
+    async fn create_raft(self: &Arc<Self>) -> Result<(), StartError> {
         let identity = self.identity();
         if self.raft().is_some() || identity.node == 0 {
             return Ok(());
