@@ -133,8 +133,9 @@ pub(crate) fn answer(state: &mut LeaderState<'_>, ask: wire::AskForStarts) {
     let wait = keeper.former_starts(now);
     let report_again = match ask.keeper == epoch {
         true => (book.version() < ask.rules).then_some(RULES_WITHIN),
-        // The first report that is sent after this answer counts.
-        false => Some(wait),
+        // The first report that is sent after this answer counts. Rounded up: the last fraction of a millisecond would
+        // otherwise pass with reports and answers.
+        false => Some(wait + Duration::from_nanos(999_999)),
     };
     let answer = wire::GrantStarts {
         to: ask.from,
