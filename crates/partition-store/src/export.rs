@@ -106,7 +106,7 @@ impl PartitionStore {
         let export = move || {
             let written = shared
                 .write_frozen()
-                .and_then(|()| shared.begin_flush(true));
+                .and_then(|()| shared.write_files(true));
             let exported = match &written {
                 Ok(()) => export(&shared, partition, &dir, applied),
                 Err(source) => Err(ExportError::Store(
@@ -118,7 +118,7 @@ impl PartitionStore {
             done(exported);
             written
         };
-        if self.shared.stores.options().is_simulated {
+        if self.shared.stores.options().simulation.is_some() {
             self.writer = Some(Writer::Finished(export()));
             return Ok(applied);
         }

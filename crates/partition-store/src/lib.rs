@@ -26,4 +26,4 @@ pub use error::{OpenError, is_corruption, needs_reopening};
 pub use export::{Export, ExportError, Exported};
 pub use partition::PartitionStore;
 pub use reader::{PartitionReader, Stretch, View};
-pub use stores::{PartitionStores, StoreOptions};
+pub use stores::{PartitionStores, Simulation, StoreOptions};

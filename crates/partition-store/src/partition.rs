@@ -432,7 +432,7 @@ impl PartitionStore {
     fn start_writer(&mut self) {
         let shared = Arc::clone(&self.shared);
         let flush_after = shared.stores.options().flush_after_bytes;
-        let is_simulated = shared.stores.options().is_simulated;
+        let is_simulated = shared.stores.options().simulation.is_some();
         let write = move || {
             shared.write_frozen()?;
             if flush_after <= shared.unflushed_bytes.load(Ordering::Relaxed) {

@@ -11,7 +11,7 @@ use rocksdb::{BoundColumnFamily, FlushOptions, ReadOptions, ReadTier, WriteBatch
 use crate::error::OpenError;
 use crate::layout::{APPLIED_KEY, FORMAT, decode_applied, encode_applied};
 use crate::overlay::{Overlay, Tables};
-use crate::stores::{PartitionStores, family_name, open_error};
+use crate::stores::{PartitionStores, Simulation, family_name, open_error};
 
 /// The state that the owner, its writer thread and its readers share.
 pub(crate) struct Shared {
@@ -151,7 +151,16 @@ impl Shared {
             .map_err(|source| self.error("flush rows", source))
     }
 
+    /// Makes the spilled rows durable.
     pub fn begin_flush(&self, wait: bool) -> Result<(), rocksdb::Error> {
+        if self.spills_are_durable() {
+            return Ok(());
+        }
+        self.write_files(wait)
+    }
+
+    /// Writes the spilled rows to files.
+    pub fn write_files(&self, wait: bool) -> Result<(), rocksdb::Error> {
         let Some(family) = self.family() else {
             return Ok(());
         };
@@ -168,7 +177,9 @@ impl Shared {
             return Ok(Lsn::ZERO);
         };
         let mut options = ReadOptions::default();
-        options.set_read_tier(ReadTier::Persisted);
+        if !self.spills_are_durable() {
+            options.set_read_tier(ReadTier::Persisted);
+        }
         let value = self
             .stores
             .db()
@@ -176,6 +187,10 @@ impl Shared {
         // The format was checked when the store was opened.
         let durable = value.and_then(|value| decode_applied(&value).ok());
         Ok(durable.map(|(applied, _)| applied).unwrap_or_default())
+    }
+
+    fn spills_are_durable(&self) -> bool {
+        self.stores.options().simulation == Some(Simulation::Spills)
     }
 }
 

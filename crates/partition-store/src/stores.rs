@@ -29,9 +29,18 @@ pub struct StoreOptions {
     pub flush_after_bytes: usize,
     /// The maximum time between flushes, so that the log of an idle partition can be trimmed.
     pub flush_interval: Duration,
-    /// Whether everything happens on the threads that call the stores, and closing them loses what a
-    /// crash would lose. For simulations.
-    pub is_simulated: bool,
+    /// Set in simulations, where everything happens on the threads that call the stores.
+    pub simulation: Option<Simulation>,
+}
+
+/// What survives a simulated crash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Simulation {
+    /// The files, as in a server. Closing the stores loses the rest.
+    Files,
+    /// Everything that was spilled. The stores stay open during the crash, which saves most of the
+    /// time that a restart takes.
+    Spills,
 }
 
 impl Default for StoreOptions {
@@ -41,7 +50,7 @@ impl Default for StoreOptions {
             spill_after_bytes: 4 << 20,
             flush_after_bytes: 16 << 20,
             flush_interval: Duration::from_secs(60),
-            is_simulated: false,
+            simulation: None,
         }
     }
 }
@@ -75,7 +84,7 @@ impl PartitionStores {
         }
         let budget = Budget::of(options.memory_bytes);
         let mut settings = Settings::new(budget, options.flush_after_bytes);
-        if options.is_simulated {
+        if options.simulation.is_some() {
             settings.lose_memory_on_close();
         }
         let families = if dir.join("CURRENT").exists() {

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use abide_schema::HttpVersion;
 use bytes::Bytes;
@@ -91,7 +92,12 @@ pub(crate) async fn handshake<T>(
 where
     T: AsyncRead + AsyncWrite + Unpin,
 {
-    h2::client::Builder::new()
+    let mut builder = h2::client::Builder::new();
+    if abide_clock::simulated::is_active() {
+        // The library measures this time with the real clock, which must not influence a simulation.
+        builder.reset_stream_duration(Duration::from_secs(86_400));
+    }
+    builder
         .enable_push(false)
         .initial_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)

@@ -158,6 +158,10 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, Response> {
     // The semaphore is never closed.
     let _permit = pages.clone().acquire_owned().await;
+    // A simulation has one thread, so that it can be repeated.
+    if abide_clock::simulated::is_active() {
+        return read();
+    }
     let read = tokio::task::spawn_blocking(read).await;
     read.unwrap_or_else(|error| Err(Response::Unreadable(error.to_string())))
 }
