@@ -8,9 +8,10 @@
 //! - [`network::Network`] and [`disk::Disk`] have the properties of the real ones, and faults.
 //! - [`log`] simulates the replicated log, [`control`] the metadata plane with its controllers, and
 //!   [`partitions`] whole nodes that serve clients.
-//! - [`runner`] runs many seeds.
+//! - [`runner`] runs many seeds, and [`coverage`] counts what they reach.
 
 pub mod control;
+pub mod coverage;
 mod database;
 pub mod disk;
 pub mod log;

@@ -4,12 +4,20 @@ use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::thread::available_parallelism;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use abide_simulation::runner::{Failure, Scenario, run_all};
+use abide_clock::probe::Probe;
+use abide_simulation::coverage::Coverage;
+use abide_simulation::runner::{Failure, Scenario, Summary, default_threads, run_all};
 use abide_simulation::trace;
 use clap::Parser;
+
+/// The percentage of a search's time that each scenario gets.
+const SHARES: [(Scenario, u32); 3] = [
+    (Scenario::Partitions, 80),
+    (Scenario::Log, 15),
+    (Scenario::Control, 5),
+];
 
 /// Simulate clusters under random faults.
 ///
@@ -19,7 +27,7 @@ use clap::Parser;
 #[command(name = "sim")]
 struct Arguments {
     /// The part of the system to simulate.
-    #[arg(long, value_enum, default_value = "log")]
+    #[arg(long, value_enum, default_value = "partitions")]
     scenario: Scenario,
     /// Run one seed and print its trace.
     #[arg(long)]
@@ -30,6 +38,13 @@ struct Arguments {
     /// The first seed.
     #[arg(long, default_value_t = 0, conflicts_with = "seed")]
     from: u64,
+    /// Run new seeds of all scenarios for some minutes, and fail if they miss a rare path [default: 30].
+    #[arg(long, value_name = "MINUTES", num_args = 0..=1, default_missing_value = "30")]
+    #[arg(conflicts_with_all = ["scenario", "seed", "seeds", "from"])]
+    search: Option<u64>,
+    /// Print how often the seeds have reached each rare path.
+    #[arg(long, conflicts_with = "seed")]
+    paths: bool,
     /// Number of threads [default: one per core].
     #[arg(long)]
     threads: Option<usize>,
@@ -46,10 +61,18 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match arguments.seed {
-        Some(seed) => replay(&arguments, seed),
-        None => run_many(&arguments),
+    if let Some(seed) = arguments.seed {
+        return replay(&arguments, seed);
     }
+    if let Some(minutes) = arguments.search {
+        return search(&arguments, minutes);
+    }
+    let seeds = arguments.from..arguments.from.saturating_add(arguments.seeds);
+    let summary = run_many(&arguments, arguments.scenario, arguments.from, seeds);
+    if arguments.paths {
+        print_paths(&summary.coverage);
+    }
+    exit_code(summary.failures == 0)
 }
 
 fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
@@ -74,27 +97,67 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
     }
 }
 
-fn run_many(arguments: &Arguments) -> ExitCode {
+/// Runs seeds that no earlier search has run, and fails if they do not reach all rare paths.
+fn search(arguments: &Arguments, minutes: u64) -> ExitCode {
+    // Small enough to be typed, and far from the seeds of the tests.
+    let from = rand::random_range(1_000_000..1_000_000_000_000);
+    let (mut failures, mut coverage) = (0, Coverage::default());
+    for (scenario, percent) in SHARES {
+        let end = Instant::now() + Duration::from_secs(60 * minutes) * percent / 100;
+        let seeds = (from..).take_while(|_| Instant::now() < end);
+        let summary = run_many(arguments, scenario, from, seeds);
+        failures += summary.failures;
+        coverage.add(summary.coverage);
+    }
+    print_paths(&coverage);
+    let missed = coverage.missed();
+    if !missed.is_empty() {
+        eprintln!("error: no seed has reached {}", missed.join(", "));
+    }
+    exit_code(failures == 0 && missed.is_empty())
+}
+
+fn run_many(
+    arguments: &Arguments,
+    scenario: Scenario,
+    from: u64,
+    seeds: impl Iterator<Item = u64> + Send,
+) -> Summary {
     let begun = Instant::now();
-    let scenario = arguments.scenario;
-    let seeds = arguments.from..arguments.from + arguments.seeds;
-    let cores = available_parallelism().map_or(1, usize::from);
-    let threads = arguments.threads.unwrap_or(cores);
-    let on_failure = |Failure { seed, violation }: &Failure| {
-        println!("seed {seed}: {violation}\n  {}", scenario.replay(*seed));
+    let threads = arguments.threads.unwrap_or_else(default_threads);
+    let on_failure = |failure: &Failure| {
+        println!("{failure}");
         if let Some(path) = &arguments.keep {
-            let line = format!("{seed}\t{}\n", violation.0.replace('\n', " "));
+            let problem = failure.violation.0.replace('\n', " ");
+            let line = format!("{} {} {problem}\n", scenario.name(), failure.seed);
             let file = OpenOptions::new().create(true).append(true).open(path);
             if let Err(error) = file.and_then(|mut file| file.write_all(line.as_bytes())) {
                 eprintln!("error: cannot write to {}: {error}", path.display());
             }
         }
     };
-    let failures = run_all(scenario, seeds, threads, arguments.max_failures, on_failure);
-    let elapsed = begun.elapsed().as_secs_f64();
-    eprintln!("{failures} failures in {elapsed:.1} s");
-    match failures {
-        0 => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
+    let summary = run_all(scenario, seeds, threads, arguments.max_failures, on_failure);
+    let (name, seconds) = (scenario.name(), begun.elapsed().as_secs_f64());
+    let (seeds, failures) = (summary.seeds, summary.failures);
+    let faults = match summary.coverage.faults {
+        0 => String::new(),
+        faults => format!(" with {faults} faults"),
+    };
+    eprintln!("{name}: {seeds} seeds from {from}{faults}, {failures} failures, {seconds:.1} s");
+    summary
+}
+
+fn print_paths(coverage: &Coverage) {
+    for probe in Probe::ALL {
+        let count = coverage.paths.get(probe).copied().unwrap_or(0);
+        println!("{count:>10} {}", probe.name());
+    }
+}
+
+fn exit_code(passed: bool) -> ExitCode {
+    if passed {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }

@@ -46,6 +46,11 @@ impl Random {
         Duration::from_millis(self.number(range))
     }
 
+    /// One of some values.
+    pub fn one_of<T: Copy, const N: usize>(&self, values: [T; N]) -> T {
+        values[self.index(N)]
+    }
+
     /// One of `items`; `None` if there are none.
     pub fn pick<'a, T>(&self, items: &'a [T]) -> Option<&'a T> {
         items.choose(&mut *self.0.lock())

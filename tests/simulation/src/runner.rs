@@ -1,16 +1,16 @@
 //! Runs seeds on all cores.
 
-use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
+use std::{fmt, thread};
 
+use clap::ValueEnum;
 use parking_lot::Mutex;
 
+use crate::coverage::{self, Coverage};
 use crate::world::{self, Violation};
 use crate::{control, log, partitions};
 
 /// A part of the system that is simulated on its own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Scenario {
     /// The replicated log: log servers, takeovers, leaders and readers.
     Log,
@@ -23,6 +23,8 @@ pub enum Scenario {
 /// A seed that violates a rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
+    /// The scenario.
+    pub scenario: Scenario,
     /// The seed.
     pub seed: u64,
     /// The violated rule.
@@ -42,43 +44,87 @@ impl Scenario {
         }
     }
 
-    /// The command that replays a seed.
-    pub fn replay(self, seed: u64) -> String {
-        let name = match self {
+    /// The name on the command line.
+    pub const fn name(self) -> &'static str {
+        match self {
             Self::Log => "log",
             Self::Control => "control",
             Self::Partitions => "partitions",
-        };
-        format!("scripts/sim --scenario {name} --seed {seed}")
+        }
+    }
+
+    /// The seeds that have ever found a defect.
+    ///
+    /// # Panics
+    /// A line of the list is invalid.
+    pub fn failed_seeds(self) -> Vec<u64> {
+        let lines = include_str!("../failed-seeds.txt").lines();
+        let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let seeds = lines.filter_map(|line| {
+            let mut words = line.split_whitespace();
+            let scenario = words.next().and_then(|it| Self::from_str(it, false).ok());
+            let seed = words.next().and_then(|seed| seed.parse().ok());
+            let parsed = scenario.zip(seed);
+            let (scenario, seed) = parsed.unwrap_or_else(|| panic!("invalid seed in '{line}'"));
+            (scenario == self).then_some(seed)
+        });
+        seeds.collect()
     }
 }
 
-/// Runs all `seeds` on `threads` threads and passes each failure to `on_failure`. Returns the number
-/// of failures. Stops after `failures_max` of them.
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, seed, violation) = (self.scenario.name(), self.seed, &self.violation);
+        writeln!(f, "seed {seed}: {violation}")?;
+        write!(f, "  scripts/sim --scenario {name} --seed {seed}")
+    }
+}
+
+/// What some seeds have found.
+#[derive(Debug, Clone, Default)]
+pub struct Summary {
+    /// The number of seeds that have run.
+    pub seeds: u64,
+    /// The number of those that have failed.
+    pub failures: u64,
+    /// What they have reached.
+    pub coverage: Coverage,
+}
+
+/// One for each core.
+pub fn default_threads() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Runs `seeds` on `threads` threads and passes each failure to `on_failure`. Stops after `failures_max` of them.
 pub fn run_all(
     scenario: Scenario,
-    seeds: Range<u64>,
+    seeds: impl Iterator<Item = u64> + Send,
     threads: usize,
     failures_max: u64,
     on_failure: impl Fn(&Failure) + Send + Sync,
-) -> u64 {
-    let next = AtomicU64::new(seeds.start);
-    let failures = Mutex::new(0);
+) -> Summary {
+    let (seeds, summary) = (Mutex::new(seeds), Mutex::new(Summary::default()));
+    let next = || (summary.lock().failures < failures_max).then(|| seeds.lock().next())?;
     thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
-                while *failures.lock() < failures_max {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seeds.end <= seed {
-                        return;
-                    }
-                    if let Err(violation) = scenario.run(seed) {
-                        *failures.lock() += 1;
-                        on_failure(&Failure { seed, violation });
+                while let Some(seed) = next() {
+                    let outcome = scenario.run(seed);
+                    let mut summary = summary.lock();
+                    summary.seeds += 1;
+                    summary.coverage.add(coverage::take());
+                    if let Err(violation) = outcome {
+                        summary.failures += 1;
+                        on_failure(&Failure {
+                            scenario,
+                            seed,
+                            violation,
+                        });
                     }
                 }
             });
         }
     });
-    *failures.lock()
+    summary.into_inner()
 }

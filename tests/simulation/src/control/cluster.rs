@@ -31,8 +31,10 @@ use crate::random::Random;
 use crate::world::Violation;
 use crate::{panics, trace};
 
-/// How often a condition is checked, because most of them are slow.
+/// How often a condition is checked at first, because most of them are slow.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// The interval grows up to this one.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// A cluster whose time advances only in the methods of this type.
 pub struct ControlPlane {
@@ -53,13 +55,13 @@ pub fn run(
     seed: u64,
     nodes: usize,
     partitions: u16,
-    data_plane: impl Fn(HostId, &Links) -> Option<Arc<dyn DataPlane>>,
+    data_plane: impl Fn(HostId, &Links, &Checks) -> Option<Arc<dyn DataPlane>>,
     scenario: impl FnOnce(&mut ControlPlane) -> Result<(), Violation>,
 ) -> Result<(), Violation> {
     panics::record();
     let _clock = Simulated::begin();
     trace::begin();
-    abide_random::seed(seed);
+    abide_clock::random::seed(seed);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         scenario(&mut ControlPlane::new(seed, nodes, partitions, data_plane))
     }));
@@ -75,7 +77,7 @@ impl ControlPlane {
         seed: u64,
         nodes: usize,
         partitions: u16,
-        data_plane: impl Fn(HostId, &Links) -> Option<Arc<dyn DataPlane>>,
+        data_plane: impl Fn(HostId, &Links, &Checks) -> Option<Arc<dyn DataPlane>>,
     ) -> Self {
         let links = Links::new(seed);
         let (grpc, mesh) = (Grpc::new(links.clone()), Mesh::default());
@@ -93,7 +95,7 @@ impl ControlPlane {
             running: Arc::default(),
             is_idle: false,
             auto_provision: true,
-            data_plane: data_plane(host, &links),
+            data_plane: data_plane(host, &links, &checks),
         };
         Self {
             random: Random::new(seed, "scenario"),
@@ -123,6 +125,16 @@ impl ControlPlane {
     /// The rules.
     pub fn checks(&self) -> &Checks {
         &self.checks
+    }
+
+    /// The host of everything outside of the cluster.
+    pub fn outside(&self) -> HostId {
+        self.outside
+    }
+
+    /// Whether a node has a process, which may be frozen.
+    pub fn is_started(&self, host: HostId) -> bool {
+        self.hosts.is_started(host)
     }
 
     /// Starts a node. Has no effect if it runs.
@@ -192,10 +204,27 @@ impl ControlPlane {
         self.hosts.freeze(host, duration);
     }
 
+    /// Sets how far the time of day of a node is ahead.
+    pub fn set_skew(&mut self, host: HostId, skew: Duration) {
+        self.hosts.set_skew(host, skew);
+    }
+
+    /// Advances the time of day everywhere, which is cheaper than simulating an idle cluster.
+    pub fn skip(&mut self, duration: Duration) {
+        tracing::info!(?duration, "skip");
+        self.hosts.skip(duration);
+    }
+
     /// Cuts or restores one direction between two nodes.
     pub fn set_cut(&mut self, from: HostId, to: HostId, is_cut: bool) {
         tracing::info!(from, to, is_cut, "cut");
         self.links.set_cut(from, to, is_cut);
+    }
+
+    /// Cuts or restores the connections between a node and the metadata servers of the others.
+    pub fn set_metadata_cut(&mut self, host: HostId, is_cut: bool) {
+        tracing::info!(host, is_cut, "cut from the metadata");
+        self.links.set_metadata_cut(host, is_cut);
     }
 
     /// Makes the replicas of a node ignore that they were selected as leaders, from its next start on.
@@ -325,6 +354,12 @@ impl ControlPlane {
         Some(self.member(host)?.metadata.view())
     }
 
+    /// The newest metadata that any node knows.
+    pub fn newest_view(&self) -> Option<Arc<View>> {
+        let views = (0..self.count()).filter_map(|host| self.view(host));
+        views.max_by_key(|view| view.version)
+    }
+
     /// The health of a node according to another one.
     pub fn health(&self, of: HostId, according_to: HostId) -> Option<Health> {
         let node = self.member(of)?.own.node;
@@ -341,10 +376,17 @@ impl ControlPlane {
         (0..self.count()).find(leads)
     }
 
+    /// Whether the metadata plane survives the loss of any node. A drain can leave it with two voters, and a change of the
+    /// voters needs a majority of the old ones as well.
+    pub fn has_spare_voter(&self) -> bool {
+        let leader = self.metadata_leader().and_then(|host| self.server(host));
+        let status = leader.map(|server| server.status());
+        status.is_some_and(|it| 3 <= it.voters.len() && !it.changing && it.applied == it.last_log)
+    }
+
     /// The leader of each partition according to the newest view, if it has taken over and runs.
     pub fn leaders(&self) -> BTreeMap<PartitionId, HostId> {
-        let views = (0..self.count()).filter_map(|host| self.view(host));
-        let Some(view) = views.max_by_key(|view| view.version) else {
+        let Some(view) = self.newest_view() else {
             return BTreeMap::new();
         };
         let table = view.partition_table.partitions.iter();
@@ -426,13 +468,13 @@ impl ControlPlane {
     ) -> Result<bool, Violation> {
         let mut end = pin!(sleep_until(deadline));
         let mut context = Context::from_waker(Waker::noop());
-        let mut check_at = now();
+        let (begun, mut check_at) = (now(), now());
         while end.as_mut().poll(&mut context).is_pending() {
             if check_at <= now() {
                 if holds(self) {
                     return Ok(true);
                 }
-                check_at = now() + CHECK_INTERVAL;
+                check_at = now() + ((now() - begun) / 8).clamp(CHECK_INTERVAL, CHECK_INTERVAL_MAX);
             }
             self.hosts.step();
             if let Some(violation) = self.checks.violation() {
@@ -445,7 +487,7 @@ impl ControlPlane {
                 }
             }
         }
-        Ok(false)
+        Ok(holds(self))
     }
 
     fn describe(&self) -> String {

@@ -99,9 +99,9 @@ impl Grpc {
         let Some(host) = known else {
             return Err(format!("{address} does not exist yet"));
         };
-        self.links.pass(from, host).await;
+        self.links.pass_grpc(from, host).await;
         let server = self.server(&address);
-        self.links.pass(host, from).await;
+        self.links.pass_grpc(host, from).await;
         let server = server.ok_or_else(|| format!("{address} refuses connections"))?;
         let links = self.links;
         Ok(Channel::new(tower::service_fn(move |request| {
@@ -119,7 +119,7 @@ async fn call(
 ) -> Result<Response<Body>, ChannelError> {
     let (head, body): (Parts, Body) = request.into_parts();
     let body = body.collect().await.map_err(ChannelError::new)?.to_bytes();
-    links.pass(from, server.host).await;
+    links.pass_grpc(from, server.host).await;
     let (reply, answered) = oneshot::channel();
     let sent = server.calls.send(Call {
         from,
@@ -135,7 +135,7 @@ async fn call(
         Err(_) => None,
     };
     let Some((head, frames)) = answer else {
-        links.pass(server.host, from).await;
+        links.pass_grpc(server.host, from).await;
         return Err(reset());
     };
     let frames = stream::unfold(Some((frames, links, server)), move |open| async move {
@@ -146,7 +146,7 @@ async fn call(
             () = server.ended.notified() => None,
         };
         let Some(frame) = frame else {
-            links.pass(server.host, from).await;
+            links.pass_grpc(server.host, from).await;
             return Some((Err(reset()), None));
         };
         let open = (!frame.is_trailers()).then_some((frames, links, server));
@@ -167,7 +167,7 @@ async fn answer(links: Links, host: HostId, routes: Routes, call: Call) {
     let Ok(response) = routes.oneshot(request).await;
     let (head, mut body) = response.into_parts();
     let (frames, sent) = mpsc::channel(1);
-    links.pass(host, call.from).await;
+    links.pass_grpc(host, call.from).await;
     if call.reply.send((head, sent)).is_err() {
         return;
     }
@@ -180,7 +180,7 @@ async fn answer(links: Links, host: HostId, routes: Routes, call: Call) {
         let Some(Ok(frame)) = frame else {
             return;
         };
-        links.pass(host, call.from).await;
+        links.pass_grpc(host, call.from).await;
         if frames.send(frame).await.is_err() {
             return;
         }

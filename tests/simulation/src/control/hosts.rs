@@ -23,10 +23,17 @@ pub type HostId = usize;
 /// letting the hosts take turns.
 const RESOLUTION: Duration = Duration::from_millis(1);
 
+/// More polls at the same time are an endless loop.
+const POLLS_MAX: u32 = 20_000;
+
 /// All hosts.
 pub struct Hosts {
     random: Random,
     processes: Vec<Option<Process>>,
+    /// How far the time of day of each host is ahead.
+    skews: Vec<Duration>,
+    /// How far the time of day of all of them has jumped.
+    skipped: Duration,
 }
 
 struct Process {
@@ -42,6 +49,8 @@ impl Hosts {
         Self {
             random: Random::new(seed, "hosts"),
             processes: (0..count).map(|_| None).collect(),
+            skews: vec![Duration::ZERO; count],
+            skipped: Duration::ZERO,
         }
     }
 
@@ -69,10 +78,11 @@ impl Hosts {
     pub fn start(&mut self, host: HostId, program: impl Future<Output = ()> + Send + 'static) {
         let seed = self.random.bits();
         let idle = Idle::default();
-        let parked = idle.clone();
+        let (parked, polled) = (idle.clone(), idle.clone());
         // There is no timer: code that does not use the simulated clock panics.
         let runtime = Builder::new_current_thread()
             .on_thread_park(move || parked.reach())
+            .on_before_task_poll(move |_| polled.count_poll())
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
             .unhandled_panic(UnhandledPanic::ShutdownRuntime)
             .build()
@@ -97,6 +107,17 @@ impl Hosts {
         }
     }
 
+    /// Sets how far the time of day of a host is ahead.
+    pub fn set_skew(&mut self, host: HostId, skew: Duration) {
+        self.skews[host] = skew;
+    }
+
+    /// Advances the time of day of all hosts. Their monotonic clocks do not change.
+    pub fn skip(&mut self, duration: Duration) {
+        self.skipped += duration;
+        simulated::set_skew(self.skipped);
+    }
+
     /// Starts a task in a process.
     pub fn spawn<T: Send + 'static>(
         &self,
@@ -109,11 +130,14 @@ impl Hosts {
 
     /// Runs all tasks that are ready, then advances the clock to the next timers.
     pub fn step(&mut self) {
-        for process in self.processes.iter().flatten() {
+        for (process, skew) in self.processes.iter().zip(&self.skews) {
+            let Some(process) = process else { continue };
             // Timers and other processes put the tasks that they wake into this queue.
             let is_woken = 0 < process.runtime.metrics().global_queue_depth();
             if is_woken && process.frozen_until <= now() {
+                simulated::set_skew(self.skipped + *skew);
                 process.runtime.block_on(process.idle.wait());
+                simulated::set_skew(self.skipped);
             }
         }
         simulated::advance();
@@ -132,6 +156,8 @@ struct Idle(Arc<Mutex<IdleState>>);
 struct IdleState {
     is_reached: bool,
     waiting: Option<Waker>,
+    /// How often tasks have run since all of them waited.
+    polls: u32,
 }
 
 impl Idle {
@@ -147,9 +173,16 @@ impl Idle {
         .await;
     }
 
+    fn count_poll(&self) {
+        let mut state = self.0.lock();
+        state.polls += 1;
+        assert!(state.polls < POLLS_MAX, "tasks wake each other endlessly");
+    }
+
     fn reach(&self) {
         let waiting = {
             let mut state = self.0.lock();
+            state.polls = 0;
             let waiting = state.waiting.take();
             state.is_reached = waiting.is_some();
             waiting

@@ -25,6 +25,9 @@ struct Inner {
 struct State {
     cuts: BTreeSet<(HostId, HostId)>,
     off: BTreeSet<HostId>,
+    /// Hosts whose calls to and from metadata servers are lost.
+    without_metadata: BTreeSet<HostId>,
+    latency: Duration,
 }
 
 impl Links {
@@ -45,6 +48,21 @@ impl Links {
         };
     }
 
+    /// Cuts or restores only the gRPC connections of a host, so that its metadata becomes outdated.
+    pub fn set_metadata_cut(&self, host: HostId, is_cut: bool) {
+        let hosts = &mut self.0.state.lock().without_metadata;
+        if is_cut {
+            hosts.insert(host);
+        } else {
+            hosts.remove(&host);
+        }
+    }
+
+    /// Sets the time that all packets need in addition.
+    pub fn set_latency(&self, latency: Duration) {
+        self.0.state.lock().latency = latency;
+    }
+
     /// Turns a host on or off. A host that is off does not answer at all.
     pub fn set_on(&self, host: HostId, is_on: bool) {
         let mut state = self.0.state.lock();
@@ -60,6 +78,15 @@ impl Links {
         while !self.is_open(from, to) {
             abide_clock::sleep(RETRY_INTERVAL).await;
         }
+    }
+
+    /// Like [`Self::pass`], for a packet of gRPC.
+    pub async fn pass_grpc(&self, from: HostId, to: HostId) {
+        let is_cut = |host| self.0.state.lock().without_metadata.contains(&host);
+        while from != to && (is_cut(from) || is_cut(to)) {
+            abide_clock::sleep(RETRY_INTERVAL).await;
+        }
+        self.pass(from, to).await;
     }
 
     /// A random processing time on a host that has just continued.
@@ -79,9 +106,11 @@ impl Links {
     /// How long a packet takes. Usually less than a millisecond, sometimes much more.
     pub(super) fn delay(&self) -> Duration {
         let random = &self.0.random;
-        match random.chance(0.01) {
-            true => random.millis(1..40),
-            false => Duration::from_micros(random.number(50..1000)),
-        }
+        let jitter = if random.chance(0.01) {
+            random.millis(1..40)
+        } else {
+            Duration::from_micros(random.number(50..1000))
+        };
+        self.0.state.lock().latency + jitter
     }
 }

@@ -118,7 +118,7 @@ impl Program {
     async fn start_server(&self) -> Result<MetadataServer, String> {
         let description = NodeDescription {
             cluster_name: "simulation".to_owned(),
-            name: format!("n{}", self.host + 1),
+            name: node_name(self.host),
             address: self.addresses[self.host].clone(),
             ingress_address: None,
             admin_address: None,
@@ -249,6 +249,11 @@ impl Program {
             }
         }
     }
+}
+
+/// The name of the node on a host.
+pub(crate) fn node_name(host: HostId) -> String {
+    format!("n{}", host + 1)
 }
 
 pub(crate) fn controller_options(addresses: &[String]) -> ControllerOptions {

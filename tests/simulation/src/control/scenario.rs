@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
+use super::checks::Checks;
 use super::cluster::{self, ControlPlane};
+use super::hosts::HostId;
 use super::links::Links;
 use crate::world::Violation;
 
@@ -44,15 +46,26 @@ pub fn run(seed: u64) -> Result<(), Violation> {
 
 /// Recovers the metadata from one node, which may miss the last changes, after the others have lost theirs.
 fn recover_metadata(cluster: &mut ControlPlane) -> Result<(), Violation> {
-    let survivor = cluster.random().index(NODES);
+    let leader = cluster.metadata_leader();
+    let leader = leader.filter(|_| cluster.random().chance(0.5));
+    let survivor = leader.unwrap_or_else(|| cluster.random().index(NODES));
+    recover_soon(cluster, survivor)
+}
+
+/// Loses the metadata of all other nodes, and recovers it from `survivor`. The order often follows the loss so closely that
+/// a leader still appends entries.
+///
+/// # Errors
+/// A rule did not hold.
+pub fn recover_soon(cluster: &mut ControlPlane, survivor: HostId) -> Result<(), Violation> {
     tracing::info!(survivor, "recover the metadata");
-    for host in (0..NODES).filter(|host| *host != survivor) {
+    for host in (0..cluster.count()).filter(|host| *host != survivor) {
         cluster.cut_power(host);
         cluster.wipe(host);
     }
-    cluster.kill(survivor);
     cluster.start(survivor);
-    cluster.run_for(Duration::from_secs(2))?;
+    let pause = cluster.random().one_of([0, 20, 300, 2000]);
+    cluster.run_for(Duration::from_millis(pause))?;
     cluster.recover_from(survivor)?;
     cluster.run_for(Duration::from_secs(2))
 }
@@ -65,7 +78,7 @@ pub fn run_settled(
     seed: u64,
     scenario: impl FnOnce(&mut ControlPlane) -> Result<(), Violation>,
 ) -> Result<(), Violation> {
-    let control_only = |_, _: &Links| None;
+    let control_only = |_, _: &Links, _: &Checks| None;
     cluster::run(seed, NODES, PARTITIONS, control_only, |cluster| {
         cluster.start_all();
         cluster.settle(RECOVERY_MAX)?;

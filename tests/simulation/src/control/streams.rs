@@ -61,6 +61,17 @@ impl Streams {
         pipes.iter().filter(of_host).for_each(|pipe| pipe.close());
     }
 
+    /// Resets all connections between two hosts. The bytes on their way are lost.
+    pub fn reset(&self, one: HostId, other: HostId) {
+        let pipes: Vec<Arc<Pipe>> = self.pipes.lock().iter().filter_map(Weak::upgrade).collect();
+        for pipe in pipes {
+            if [(one, other), (other, one)].contains(&(pipe.from, pipe.to)) {
+                pipe.state.lock().packets.clear();
+                pipe.close();
+            }
+        }
+    }
+
     /// Accepts connections to `address` until the returned receiver is dropped.
     pub fn listen(&self, host: HostId, address: String) -> mpsc::UnboundedReceiver<End> {
         let (accepted, accept) = mpsc::unbounded_channel();

@@ -1,15 +1,20 @@
-//! Whole nodes that serve requests: the control plane of [`crate::control`], log servers, connections
-//! between the nodes, and partitions with their real state machine and RocksDB.
+//! Whole nodes that serve clients: the control plane of [`crate::control`], log servers, partitions with their state
+//! machine and RocksDB, and the invoker, which calls handlers over HTTP/2.
 //!
-//! [`engine`] composes a node. [`clients`] send requests to all nodes, which [`handlers`] process, and
-//! check the responses. [`replicas`] compares the stores of the nodes, and
-//! [`operators`] runs commands. Start at [`scenario::run`].
+//! The seed chooses the [`settings`] and the [`faults`]. `node` composes a node, `services` are the handlers, `workload`
+//! are the clients, and [`operators`] run commands. Handlers and clients note what they see in the `ledger`, and `replicas`
+//! examines the stores. Start at [`scenario::run`].
 
-pub mod backups;
-mod clients;
-mod engine;
-mod handlers;
+pub mod faults;
+mod ledger;
+mod node;
 pub mod operators;
-pub mod recover_logs;
+mod parts;
+mod program;
 mod replicas;
 pub mod scenario;
+mod services;
+pub mod settings;
+mod workload;
+
+pub use parts::Parts;

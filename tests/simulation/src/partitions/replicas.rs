@@ -1,5 +1,8 @@
-//! Compares the partition stores of all nodes: after the same record, they must contain the same rows.
-//! Start at [`Replicas::watch`].
+//! Examines the partition stores and logs of all nodes. Start at [`Replicas::watch`].
+//!
+//! - After the same record, replicas contain the same rows.
+//! - A log is trimmed only as far as the durability mode allows.
+//! - At most one node reports that it leads an epoch, and no replica reports that it has stopped.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -7,111 +10,258 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::sleep;
-use abide_metadata::View;
-use abide_partition_store::PartitionReader;
-use abide_processor::PartitionManager;
-use abide_state_machine::StoreError;
-use abide_types::{Lsn, NodeId, NodeIncarnation, PartitionId};
-use parking_lot::Mutex;
+use abide_clock::{now, sleep, time_of_day};
+use abide_log::{LocalLog as _, LogChain};
+use abide_metadata::{View, keys};
+use abide_partition_store::View as Rows;
+use abide_processor::PartitionRole;
+use abide_state_machine::keys::{self as rows, Table};
+use abide_state_machine::proto::{Invocation, Status};
+use abide_state_machine::{StoreError, expires_at};
+use abide_types::{Lsn, NodeId, PartitionId, Timestamp};
+use bytes::Bytes;
+use prost::Message as _;
 
+use super::node::engine::Engine;
+use super::settings::Settings;
 use crate::control::checks::Checks;
 
-/// How often the stores are read, which takes much computing time.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// How often the statuses are read.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The stores are read after this many intervals.
+const COMPARE_AFTER: u32 = 15;
+/// A healthy log server lacks committed records for less than this time.
+const LAG_MAX: Duration = Duration::from_millis(500);
 /// Greater than every key.
 const END: &[u8] = &[u8::MAX; 64];
 
-/// What the stores of all nodes contained. Clones share it.
-#[derive(Clone, Default)]
-pub(super) struct Replicas(Arc<Mutex<State>>);
-
-#[derive(Default)]
-struct State {
-    /// The first node that had applied exactly these records, and the digest of its rows.
-    digests: BTreeMap<(PartitionId, Lsn), (NodeIncarnation, u64)>,
-    applied: BTreeMap<(PartitionId, NodeId), Lsn>,
+/// The replicas on all nodes.
+#[derive(Clone)]
+pub(super) struct Replicas {
+    settings: Arc<Settings>,
+    engines: Vec<Engine>,
 }
 
 impl Replicas {
-    /// Reads the stores of a node until its process ends.
-    pub(super) async fn watch(
-        &self,
-        own: NodeIncarnation,
-        manager: &PartitionManager,
-        partitions: u16,
-        checks: &Checks,
-    ) {
-        loop {
-            for partition in (0..partitions).map(PartitionId) {
-                let reader = manager.reader(partition);
-                match reader.map(|reader| digest(&reader)) {
-                    Some(Ok((applied, digest))) => {
-                        self.compare(own, partition, applied, digest, checks);
-                    }
-                    // It is being rebuilt.
-                    Some(Err(_)) => {}
-                    // It has moved to another node.
-                    None => drop(self.0.lock().applied.remove(&(partition, own.node))),
+    pub(super) fn new(settings: Arc<Settings>, engines: Vec<Engine>) -> Self {
+        Self { settings, engines }
+    }
+
+    /// Checks the rules again and again.
+    pub(super) async fn watch(self, checks: Checks) {
+        for round in 1_u32.. {
+            sleep(INTERVAL).await;
+            let mut checked = self.check_statuses().and_then(|()| self.check_trimming());
+            if round.is_multiple_of(COMPARE_AFTER) {
+                checked = checked.and_then(|()| self.compare());
+            }
+            if let Err(violation) = checked {
+                checks.fail(violation);
+            }
+        }
+    }
+
+    /// Compares the replicas that have applied the same records.
+    pub(super) fn compare(&self) -> Result<(), String> {
+        for partition in self.partitions() {
+            let mut digests = BTreeMap::new();
+            for engine in &self.engines {
+                let Some(reader) = engine.reader(partition) else {
+                    continue;
+                };
+                // It fails while the store is rebuilt.
+                let Ok(rows) = reader.view() else { continue };
+                let digest = digest(&rows).map_err(|error| error.to_string())?;
+                let known = digests.entry((rows.history(), rows.applied()));
+                let (first, expected) = known.or_insert((engine.name(), digest));
+                if digest != *expected {
+                    let (name, applied) = (engine.name(), rows.applied());
+                    return Err(format!(
+                        "partition {partition} differs on {first} and {name} after record {applied}"
+                    ));
                 }
             }
-            sleep(INTERVAL).await;
         }
+        Ok(())
     }
 
-    fn compare(
-        &self,
-        own: NodeIncarnation,
-        partition: PartitionId,
-        applied: Lsn,
-        digest: u64,
-        checks: &Checks,
-    ) {
-        let mut state = self.0.lock();
-        state.applied.insert((partition, own.node), applied);
-        let known = state.digests.entry((partition, applied));
-        let (first, expected) = *known.or_insert((own, digest));
-        if digest != expected {
-            checks.fail(format!(
-                "partition {partition} differs on {first} and {own} after record {applied}"
-            ));
+    /// Why the replicas of a partition have not applied the same records, or misreport their state.
+    pub(super) fn unequal(&self, view: &View) -> Option<String> {
+        for (partition, entry) in &view.partition_table.partitions {
+            let mut first = None;
+            for node in &entry.replicas {
+                let engine = self.engine(view, *node);
+                let reader = engine.and_then(|engine| engine.reader(*partition));
+                let applied = reader.and_then(|reader| Some(reader.view().ok()?.applied()));
+                let status = engine.and_then(|engine| engine.statuses().remove(partition));
+                let (Some(applied), Some(status)) = (applied, status) else {
+                    return Some(format!("partition {partition} does not run on {node}"));
+                };
+                let leads = entry.leader.is_some_and(|leader| leader.node == *node);
+                if applied != *first.get_or_insert(applied)
+                    || status.applied != applied
+                    || status.serves(entry.epoch) != leads
+                {
+                    let (role, reported) = (status.role, status.applied);
+                    return Some(format!(
+                        "partition {partition} is at {first:?}, and on {node} at {applied}: {role:?} at {reported}"
+                    ));
+                }
+            }
         }
+        None
     }
 
-    /// Forgets all records, because the logs may lose the last ones.
-    pub(super) fn forget(&self) {
-        self.0.lock().digests.clear();
-    }
-
-    /// Forgets all records after those in a backup, because a new cluster continues from there.
-    pub(super) fn restore(&self, backup: &BTreeMap<PartitionId, Lsn>) {
-        let mut state = self.0.lock();
-        state.applied.clear();
-        (state.digests)
-            .retain(|(partition, lsn), _| backup.get(partition).is_some_and(|last| lsn <= last));
-    }
-
-    /// Whether all replicas of each partition have applied the same records.
-    pub(super) fn are_equal(&self, view: &View) -> bool {
-        let state = self.0.lock();
+    /// Work that a partition has not done. With `expiry`, that includes deleting what has expired.
+    pub(super) fn unfinished(&self, view: &View, expiry: bool) -> Option<String> {
         let mut partitions = view.partition_table.partitions.iter();
-        partitions.all(|(partition, entry)| {
-            let applied = |node: &NodeId| state.applied.get(&(*partition, *node));
-            let first = entry.replicas.first().and_then(applied);
-            first.is_some() && entry.replicas.iter().all(|node| applied(node) == first)
+        partitions.find_map(|(partition, entry)| {
+            let engine = entry.leader.and_then(|it| self.engine(view, it.node));
+            let reader = engine.and_then(|engine| engine.reader(*partition));
+            let problem = match reader.as_ref().map(|reader| reader.view()) {
+                Some(Ok(rows)) => unfinished(&rows, expiry)?,
+                _ => "no leader".to_owned(),
+            };
+            Some(format!("partition {partition} has {problem}"))
         })
+    }
+
+    /// Why a machine cannot be lost: a log server lacks records of an open segment, or a partition store
+    /// lacks those of earlier ones.
+    pub(super) fn incomplete(&self, view: &View) -> Option<String> {
+        for (partition, entry) in &view.partition_table.partitions {
+            let stored = view.raw(&keys::log(*partition));
+            let chain = stored.and_then(|stored| LogChain::from_json(&stored.value).ok());
+            let Some(open) = chain.as_ref().and_then(LogChain::last) else {
+                return Some(format!("log {partition} has no segment"));
+            };
+            for node in &entry.replicas {
+                let Some(engine) = self.engine(view, *node) else {
+                    return Some(format!("{node} does not exist"));
+                };
+                let storage = engine.log_server().map(|server| server.storage());
+                if storage.is_none() || open.storage(*node) != storage {
+                    return Some(format!("{node} does not vote for log {partition}"));
+                }
+                let Some(status) = engine.statuses().remove(partition) else {
+                    return Some(format!("partition {partition} does not run on {node}"));
+                };
+                if status.durable.next() < open.base() {
+                    return Some(format!("{node} lacks old records of partition {partition}"));
+                }
+                let mut copies = status.log_copies.iter(now());
+                if entry.leader.is_some_and(|leader| leader.node == *node)
+                    && !copies.all(|(copy, behind)| copy.connected && behind < LAG_MAX)
+                {
+                    return Some(format!("log {partition} lacks records on a node"));
+                }
+            }
+        }
+        None
+    }
+
+    fn check_statuses(&self) -> Result<(), String> {
+        let mut leaders = BTreeMap::new();
+        for engine in &self.engines {
+            for (partition, status) in engine.statuses() {
+                if status.role == PartitionRole::Stopped {
+                    let reason = status.stopped.unwrap_or_default();
+                    return Err(format!("partition {partition} has stopped: {reason}"));
+                }
+                if status.role == PartitionRole::Leader
+                    && let Some(other) = leaders.insert((partition, status.epoch), engine)
+                {
+                    let (epoch, names) = (status.epoch, [other.name(), engine.name()]);
+                    return Err(format!("{names:?} lead {epoch} of partition {partition}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_trimming(&self) -> Result<(), String> {
+        if !self.settings.has_fixed_replicas() {
+            return Ok(());
+        }
+        for partition in self.partitions() {
+            let servers = self.engines.iter().filter_map(Engine::log_server);
+            let kept = servers.map(|server| server.tail(partition).trimmed).max();
+            let trimmed = kept.unwrap_or_default().0.saturating_sub(1);
+            let reached = self.engines.iter().map(|engine| engine.reached(partition));
+            let (durable, snapshots): (Vec<Lsn>, Vec<Lsn>) = reached.unzip();
+            let is_below = |lsn: &Lsn| lsn.0 < trimmed;
+            if self.settings.trims_behind_all_replicas() && durable.iter().any(is_below)
+                || self.settings.has_snapshots && snapshots.iter().all(is_below)
+            {
+                return Err(format!(
+                    "log {partition} is trimmed up to {trimmed}, with stores at {durable:?} and snapshots at {snapshots:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        (0..self.settings.partitions).map(PartitionId)
+    }
+
+    fn engine(&self, view: &View, node: NodeId) -> Option<&Engine> {
+        let name = &view.nodes.get(node)?.name;
+        self.engines.iter().find(|engine| engine.name() == *name)
     }
 }
 
-fn digest(reader: &PartitionReader) -> Result<(Lsn, u64), StoreError> {
-    let view = reader.view()?;
+fn digest(rows: &Rows<'_>) -> Result<u64, StoreError> {
     let mut hasher = DefaultHasher::new();
-    view.scan(&[], END, &mut |key, value| {
+    rows.scan(&[], END, &mut |key, value| {
         for part in [key, &value[..]] {
             hasher.write_usize(part.len());
             hasher.write(part);
         }
         ControlFlow::Continue(())
     })?;
-    Ok((view.applied(), hasher.finish()))
+    Ok(hasher.finish())
+}
+
+fn unfinished(rows: &Rows<'_>, expiry: bool) -> Option<String> {
+    let now = Timestamp::from_system(time_of_day());
+    let invocation = |key: &[u8], value: &Bytes| {
+        let row = Invocation::decode(value.clone()).expect("the row is an invocation");
+        let expires = expiry && expires_at(&row) < now;
+        (row.status() != Status::Completed || expires).then(|| {
+            let id = rows::parse_invocation(key).map(|id| id.to_string());
+            format!(
+                "the invocation {id:?} of {:?}: {:?}",
+                row.target,
+                row.status()
+            )
+        })
+    };
+    let state = |key: &[u8], _: &Bytes| {
+        let object = rows::parse_object(key).filter(|_| expiry)?;
+        let expires = matches!(object.service, "Session" | "Receipt");
+        expires.then(|| format!("the state of {}/{}", object.service, object.key))
+    };
+    find(rows, Table::Outbox, |_, _| Some("a message".to_owned()))
+        .or_else(|| find(rows, Table::Invoked, |_, _| Some("an attempt".to_owned())))
+        .or_else(|| find(rows, Table::Invocation, invocation))
+        .or_else(|| find(rows, Table::State, state))
+}
+
+/// The first description that a row of the table has.
+fn find(
+    rows: &Rows<'_>,
+    table: Table,
+    describe: impl Fn(&[u8], &Bytes) -> Option<String>,
+) -> Option<String> {
+    let mut found = None;
+    let (from, to) = (rows::table_start(table), rows::table_end(table));
+    let scanned = rows.scan(&from, &to, &mut |key, value| {
+        found = describe(key, value);
+        match found {
+            Some(_) => ControlFlow::Break(()),
+            None => ControlFlow::Continue(()),
+        }
+    });
+    scanned.err().map(|error| error.to_string()).or(found)
 }

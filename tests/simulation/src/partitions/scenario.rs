@@ -1,43 +1,54 @@
-//! A cluster that serves clients under random faults. When they end, all calls must return, and the
-//! replicas must be equal. Start at [`run`].
+//! A cluster that serves clients under random faults. While a majority works, jobs must end. In the end, all work must be
+//! done, the lists must be correct and the replicas equal. Start at [`run`].
 
-use std::cell::{OnceCell, RefCell};
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::clients::{Clients, Ingress};
-use super::engine::{Engine, Surroundings};
-use super::operators::{end_drains, operate, operate_amid_faults, wait_until_complete};
-use super::replicas::Replicas;
-use crate::control::cluster::{self, ControlPlane};
-use crate::control::hosts::HostId;
-use crate::control::links::Links;
-use crate::control::node::DataPlane;
-use crate::control::scenario::{RECOVERY_MAX, cause_fault, check_moves};
-use crate::control::streams::Streams;
-use crate::random::Random;
+use abide_clock::now;
+use abide_clock::probe::Probe;
+
+use super::faults::Faults;
+use super::operators::commands::{end_drains, operate};
+use super::operators::waits::{wait_for, wait_until_complete, wait_until_idle};
+use super::parts::{self, Parts};
+use super::settings::Settings;
+use super::workload::clients::Pace;
+use crate::control::cluster::ControlPlane;
+use crate::control::scenario::{RECOVERY_MAX, check_moves};
+use crate::coverage;
 use crate::world::Violation;
 
-/// What runs on the control plane of a simulated cluster.
-pub struct Parts {
-    pub(super) engines: Vec<Engine>,
-    pub(super) clients: Clients,
-    pub(super) replicas: Replicas,
-}
+/// The rows of completed invocations are kept for some time, however short their retention is.
+const UNTIL_DELETED: Duration = Duration::from_secs(3600);
 
 /// Runs one seed.
 ///
 /// # Errors
 /// A rule did not hold, or code panicked.
 pub fn run(seed: u64) -> Result<(), Violation> {
-    let random = Random::new(seed, "partitions");
-    let (nodes, partitions) = ([3, 3, 4][random.index(3)], [1, 2, 4][random.index(3)]);
-    run_settled(seed, nodes, partitions, |cluster, parts| {
-        for _ in 0..cluster.random().number(1..3) {
-            disturb(cluster, parts)?;
-            if cluster.random().chance(0.5) {
-                operate(cluster, parts)?;
+    run_settled(Settings::new(seed), |cluster, parts| {
+        let mut faults = Faults::new(parts);
+        for round in 0..2 {
+            parts.clients.set_pace(Pace::Busy);
+            let count = cluster.random().number(10..30);
+            faults.storm(cluster, parts, count)?;
+            parts.clients.set_pace(Pace::Slow);
+            if parts.settings().has_operators {
+                cluster.settle(RECOVERY_MAX)?;
+                end_drains(cluster)?;
+            }
+            match cluster.random().index(8) {
+                0 => survive_outage(cluster, parts)?,
+                // The next faults happen while expired rows are deleted.
+                5 if round == 0 => {
+                    wait_until_idle(cluster, parts)?;
+                    cluster.skip(UNTIL_DELETED);
+                }
+                1..=4 if parts.settings().has_operators => operate(cluster, parts)?,
+                _ => {}
+            }
+            if round == 0 && parts.settings().old_version.is_some() {
+                parts.engines[0].upgrade();
+                parts.engines[0].restart_gracefully();
             }
         }
         Ok(())
@@ -49,81 +60,84 @@ pub fn run(seed: u64) -> Result<(), Violation> {
 /// # Errors
 /// A rule did not hold, or code panicked.
 pub fn run_settled(
-    seed: u64,
-    nodes: usize,
-    partitions: u16,
+    settings: Settings,
     scenario: impl FnOnce(&mut ControlPlane, &Parts) -> Result<(), Violation>,
 ) -> Result<(), Violation> {
-    let memory = Path::new("/dev/shm");
-    let directory = match memory.is_dir() {
-        true => tempfile::tempdir_in(memory),
-        false => tempfile::tempdir(),
-    };
-    let directory = directory.map_err(|error| Violation(format!("no directory: {error}")))?;
-    let (ingress, replicas, streams) = (Ingress::default(), Replicas::default(), OnceCell::new());
-    let engines = RefCell::new(Vec::new());
-    let data_plane = |host: HostId, links: &Links| {
-        let surroundings = Surroundings {
-            seed,
-            partitions,
-            streams: (streams.get_or_init(|| Streams::new(links.clone()))).clone(),
-            ingress: ingress.clone(),
-            replicas: replicas.clone(),
-            directory: directory.path().to_owned(),
-        };
-        let engine = Engine::new(host, surroundings);
-        engines.borrow_mut().push(engine.clone());
-        Some(Arc::new(engine) as Arc<dyn DataPlane>)
-    };
-    cluster::run(seed, nodes, partitions, data_plane, |cluster| {
-        let checks = cluster.checks().clone();
-        let parts = Parts {
-            engines: engines.take(),
-            clients: Clients::new(seed, nodes, ingress.clone(), checks),
-            replicas: replicas.clone(),
-        };
-        cluster.start_all();
-        cluster.start_outside(parts.clients.clone().run(4));
-        cluster.settle(RECOVERY_MAX)?;
-        scenario(cluster, &parts)?;
-        recover(cluster, &parts)
+    parts::run(settings, |cluster, parts| {
+        scenario(cluster, parts)?;
+        recover(cluster, parts)
     })
 }
 
-fn disturb(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    for _ in 0..cluster.random().number(2..8) {
-        match cluster.random().chance(0.2) {
-            true => operate_amid_faults(cluster, parts),
-            false => cause_fault(cluster),
-        }
-        let pause = cluster.random().millis(0..2000);
-        cluster.run_for(pause)?;
+/// Takes a node away until the other ones have done new work. Has no effect if a log needs all of its replicas.
+///
+/// # Errors
+/// A rule did not hold.
+pub fn survive_outage(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    wait_until_complete(cluster, parts, RECOVERY_MAX)?;
+    let tolerates = cluster.view(0).is_some_and(|view| {
+        let mut entries = view.partition_table.partitions.values();
+        entries.all(|entry| usize::from(entry.write_quorum) < entry.replicas.len())
+    });
+    if !tolerates {
+        return Ok(());
     }
-    for host in 0..cluster.count() {
-        for other in 0..cluster.count() {
-            cluster.set_cut(host, other, false);
+    let host = cluster.random().index(cluster.count());
+    let isolate = |cluster: &mut ControlPlane, is_cut| {
+        for other in (0..cluster.count()).filter(|other| *other != host) {
+            cluster.set_cut(host, other, is_cut);
+            cluster.set_cut(other, host, is_cut);
         }
+    };
+    tracing::info!(host, "an outage begins");
+    coverage::count_fault();
+    match cluster.random().index(3) {
+        0 => cluster.kill(host),
+        1 => cluster.cut_power(host),
+        _ => isolate(cluster, true),
     }
-    cluster.start_all();
-    cluster.settle(RECOVERY_MAX)?;
-    end_drains(cluster)
+    parts.clients.set_pace(Pace::Busy);
+    cluster.run_for(Duration::from_secs(1))?;
+    parts.clients.set_pace(Pace::Slow);
+    let until = now();
+    wait_for(
+        cluster,
+        "jobs did not end in an outage",
+        RECOVERY_MAX,
+        |_| parts.clients.unfinished(until),
+    )?;
+    isolate(cluster, false);
+    cluster.start(host);
+    Ok(())
 }
 
 fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    let clients = &parts.clients;
-    cluster.settle(RECOVERY_MAX)?;
-    // Calls of all partitions must return while the cluster is healthy.
-    cluster.run_for(Duration::from_secs(1))?;
-    clients.finish();
-    let done = cluster.wait("calls did not return", RECOVERY_MAX, |_| clients.are_done());
-    done.map_err(|violation| Violation(format!("{violation}\n{}", clients.describe())))?;
-    wait_until_complete(cluster, parts, RECOVERY_MAX)?;
-    cluster.wait("replicas did not catch up", RECOVERY_MAX, |cluster| {
-        let view = cluster.view(0);
-        view.is_some_and(|view| parts.replicas.are_equal(&view))
+    let (clients, replicas) = (&parts.clients, &parts.replicas);
+    wait_until_idle(cluster, parts)?;
+    clients.check_lists();
+    cluster.wait("the lists were not read", RECOVERY_MAX, |_| {
+        clients.are_lists_checked()
     })?;
-    cluster.checks().take_moves();
-    // Balancing moves some leaders to nodes that have returned.
-    cluster.run_for(Duration::from_secs(10))?;
-    check_moves(cluster, 1)
+    cluster.skip(UNTIL_DELETED);
+    wait_for(cluster, "rows did not expire", RECOVERY_MAX, |view| {
+        replicas.unfinished(view, true)
+    })?;
+    wait_until_complete(cluster, parts, RECOVERY_MAX)?;
+    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| {
+        replicas.unequal(view)
+    })?;
+    replicas.compare().map_err(Violation)?;
+    let settings = parts.settings();
+    let copies =
+        coverage::count(Probe::RebuiltFromPeer) + coverage::count(Probe::RestoredFromSnapshot);
+    if copies > 0 && settings.has_fixed_replicas() && settings.trims_behind_all_replicas() {
+        return Err(Violation("a store was rebuilt without need".to_owned()));
+    }
+    if settings.has_fixed_replicas() && cluster.random().chance(0.1) {
+        cluster.checks().take_moves();
+        // Balancing moves some leaders to nodes that have returned.
+        cluster.run_for(Duration::from_secs(10))?;
+        check_moves(cluster, 1)?;
+    }
+    Ok(())
 }

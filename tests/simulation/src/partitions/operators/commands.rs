@@ -8,23 +8,22 @@ use abide_log::BoxFuture;
 use abide_metadata::{ClusterDocument, Metadata, NodeState, Nodes, Replication, Txn};
 
 use super::backups::restore_backup;
-use super::engine::Engine;
+use super::machines::replace_machine;
 use super::recover_logs::recover_logs;
-use super::scenario::Parts;
+use super::waits::{MOVED_MAX, RETRY_AFTER, wait_until_complete};
 use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
-use crate::control::scenario::RECOVERY_MAX;
+use crate::control::node::node_name;
+use crate::control::scenario::{RECOVERY_MAX, recover_soon};
+use crate::coverage;
+use crate::partitions::parts::Parts;
 use crate::world::Violation;
 
-/// A cluster moves replicas one after the other.
-pub(super) const MOVED_MAX: Duration = Duration::from_secs(120);
-/// Pause before a change of the metadata is repeated.
-pub(super) const RETRY_AFTER: Duration = Duration::from_millis(50);
-
 /// Waits until the cluster is healthy, then runs a random command and waits for its effect.
-pub(super) fn operate(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+pub(crate) fn operate(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     let host = cluster.random().index(cluster.count());
+    coverage::count_fault();
     match cluster.random().index(8) {
         0 => replace_machine(cluster, parts, host),
         1 => recover_metadata(cluster, parts, host),
@@ -38,7 +37,7 @@ pub(super) fn operate(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
 }
 
 /// Runs a random command while nodes fail. It may be interrupted.
-pub(super) fn operate_amid_faults(cluster: &mut ControlPlane, parts: &Parts) {
+pub(crate) fn operate_amid_faults(cluster: &mut ControlPlane, parts: &Parts) {
     let (host, node) = (
         cluster.random().index(cluster.count()),
         node_name(cluster.random().index(cluster.count())),
@@ -62,7 +61,7 @@ pub(super) fn operate_amid_faults(cluster: &mut ControlPlane, parts: &Parts) {
 /// Replaces the disks of a node's logs and partition stores with empty ones, if any machine can be lost.
 fn replace_disks(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
     let view = cluster.view(host);
-    let is_complete = view.is_some_and(|view| Engine::incomplete(&parts.engines, &view).is_none());
+    let is_complete = view.is_some_and(|view| parts.replicas.incomplete(&view).is_none());
     if is_complete && cluster.is_settled() {
         tracing::info!(host, "replace the disks");
         cluster.cut_power(host);
@@ -71,7 +70,7 @@ fn replace_disks(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
 }
 
 /// Lets all nodes participate again.
-pub(super) fn end_drains(cluster: &mut ControlPlane) -> Result<(), Violation> {
+pub(crate) fn end_drains(cluster: &mut ControlPlane) -> Result<(), Violation> {
     let view = cluster.view(0);
     let nodes = view.iter().flat_map(|view| view.nodes.members());
     let drained = nodes.filter(|(_, entry)| entry.state == NodeState::Draining);
@@ -80,60 +79,6 @@ pub(super) fn end_drains(cluster: &mut ControlPlane) -> Result<(), Violation> {
         set_state(cluster, &name, NodeState::Active)?;
     }
     Ok(())
-}
-
-/// Waits until any machine can be lost.
-pub(super) fn wait_until_complete(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    at_most: Duration,
-) -> Result<(), Violation> {
-    cluster.settle(at_most)?;
-    let complete = cluster.wait("replicas lack records", at_most, |cluster| {
-        let view = cluster.view(0);
-        view.is_some_and(|view| Engine::incomplete(&parts.engines, &view).is_none())
-    });
-    complete.map(drop).map_err(|violation| {
-        let view = cluster.view(0);
-        let problem = view.and_then(|view| Engine::incomplete(&parts.engines, &view));
-        Violation(format!("{violation}\n{}", problem.unwrap_or_default()))
-    })
-}
-
-/// Replaces a node with another machine of the same name, whose disks are empty.
-pub(super) fn replace_machine(
-    cluster: &mut ControlPlane,
-    parts: &Parts,
-    host: HostId,
-) -> Result<(), Violation> {
-    tracing::info!(host, "replace the machine");
-    cluster.cut_power(host);
-    cluster.wipe(host);
-    parts.engines[host].wipe();
-    let pause = cluster.random().millis(0..3000);
-    cluster.run_for(pause)?;
-    remove(cluster, host)?;
-    cluster.start(host);
-    wait_until_complete(cluster, parts, MOVED_MAX)
-}
-
-/// Removes a lost node, so that a new one can have its name.
-fn remove(cluster: &mut ControlPlane, host: HostId) -> Result<(), Violation> {
-    let name = node_name(host);
-    let other = (host + 1) % cluster.count();
-    cluster.operate(other, |metadata| async move {
-        while let Some(node) = metadata.view().nodes.by_name(&name).map(|(node, _)| node) {
-            let removal: BoxFuture<'_, _> = Box::pin(metadata.remove_node(node));
-            if removal.await.is_ok() {
-                return;
-            }
-            sleep(RETRY_AFTER).await;
-        }
-    })
-}
-
-fn node_name(host: HostId) -> String {
-    format!("n{}", host + 1)
 }
 
 /// Deletes the partition stores of a node, which copies them from the others.
@@ -176,15 +121,7 @@ fn recover_metadata(
     parts: &Parts,
     survivor: HostId,
 ) -> Result<(), Violation> {
-    tracing::info!(survivor, "recover the metadata");
-    for host in (0..cluster.count()).filter(|host| *host != survivor) {
-        cluster.cut_power(host);
-        cluster.wipe(host);
-    }
-    cluster.start(survivor);
-    cluster.run_for(Duration::from_secs(2))?;
-    cluster.recover_from(survivor)?;
-    cluster.run_for(Duration::from_secs(2))?;
+    recover_soon(cluster, survivor)?;
     cluster.start_all();
     wait_until_complete(cluster, parts, MOVED_MAX)
 }

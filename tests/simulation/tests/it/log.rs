@@ -1,26 +1,20 @@
 //! Runs the replicated log under random faults.
 
-use std::thread::available_parallelism;
-
 use abide_simulation::log::flaws::Flaw;
 use abide_simulation::log::{restarts, scenario};
-use abide_simulation::runner::{Failure, Scenario, run_all};
+use abide_simulation::runner::Scenario;
 use abide_simulation::{trace, world};
 
-/// CI runs this many seeds. `scripts/sim --seeds 100000` runs more.
+use crate::seeds;
+
+/// `scripts/sim --scenario log --seeds 100000` runs more.
 const SEEDS: u64 = 1000;
 /// A deliberate defect must be found within this many seeds.
 const FLAW_SEEDS: u64 = 200;
 
 #[test]
 fn committed_records_survive_and_the_cluster_recovers() {
-    let threads = available_parallelism().map_or(1, usize::from);
-    let scenario = Scenario::Log;
-    let report = |Failure { seed, violation }: &Failure| {
-        eprintln!("seed {seed}: {violation}\n  {}", scenario.replay(*seed));
-    };
-    let failures = run_all(scenario, 0..SEEDS, threads, 3, report);
-    assert_eq!(failures, 0, "the commands above replay the failures");
+    seeds::check(Scenario::Log, SEEDS);
 }
 
 /// Each pair of crashes is a run.

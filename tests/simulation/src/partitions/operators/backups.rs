@@ -9,15 +9,15 @@ use abide_log::BoxFuture;
 use abide_processor::backup::{back_up, plan_restore};
 use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
 use abide_snapshots::{BackupManifest, Destination, StoreSettings};
-use abide_types::{Lsn, PartitionId, error_chain};
+use abide_types::error_chain;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::engine::Engine;
-use super::operators::{MOVED_MAX, wait_until_complete};
-use super::scenario::Parts;
+use super::waits::{MOVED_MAX, wait_until_complete};
 use crate::control::cluster::ControlPlane;
 use crate::control::scenario::RECOVERY_MAX;
+use crate::partitions::node::engine::Engine;
+use crate::partitions::parts::Parts;
 use crate::world::Violation;
 
 /// A backup starts again at most four times.
@@ -42,9 +42,6 @@ pub fn restore_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
     // The clients receive the last results.
     cluster.run_for(RESULTS_RECEIVED)?;
     parts.clients.restore();
-    let lsns = backup.snapshots.iter();
-    let lsns = lsns.map(|found| (PartitionId(found.partition), Lsn(found.snapshot.lsn)));
-    parts.replicas.restore(&lsns.collect());
     restore(cluster, parts, backup)?;
     if cluster.random().chance(0.5) {
         let pause = cluster.random().millis(0..5000);
@@ -58,10 +55,12 @@ fn create_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<BackupMani
     cluster.settle(RECOVERY_MAX)?;
     let host = cluster.random().index(cluster.count());
     tracing::info!(host, "create a backup");
-    let engine = &parts.engines[host];
-    let router = engine.router();
+    let router = parts.engines[host].router();
     let router = router.ok_or_else(|| Violation("the node is not ready".to_owned()))?;
-    let destination = Destination::open(&engine.backups_url(), &StoreSettings::default());
+    let destination = Destination::open(
+        &parts.surroundings.url("backups"),
+        &StoreSettings::default(),
+    );
     let destination = destination.map_err(|error| Violation(error_chain(&error)))?;
     let backup = Arc::new(Mutex::new(None));
     let created = backup.clone();
@@ -97,7 +96,7 @@ fn restore(
 ) -> Result<(), Violation> {
     let host = cluster.random().index(cluster.count());
     tracing::info!(host, "restore the backup");
-    let plan = plan_restore(&parts.engines[host].backups_url(), backup);
+    let plan = plan_restore(&parts.surroundings.url("backups"), backup);
     let plan = plan.map_err(|error| Violation(error_chain(&error)))?;
     let documents = plan.documents.into_iter().map(|document| FirstDocument {
         key: document.key,

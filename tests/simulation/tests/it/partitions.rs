@@ -1,34 +1,28 @@
 //! Whole nodes under faults.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
-
-use std::thread::available_parallelism;
-
-use abide_simulation::partitions::backups::restore_backup;
-use abide_simulation::partitions::operators::recover_outdated_metadata;
-use abide_simulation::partitions::recover_logs::lose_first_records;
+use abide_simulation::partitions::operators::backups::restore_backup;
+use abide_simulation::partitions::operators::commands::recover_outdated_metadata;
+use abide_simulation::partitions::operators::recover_logs::lose_first_records;
 use abide_simulation::partitions::scenario::run_settled;
-use abide_simulation::runner::{Failure, Scenario, run_all};
+use abide_simulation::partitions::settings::Settings;
+use abide_simulation::runner::Scenario;
 use abide_simulation::trace;
 
-/// CI runs this many seeds. `scripts/sim --scenario partitions --seeds 10000` runs more.
-const SEEDS: u64 = 6;
+use crate::seeds;
+
+/// `scripts/sim --seeds 10000` runs more.
+const SEEDS: u64 = 200;
 
 #[test]
-fn each_call_is_executed_once_and_the_cluster_recovers() {
-    let threads = available_parallelism().map_or(1, usize::from);
-    let scenario = Scenario::Partitions;
-    let report = |Failure { seed, violation }: &Failure| {
-        eprintln!("seed {seed}: {violation}\n  {}", scenario.replay(*seed));
-    };
-    let failures = run_all(scenario, 0..SEEDS, threads, 3, report);
-    assert_eq!(failures, 0, "the commands above replay the failures");
+fn all_work_is_done_once_and_the_cluster_recovers() {
+    let coverage = seeds::check(Scenario::Partitions, SEEDS);
+    assert!(20 * SEEDS <= coverage.faults, "{coverage:?}");
 }
 
 #[test]
 fn replicas_copy_a_state_whose_records_are_lost() {
     for seed in 0..2 {
-        let outcome = run_settled(seed, 3, 1, lose_first_records);
+        let outcome = run_settled(Settings::sized(seed, 3, 1), lose_first_records);
         assert_eq!(outcome, Ok(()), "seed {seed}");
     }
 }
@@ -36,7 +30,7 @@ fn replicas_copy_a_state_whose_records_are_lost() {
 #[test]
 fn a_recovery_from_an_outdated_metadata_server_keeps_all_records() {
     for seed in 0..2 {
-        let outcome = run_settled(seed, 3, 2, recover_outdated_metadata);
+        let outcome = run_settled(Settings::sized(seed, 3, 2), recover_outdated_metadata);
         assert_eq!(outcome, Ok(()), "seed {seed}");
     }
 }
@@ -44,7 +38,7 @@ fn a_recovery_from_an_outdated_metadata_server_keeps_all_records() {
 #[test]
 fn a_restored_backup_contains_all_earlier_results() {
     for (seed, partitions) in [(0, 2), (1, 4), (2, 1)] {
-        let outcome = run_settled(seed, 3, partitions, restore_backup);
+        let outcome = run_settled(Settings::sized(seed, 3, partitions), restore_backup);
         assert_eq!(outcome, Ok(()), "seed {seed}");
     }
 }

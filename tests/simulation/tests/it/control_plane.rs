@@ -1,16 +1,17 @@
 //! The control plane under faults.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
-
 use std::ops::Range;
 use std::time::Duration;
 
 use abide_simulation::control::cluster::ControlPlane;
 use abide_simulation::control::scenario::{
-    NODES, RECOVERY_MAX, cause_fault, check_moves, run, run_settled,
+    NODES, RECOVERY_MAX, cause_fault, check_moves, run_settled,
 };
+use abide_simulation::runner::Scenario;
 use abide_simulation::trace;
 use abide_simulation::world::Violation;
+
+use crate::seeds;
 
 const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -132,9 +133,7 @@ fn a_node_without_contact_to_the_metadata_leader_learns_changes_from_others() {
 
 #[test]
 fn a_cluster_recovers_after_any_faults() {
-    for seed in 0..6 {
-        assert_eq!(run(seed), Ok(()), "seed {seed}");
-    }
+    seeds::check(Scenario::Control, 40);
 }
 
 #[test]

@@ -16,16 +16,15 @@ use abide_rpc::proto::cluster::{LogStatus, NodeStatus, ReplicaStatus, SegmentSta
 use abide_rpc::proto::recovery::{LogSurvey, RecoverLog};
 use abide_types::{NodeId, PartitionId};
 
-use super::engine::Engine;
-use super::operators::{MOVED_MAX, RETRY_AFTER, replace_machine, wait_until_complete};
-use super::scenario::Parts;
+use super::machines::replace_machine;
+use super::waits::{MOVED_MAX, RETRY_AFTER, wait_for, wait_until_complete, wait_until_idle};
 use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
 use crate::control::scenario::RECOVERY_MAX;
+use crate::partitions::node::engine::Engine;
+use crate::partitions::parts::Parts;
+use crate::partitions::workload::clients::Pace;
 use crate::world::Violation;
-
-/// After this time without calls, no message between partitions is on its way.
-const QUIET: Duration = Duration::from_secs(2);
 
 /// Loses all copies of the first records, while one node has a state that contains them. Another node leads first.
 ///
@@ -33,8 +32,9 @@ const QUIET: Duration = Duration::from_secs(2);
 /// A rule did not hold, for example because the other nodes did not copy this state.
 pub fn lose_first_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     let survivor = cluster.random().index(cluster.count());
+    cluster.run_for(Duration::from_millis(500))?;
     // Later, these records would be trimmed.
-    parts.clients.set_paused(true);
+    parts.clients.set_pace(Pace::Paused);
     // The new machine copies the state, but not the records before it.
     replace_machine(cluster, parts, survivor)?;
     lose_others(cluster, parts, survivor, true)
@@ -63,20 +63,15 @@ fn lose_others(
         return Ok(());
     }
     tracing::info!(?victims, "recover the logs");
-    parts.clients.set_paused(true);
-    cluster.wait("calls did not return", RECOVERY_MAX, |_| {
-        parts.clients.are_idle()
-    })?;
-    cluster.run_for(QUIET)?;
-    cluster.wait("replicas did not catch up", RECOVERY_MAX, |cluster| {
-        let view = cluster.view(survivor);
-        view.is_some_and(|view| parts.replicas.are_equal(&view))
+    // No message between partitions may be on its way.
+    wait_until_idle(cluster, parts)?;
+    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| {
+        parts.replicas.unequal(view)
     })?;
     for host in victims {
         cluster.cut_power(host);
         parts.engines[host].wipe();
     }
-    parts.replicas.forget();
     cluster.start_all();
     let (engines_asked, partitions) = (parts.engines.clone(), cluster.partitions());
     cluster.operate(survivor, move |metadata| async move {
@@ -88,7 +83,7 @@ fn lose_others(
         }
     })?;
     wait_until_complete(cluster, parts, MOVED_MAX)?;
-    parts.clients.set_paused(false);
+    parts.clients.set_pace(Pace::Slow);
     Ok(())
 }
 

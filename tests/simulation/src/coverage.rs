@@ -1,0 +1,58 @@
+//! Counts the faults that runs have injected and the rare paths that they have reached. Start at [`take`].
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use abide_clock::probe::{self, Probe};
+
+thread_local! {
+    /// Of the run on this thread.
+    static CURRENT: RefCell<Coverage> = RefCell::default();
+}
+
+/// What one or more runs have done.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Coverage {
+    /// The number of faults in whole clusters.
+    pub faults: u64,
+    /// How often each rare path was reached.
+    pub paths: BTreeMap<Probe, u64>,
+}
+
+impl Coverage {
+    /// Adds the counts of other runs.
+    pub fn add(&mut self, other: Self) {
+        self.faults += other.faults;
+        for (probe, count) in other.paths {
+            *self.paths.entry(probe).or_default() += count;
+        }
+    }
+
+    /// The rare paths that were never reached.
+    pub fn missed(&self) -> Vec<&'static str> {
+        let missed = Probe::ALL.iter().filter(|it| !self.paths.contains_key(it));
+        missed.map(|probe| probe.name()).collect()
+    }
+}
+
+/// Returns the counts of this thread, and begins again at zero.
+pub fn take() -> Coverage {
+    collect();
+    CURRENT.take()
+}
+
+/// Counts a fault.
+pub(crate) fn count_fault() {
+    CURRENT.with_borrow_mut(|current| current.faults += 1);
+}
+
+/// How often the run on this thread has reached a path.
+pub(crate) fn count(probe: Probe) -> u64 {
+    collect();
+    CURRENT.with_borrow(|current| current.paths.get(&probe).copied().unwrap_or(0))
+}
+
+fn collect() {
+    let paths = probe::take();
+    CURRENT.with_borrow_mut(|current| current.add(Coverage { faults: 0, paths }));
+}

@@ -1,0 +1,165 @@
+//! Watches what leaders ask their invokers to do. Start at [`Attempts::watch`].
+//!
+//! - A leader retries no sooner and no more often than the policy says, and gives up only after the last attempt.
+//! - A leader runs no more attempts at once than a rule allows, and all leaders together keep its rate.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::{Instant, now};
+use abide_invoker::Invoker;
+use abide_invoker::api::{Attempt, AttemptHandle, Effect, Effects, Retry};
+use abide_log::BoxFuture;
+use abide_processor::RunAttempts;
+use abide_types::InvocationId;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+
+use crate::control::checks::Checks;
+use crate::partitions::services::catalogue::{ATTEMPTS_MAX, BACK_OFF, CONCURRENCY, RATE};
+
+/// What the leaders of all nodes have started. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Attempts {
+    state: Arc<Mutex<State>>,
+    checks: Checks,
+}
+
+#[derive(Default)]
+struct State {
+    /// Each leader has its own channel for effects, which identifies it.
+    leaders: Vec<mpsc::WeakSender<Effects>>,
+    /// The number of failed attempts, and when the last one failed.
+    failures: BTreeMap<(InvocationId, LeaderId), (u32, Instant)>,
+    /// Invocations that a client may have resumed, which resets the count.
+    released: Vec<InvocationId>,
+    running: BTreeMap<(LeaderId, String), u32>,
+    /// The starts of `Limited` in the last second.
+    starts: VecDeque<Instant>,
+}
+
+type LeaderId = usize;
+
+impl Attempts {
+    pub(crate) fn new(checks: Checks) -> Self {
+        let state = Arc::default();
+        Self { state, checks }
+    }
+
+    /// Passes the attempts of a node's leaders to its invoker.
+    pub(super) fn watch(&self, invoker: Invoker) -> Arc<dyn RunAttempts> {
+        let attempts = self.clone();
+        Arc::new(Watched { invoker, attempts })
+    }
+
+    /// Checks that an invocation has used all of its attempts, and stops counting them.
+    pub(crate) fn check_exhausted(&self, id: InvocationId) -> Result<(), String> {
+        let mut state = self.state.lock();
+        state.released.push(id);
+        let failures = state.failures.range((id, 0)..=(id, LeaderId::MAX));
+        match failures.map(|(_, (count, _))| *count).max() {
+            Some(count) if ATTEMPTS_MAX <= count => Ok(()),
+            count => Err(format!("{id} was given up after {count:?} failures")),
+        }
+    }
+
+    fn started(&self, leader: LeaderId, attempt: &Attempt) -> Result<(), String> {
+        let (id, service) = (attempt.invocation, &attempt.target.service);
+        let mut state = self.state.lock();
+        if let Some((count, at)) = state.failures.get(&(id, leader))
+            && !state.released.contains(&id)
+        {
+            let waited = now() - *at;
+            if ATTEMPTS_MAX <= *count || waited < BACK_OFF * (1 << (count - 1)) {
+                return Err(format!("{id} is retried {waited:?} after failure {count}"));
+            }
+        }
+        let running = state.running.entry((leader, service.clone())).or_default();
+        *running += 1;
+        if matches!(&**service, "Scoped" | "Limited") && CONCURRENCY < *running {
+            return Err(format!("a leader runs {running} attempts of {service}"));
+        }
+        if service == "Limited" {
+            let starts = &mut state.starts;
+            starts.retain(|at| now() - *at < Duration::from_secs(1));
+            starts.push_back(now());
+            if RATE.0 + RATE.1 < starts.len() as u32 {
+                return Err(format!(
+                    "{} attempts of {service} in a second",
+                    starts.len()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn ended(&self, leader: LeaderId, id: InvocationId, service: String, last: Option<&Effect>) {
+        let mut state = self.state.lock();
+        if matches!(last, Some(Effect::Failed(failure)) if failure.retry == Retry::Policy)
+            && matches!(&*service, "Flaky" | "Doomed")
+        {
+            let (count, at) = state.failures.entry((id, leader)).or_insert((0, now()));
+            (*count, *at) = (*count + 1, now());
+        }
+        *state.running.entry((leader, service)).or_default() -= 1;
+    }
+
+    fn leader(&self, effects: &mpsc::Sender<Effects>) -> LeaderId {
+        let leaders = &mut self.state.lock().leaders;
+        let is_it = |known: &mpsc::WeakSender<Effects>| {
+            known.upgrade().is_some_and(|it| it.same_channel(effects))
+        };
+        leaders.iter().rposition(is_it).unwrap_or_else(|| {
+            leaders.push(effects.downgrade());
+            leaders.len() - 1
+        })
+    }
+}
+
+struct Watched {
+    invoker: Invoker,
+    attempts: Attempts,
+}
+
+impl RunAttempts for Watched {
+    fn try_slot(&self) -> Option<OwnedSemaphorePermit> {
+        self.invoker.try_slot()
+    }
+
+    fn slot(&self) -> BoxFuture<'static, Option<OwnedSemaphorePermit>> {
+        Box::pin(self.invoker.slot())
+    }
+
+    fn start(
+        &self,
+        slot: OwnedSemaphorePermit,
+        attempt: Attempt,
+        effects: mpsc::Sender<Effects>,
+    ) -> AttemptHandle {
+        let (id, service) = (attempt.invocation, attempt.target.service.clone());
+        tracing::debug!(%id, service, journal = attempt.journal.len(), "attempt");
+        if !matches!(&*service, "Scoped" | "Limited" | "Flaky" | "Doomed") {
+            return self.invoker.start(slot, attempt, effects);
+        }
+        let attempts = self.attempts.clone();
+        let leader = attempts.leader(&effects);
+        if let Err(violation) = attempts.started(leader, &attempt) {
+            attempts.checks.fail(violation);
+        }
+        let (sender, mut reported) = mpsc::channel::<Effects>(1);
+        tokio::spawn(async move {
+            while let Some(batch) = reported.recv().await {
+                let last = batch.effects.last();
+                if last.is_some_and(Effect::is_terminal) {
+                    attempts.ended(leader, id, service, last);
+                    // Without a leader, another one starts the next attempt.
+                    return drop(effects.send(batch).await);
+                }
+                drop(effects.send(batch).await);
+            }
+            attempts.ended(leader, id, service, None);
+        });
+        self.invoker.start(slot, attempt, sender)
+    }
+}

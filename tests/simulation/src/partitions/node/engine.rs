@@ -1,0 +1,149 @@
+//! Lets a scenario examine and damage a node. Start at [`Engine::new`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use abide_log::BoxFuture;
+use abide_log_server::LogServer;
+use abide_metadata::{Joined, Metadata, MetadataServer};
+use abide_partition_client::PartitionClient;
+use abide_partition_store::{PartitionReader, PartitionStores};
+use abide_processor::{PartitionManager, PartitionStatus, STATE_MACHINE_VERSION};
+use abide_types::{Lsn, PartitionId};
+use parking_lot::Mutex;
+
+use super::machine::Machine;
+pub(crate) use super::machine::Surroundings;
+use super::member::Member;
+use crate::control::hosts::HostId;
+use crate::control::node::{DataPlane, Program, node_name};
+use crate::disk::Disk;
+use crate::random::Random;
+
+/// The part of a node that serves requests. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Engine(Arc<Machine>);
+
+impl Engine {
+    /// Creates the engine of one host.
+    pub(crate) fn new(host: HostId, surroundings: Surroundings) -> Self {
+        let seed = surroundings.settings.seed;
+        let old_version = surroundings.settings.old_version.filter(|_| host == 0);
+        Self(Arc::new(Machine {
+            host,
+            disk: Disk::new(seed, &format!("log disk {host}")),
+            random: Arc::new(Random::new(seed, &format!("engine {host}"))),
+            surroundings,
+            version: Mutex::new(old_version.unwrap_or(STATE_MACHINE_VERSION)),
+            stores: Mutex::default(),
+            running: Mutex::default(),
+            reached: Mutex::default(),
+        }))
+    }
+
+    /// The name of the node.
+    pub(crate) fn name(&self) -> String {
+        node_name(self.0.host)
+    }
+
+    /// The disk of the log server.
+    pub(crate) fn disk(&self) -> &Disk {
+        &self.0.disk
+    }
+
+    /// Replaces the disks of a stopped node with empty ones.
+    pub(crate) fn wipe(&self) {
+        self.0.disk.wipe();
+        self.remove_stores();
+    }
+
+    /// Deletes the partition stores of a stopped node.
+    pub(crate) fn remove_stores(&self) {
+        *self.0.stores.lock() = None;
+        let removed = PartitionStores::destroy(self.0.directory());
+        removed.expect("the former process has closed the stores");
+    }
+
+    /// Lets the next process report the latest version.
+    pub(crate) fn upgrade(&self) {
+        *self.0.version.lock() = STATE_MACHINE_VERSION;
+    }
+
+    /// Asks the process to hand its partitions over and to restart.
+    pub(crate) fn restart_gracefully(&self) {
+        self.0.running.lock().stop.notify_one();
+    }
+
+    /// The log server, if the node runs.
+    pub(crate) fn log_server(&self) -> Option<Arc<LogServer>> {
+        self.0.running.lock().log_server.clone()
+    }
+
+    /// Sends requests to the leaders of partitions, if the node runs.
+    pub(crate) fn router(&self) -> Option<PartitionClient> {
+        Some(self.partitions()?.router())
+    }
+
+    /// Reads the store of a replica on the node.
+    pub(crate) fn reader(&self, partition: PartitionId) -> Option<PartitionReader> {
+        self.partitions()?.reader(partition)
+    }
+
+    /// The status of the replicas on the node.
+    pub(crate) fn statuses(&self) -> BTreeMap<PartitionId, PartitionStatus> {
+        let partitions = self.partitions();
+        let statuses = partitions.map_or_else(BTreeMap::new, |partitions| partitions.statuses());
+        let mut reached = self.0.reached.lock();
+        for (partition, status) in &statuses {
+            let (durable, snapshot) = reached.entry(*partition).or_default();
+            *durable = status.durable.max(*durable);
+            *snapshot = status.snapshot_lsn.max(*snapshot);
+        }
+        statuses
+    }
+
+    /// The highest durable record and snapshot of a replica that [`Self::statuses`] has returned, or that a process had
+    /// when it ended.
+    pub(crate) fn reached(&self, partition: PartitionId) -> (Lsn, Lsn) {
+        let reached = self.0.reached.lock().get(&partition).copied();
+        reached.unwrap_or_default()
+    }
+
+    fn partitions(&self) -> Option<Arc<PartitionManager>> {
+        self.0.running.lock().partitions.clone()
+    }
+}
+
+impl DataPlane for Engine {
+    fn run(
+        &self,
+        program: Program,
+        server: MetadataServer,
+        metadata: Metadata,
+        joined: Joined,
+    ) -> BoxFuture<'static, String> {
+        let member = Member {
+            machine: Arc::clone(&self.0),
+            program,
+            server,
+            metadata,
+            joined,
+        };
+        Box::pin(member.run())
+    }
+
+    fn close_connections(&self) {
+        // For `reached`.
+        self.statuses();
+        self.0.surroundings.streams.close_all(self.0.host);
+        self.0.surroundings.ingress.close(self.0.host);
+    }
+
+    fn on_killed(&self) {
+        let running = std::mem::take(&mut *self.0.running.lock());
+        if let Some(process) = running.process {
+            process.kill();
+            self.0.disk.crash();
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! What outlives the processes of a node: its disks, and the surroundings that all nodes share.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use abide_log_server::LogServer;
+use abide_partition_store::{PartitionStores, Simulation};
+use abide_processor::PartitionManager;
+use abide_schema::Schema;
+use abide_types::{Lsn, PartitionId};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::attempts::Attempts;
+use super::ingress::Ingress;
+use crate::control::hosts::HostId;
+use crate::control::streams::Streams;
+use crate::disk::Disk;
+use crate::partitions::settings::Settings;
+use crate::process::Process;
+use crate::random::Random;
+
+/// What all nodes share.
+#[derive(Clone)]
+pub(crate) struct Surroundings {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) schema: Arc<Schema>,
+    pub(crate) streams: Streams,
+    pub(crate) ingress: Ingress,
+    pub(crate) attempts: Attempts,
+    /// Contains the partition stores, the snapshots and the backups.
+    pub(crate) directory: PathBuf,
+}
+
+impl Surroundings {
+    /// The URL of a directory that all nodes share.
+    pub(crate) fn url(&self, name: &str) -> String {
+        format!("file://{}", self.directory.join(name).display())
+    }
+}
+
+/// The machine of one node.
+pub(super) struct Machine {
+    pub(super) host: HostId,
+    pub(super) surroundings: Surroundings,
+    pub(super) disk: Disk,
+    pub(super) random: Arc<Random>,
+    /// The version of the state machine that the node reports from its next start on.
+    pub(super) version: Mutex<u32>,
+    /// Set if the stores stay open during crashes.
+    pub(super) stores: Mutex<Option<Arc<PartitionStores>>>,
+    pub(super) running: Mutex<Running>,
+    /// The last durable record and the last snapshot that each replica has ever reported.
+    pub(super) reached: Mutex<BTreeMap<PartitionId, (Lsn, Lsn)>>,
+}
+
+/// The parts of the current process.
+#[derive(Default)]
+pub(super) struct Running {
+    pub(super) process: Option<Process>,
+    pub(super) log_server: Option<Arc<LogServer>>,
+    pub(super) partitions: Option<Arc<PartitionManager>>,
+    /// Asks the process to hand its partitions over and to end.
+    pub(super) stop: Arc<Notify>,
+}
+
+impl Machine {
+    /// Contains the partition stores.
+    pub(super) fn directory(&self) -> PathBuf {
+        self.surroundings.directory.join(self.host.to_string())
+    }
+
+    /// The partition stores for a new process.
+    pub(super) fn open_stores(&self) -> Arc<PartitionStores> {
+        let mut kept = self.stores.lock();
+        let options = &self.surroundings.settings.stores;
+        let stores = kept.take().unwrap_or_else(|| {
+            let opened =
+                PartitionStores::open(self.directory().join("partitions"), options.clone());
+            opened.expect("the former process has closed the stores")
+        });
+        if options.simulation == Some(Simulation::Spills) {
+            *kept = Some(Arc::clone(&stores));
+        }
+        stores
+    }
+}

@@ -1,0 +1,126 @@
+//! What a node tells the others about itself, as the background tasks of `abide-node` do.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::sleep;
+use abide_controller::ReplicaReport;
+use abide_log::{BoxFuture, LocalLog, LogChain};
+use abide_log_server::LogServer;
+use abide_metadata::{Metadata, Nodes, Txn, View, keys};
+use abide_processor::{PartitionManager, PartitionRole};
+use abide_rpc::proto::cluster::{Behind, Leaving, Notice, notice};
+use abide_rpc::{Fabric, Service};
+use abide_types::{NodeId, NodeIncarnation, PartitionId};
+use bytes::Bytes;
+use prost::Message as _;
+
+/// How often a node reports its replicas.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a node that stops repeats that it leaves, and for how many rounds.
+const LEAVING: (Duration, u32) = (Duration::from_millis(100), 20);
+
+/// Sends the reports of one process.
+pub(super) struct Reports<'a> {
+    pub(super) own: NodeIncarnation,
+    pub(super) metadata: &'a Metadata,
+    pub(super) fabric: &'a Fabric,
+}
+
+impl Reports<'_> {
+    /// Writes to the metadata which version of the state machine this node supports.
+    pub(super) async fn support(&self, version: u32) {
+        loop {
+            let mut nodes = Nodes::clone(&self.metadata.view().nodes);
+            if let Some(entry) = nodes.nodes.get_mut(&self.own.node) {
+                if entry.supports.state_machine == version {
+                    return;
+                }
+                entry.supports.state_machine = version;
+                let txn = Txn::new().replace(&nodes);
+                let commit: BoxFuture<'_, _> = Box::pin(self.metadata.commit(txn));
+                // Repeated if it fails.
+                let _ = commit.await;
+            }
+            sleep(REPORT_INTERVAL / 5).await;
+        }
+    }
+
+    /// Reports to the controllers which replicas could lead.
+    pub(super) async fn replicas(&self, partitions: &PartitionManager, server: &Arc<LogServer>) {
+        loop {
+            let report = report(&self.metadata.view(), self.own.node, partitions, server);
+            self.notify(notice::Body::Behind(Behind {
+                partitions: numbers(&report.behind),
+                caught_up: numbers(&report.caught_up),
+            }));
+            sleep(REPORT_INTERVAL).await;
+        }
+    }
+
+    /// Asks the controllers for other leaders, until they are selected or the time is up.
+    pub(super) async fn leave(&self) {
+        for _ in 0..LEAVING.1 {
+            self.notify(notice::Body::Leaving(Leaving {}));
+            sleep(LEAVING.0).await;
+            let view = self.metadata.view();
+            let mut entries = view.partition_table.partitions.values();
+            if entries.all(|entry| entry.leader != Some(self.own)) {
+                return;
+            }
+        }
+    }
+
+    fn notify(&self, body: notice::Body) {
+        let notice = Notice {
+            generation: self.own.generation.0,
+            body: Some(body),
+        };
+        let notice = Bytes::from(notice.encode_to_vec());
+        for (node, _) in self.metadata.view().nodes.members() {
+            // Notices are repeated.
+            let _ = self.fabric.send(node, Service::Cluster, notice.clone());
+        }
+    }
+}
+
+fn numbers(partitions: &BTreeSet<PartitionId>) -> Vec<u32> {
+    partitions
+        .iter()
+        .map(|partition| partition.0.into())
+        .collect()
+}
+
+fn report(
+    view: &View,
+    own: NodeId,
+    partitions: &PartitionManager,
+    server: &Arc<LogServer>,
+) -> ReplicaReport {
+    let mut report = ReplicaReport::default();
+    for (partition, status) in partitions.statuses() {
+        if matches!(
+            status.role,
+            PartitionRole::Rebuilding | PartitionRole::Stopped
+        ) {
+            report.behind.insert(partition);
+            continue;
+        }
+        let stored = view.raw(&keys::log(partition));
+        let chain = stored.and_then(|stored| LogChain::from_json(&stored.value).ok());
+        let committed = *LocalLog::subscribe(&**server, partition).borrow();
+        let entry = view.partition_table.partitions.get(&partition);
+        if let Some(chain) = chain
+            && let Some(open) = chain.last()
+            && entry.is_some_and(|entry| entry.epoch == open.epoch())
+            && status.epoch == open.epoch()
+            && open.storage(own).is_some()
+            && open.base() < committed
+            && committed.0 <= status.applied.0 + 200
+        {
+            report.caught_up.insert(partition);
+        }
+    }
+    report
+}

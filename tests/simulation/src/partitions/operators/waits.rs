@@ -1,0 +1,64 @@
+//! Waits for states of a cluster.
+
+use std::time::Duration;
+
+use abide_clock::now;
+use abide_metadata::View;
+
+use crate::control::cluster::ControlPlane;
+use crate::control::scenario::RECOVERY_MAX;
+use crate::partitions::parts::Parts;
+use crate::partitions::workload::clients::Pace;
+use crate::world::Violation;
+
+/// A cluster moves replicas one after the other.
+pub(crate) const MOVED_MAX: Duration = Duration::from_secs(120);
+/// Pause before a change of the metadata is repeated.
+pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+/// Waits until any machine can be lost.
+pub(crate) fn wait_until_complete(
+    cluster: &mut ControlPlane,
+    parts: &Parts,
+    at_most: Duration,
+) -> Result<(), Violation> {
+    cluster.settle(at_most)?;
+    wait_for(cluster, "replicas lack records", at_most, |view| {
+        parts.replicas.incomplete(view)
+    })?;
+    let spare = cluster.wait("no voter is spare", at_most, ControlPlane::has_spare_voter);
+    spare.map(drop)
+}
+
+/// Pauses the clients, and waits until their jobs have ended and the partitions have done all work.
+pub(crate) fn wait_until_idle(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    parts.clients.set_pace(Pace::Paused);
+    wait_for(cluster, "jobs did not end", 2 * RECOVERY_MAX, |_| {
+        parts.clients.unfinished(now())
+    })?;
+    cluster.settle(RECOVERY_MAX)?;
+    wait_for(cluster, "work was not done", RECOVERY_MAX, |view| {
+        parts.replicas.unfinished(view, false)
+    })
+}
+
+/// Waits until `problem` finds none in the newest metadata. The violation names the last one.
+pub(crate) fn wait_for(
+    cluster: &mut ControlPlane,
+    what: &str,
+    at_most: Duration,
+    problem: impl Fn(&View) -> Option<String>,
+) -> Result<(), Violation> {
+    let problem = |cluster: &ControlPlane| match cluster.newest_view() {
+        Some(view) => problem(&view),
+        None => Some("no node runs".to_owned()),
+    };
+    match cluster.wait(what, at_most, |cluster| problem(cluster).is_none()) {
+        Ok(_) => Ok(()),
+        Err(violation) if cluster.checks().violation().is_some() => Err(violation),
+        Err(violation) => {
+            let problem = problem(cluster).unwrap_or_default();
+            Err(Violation(format!("{violation}\n  {problem}")))
+        }
+    }
+}

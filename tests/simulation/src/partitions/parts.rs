@@ -1,0 +1,133 @@
+//! Everything that runs on the control plane of a simulated cluster. Start at [`run`].
+
+use std::cell::{OnceCell, RefCell};
+use std::path::Path;
+use std::sync::Arc;
+
+use abide_log::BoxFuture;
+use abide_metadata::{Txn, keys};
+use abide_processor::STATE_MACHINE_VERSION;
+
+use super::ledger::Ledger;
+use super::node::attempts::Attempts;
+use super::node::engine::{Engine, Surroundings};
+use super::node::ingress::Ingress;
+use super::replicas::Replicas;
+use super::services::catalogue::{self, ADDRESS};
+use super::services::endpoint::Endpoint;
+use super::settings::Settings;
+use super::workload::clients::{Clients, Pace};
+use crate::control::checks::Checks;
+use crate::control::cluster::{self, ControlPlane};
+use crate::control::hosts::HostId;
+use crate::control::links::Links;
+use crate::control::node::DataPlane;
+use crate::control::scenario::RECOVERY_MAX;
+use crate::control::streams::Streams;
+use crate::random::Random;
+use crate::world::Violation;
+
+/// The engines of the nodes, their clients, and what examines their stores.
+pub struct Parts {
+    pub(super) surroundings: Surroundings,
+    pub(super) engines: Vec<Engine>,
+    pub(super) clients: Clients,
+    pub(super) replicas: Replicas,
+}
+
+/// Runs a scenario on a cluster that has leaders, rules and busy clients.
+pub(super) fn run(
+    settings: Settings,
+    scenario: impl FnOnce(&mut ControlPlane, &Parts) -> Result<(), Violation>,
+) -> Result<(), Violation> {
+    let memory = Path::new("/dev/shm");
+    let directory = if memory.is_dir() {
+        tempfile::tempdir_in(memory)
+    } else {
+        tempfile::tempdir()
+    };
+    let directory = directory.map_err(|error| Violation(format!("no directory: {error}")))?;
+    let settings = Arc::new(settings);
+    let (surroundings, engines) = (OnceCell::new(), RefCell::new(Vec::new()));
+    let data_plane = |host: HostId, links: &Links, checks: &Checks| {
+        let surroundings = surroundings.get_or_init(|| {
+            links.set_latency(settings.latency);
+            Surroundings {
+                schema: Arc::new(catalogue::schema(&settings)),
+                settings: Arc::clone(&settings),
+                streams: Streams::new(links.clone()),
+                ingress: Ingress::default(),
+                attempts: Attempts::new(checks.clone()),
+                directory: directory.path().to_owned(),
+            }
+        });
+        let engine = Engine::new(host, surroundings.clone());
+        engines.borrow_mut().push(engine.clone());
+        Some(Arc::new(engine) as Arc<dyn DataPlane>)
+    };
+    let (seed, nodes, partitions) = (settings.seed, settings.nodes, settings.partitions);
+    cluster::run(seed, nodes, partitions, data_plane, |cluster| {
+        let surroundings = surroundings.get().expect("a cluster has nodes").clone();
+        let parts = Parts::start(cluster, surroundings, engines.take());
+        parts.prepare(cluster)?;
+        parts.clients.set_pace(Pace::Busy);
+        scenario(cluster, &parts)
+    })
+}
+
+impl Parts {
+    /// The settings of the run.
+    pub fn settings(&self) -> &Settings {
+        &self.surroundings.settings
+    }
+
+    fn start(cluster: &mut ControlPlane, surroundings: Surroundings, engines: Vec<Engine>) -> Self {
+        let settings = &surroundings.settings;
+        let checks = cluster.checks().clone();
+        let ledger = Ledger::new(checks.clone(), settings.skew_max);
+        let endpoint = Endpoint {
+            ledger: ledger.clone(),
+            random: Arc::new(Random::new(settings.seed, "endpoint")),
+            broken_attempts: settings.broken_attempts,
+        };
+        let address = format!("{}:{}", ADDRESS.0, ADDRESS.1);
+        let accepted = surroundings.streams.listen(cluster.outside(), address);
+        let clients = Clients::new(&surroundings, ledger);
+        let replicas = Replicas::new(Arc::clone(settings), engines.clone());
+        let outside = (clients.clone().run(), replicas.clone().watch(checks));
+        cluster.start_all();
+        cluster.start_outside(async move {
+            tokio::spawn(outside.0);
+            tokio::spawn(outside.1);
+            endpoint.serve(accepted).await;
+        });
+        Self {
+            surroundings,
+            engines,
+            clients,
+            replicas,
+        }
+    }
+
+    /// Stores the rules, and waits until all nodes know them and the version of the state machine.
+    fn prepare(&self, cluster: &mut ControlPlane) -> Result<(), Violation> {
+        cluster.settle(RECOVERY_MAX)?;
+        let rules = catalogue::rules(self.settings()).to_json();
+        cluster.operate(0, |metadata| async move {
+            loop {
+                let txn = Txn::new().put(keys::LIMITS, rules.clone());
+                let commit: BoxFuture<'_, _> = Box::pin(metadata.commit(txn));
+                if commit.await.is_ok() {
+                    return;
+                }
+            }
+        })?;
+        let version = self.settings().old_version.unwrap_or(STATE_MACHINE_VERSION);
+        cluster.wait("the version is not in force", RECOVERY_MAX, |cluster| {
+            let document = cluster.view(0).and_then(|view| view.cluster.clone());
+            document.is_some_and(|it| it.state_machine_in_force() == version)
+                && cluster.is_settled()
+        })?;
+        Ok(())
+    }
+}

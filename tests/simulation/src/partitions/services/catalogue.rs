@@ -1,0 +1,154 @@
+//! The schema and the rules of the simulated services. Start at [`schema`].
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use abide_schema::{
+    Defaults, Discovered, HttpVersion, Limits, Precondition, RegisterOptions, RetryPolicy,
+    RuleBook, RuleChange, Schema, ServiceChanges, register, update_service,
+};
+use abide_service_protocol::manifest::{self, Response};
+use abide_types::{DeploymentId, Timestamp};
+use serde_json::{Value, json};
+
+use crate::partitions::settings::Settings;
+
+/// Where the endpoint listens.
+pub(crate) const ADDRESS: (&str, u16) = ("192.0.2.1", 9080);
+/// The name under which instances of the endpoint register. `Limited` is called through it.
+pub(crate) const REGISTERED_AS: &str = "limited";
+/// How long results of `Receipt` and the state of `Session` are retained.
+pub(crate) const RETENTION: Duration = Duration::from_millis(1500);
+/// The attempts of `Flaky` before it is paused, and of `Doomed` before it fails.
+pub(crate) const ATTEMPTS_MAX: u32 = 3;
+/// The delay after their first failed attempt. It doubles.
+pub(crate) const BACK_OFF: Duration = Duration::from_millis(100);
+/// The scope of `Scoped`.
+pub(crate) const SCOPE: &str = "tenant";
+/// The concurrent attempts of `Scoped`, and of `Limited`.
+pub(crate) const CONCURRENCY: u32 = 2;
+/// The starts of `Limited` in a second, and at once.
+pub(crate) const RATE: (u32, u32) = (6, 2);
+
+/// The registered services.
+pub(crate) fn schema(settings: &Settings) -> Schema {
+    let defaults = Defaults {
+        inactivity_timeout: settings.inactivity_timeout,
+        abort_timeout: Duration::from_secs(2),
+        // Completed invocations without an idempotency key are deleted during the run.
+        journal_retention: RETENTION,
+        retry: RetryPolicy {
+            initial: Duration::from_millis(20),
+            max_interval: Duration::from_millis(500),
+            max_attempts: None,
+            ..RetryPolicy::default()
+        },
+        ..Defaults::default()
+    };
+    let schema = Schema::new([], defaults);
+    let uri = format!("http://{}:{}/", ADDRESS.0, ADDRESS.1);
+    let schema = with_deployment(&schema, settings, uri, services());
+    let uri = format!("registry://{REGISTERED_AS}/");
+    let limited = json!([{"name": "Limited", "ty": "SERVICE", "handlers": [{"name": "run"}]}]);
+    let schema = with_deployment(&schema, settings, uri, limited);
+    let changes = ServiceChanges {
+        state_retention: Some(Some(RETENTION)),
+        ..ServiceChanges::default()
+    };
+    update_service(&schema, "Session", &changes).expect("it is a virtual object")
+}
+
+/// The rules of `Scoped` and, if all nodes support such rules, of `Limited`.
+pub(crate) fn rules(settings: &Settings) -> RuleBook {
+    let concurrency = Limits {
+        concurrency: NonZeroU32::new(CONCURRENCY),
+        ..Limits::default()
+    };
+    let mut rules = vec![(SCOPE, concurrency.clone())];
+    if settings.old_version.is_none() {
+        let limits = Limits {
+            rate: format!("{}/second", RATE.0).parse().ok(),
+            burst: NonZeroU32::new(RATE.1),
+            ..concurrency
+        };
+        rules.push(("service:Limited", limits));
+    }
+    let changes = rules.into_iter().map(|(pattern, limits)| RuleChange {
+        pattern: pattern.parse().expect("the pattern is constant"),
+        limits,
+        description: None,
+        disabled: false,
+        precondition: Precondition::None,
+    });
+    let book = RuleBook::default().with(&changes.collect::<Vec<_>>(), Timestamp(0));
+    book.expect("the changes have no conditions")
+}
+
+fn services() -> Value {
+    let failing = |name: &str, on_max_attempts: &str| {
+        json!({
+            "name": name, "ty": "SERVICE", "handlers": [{"name": "run"}],
+            "retryPolicyInitialInterval": BACK_OFF.as_millis(),
+            "retryPolicyMaxInterval": 10 * BACK_OFF.as_millis(),
+            "retryPolicyMaxAttempts": ATTEMPTS_MAX,
+            "retryPolicyOnMaxAttempts": on_max_attempts,
+        })
+    };
+    json!([
+        {"name": "Programs", "ty": "SERVICE", "handlers": [
+            {"name": "run"}, {"name": "undoable"}, {"name": "complete"}, {"name": "tick"},
+        ]},
+        {"name": "List", "ty": "VIRTUAL_OBJECT", "handlers": [
+            {"name": "append", "ty": "EXCLUSIVE"}, {"name": "items", "ty": "SHARED"},
+        ]},
+        {"name": "Vote", "ty": "WORKFLOW", "handlers": [
+            {"name": "run", "ty": "WORKFLOW"}, {"name": "cast", "ty": "SHARED"},
+        ]},
+        {"name": "Receipt", "ty": "WORKFLOW", "handlers": [
+            {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": RETENTION.as_millis()},
+        ]},
+        {"name": "Session", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "touch", "ty": "EXCLUSIVE"}]},
+        {"name": "Scoped", "ty": "SERVICE", "handlers": [{"name": "run"}]},
+        failing("Flaky", "PAUSE"),
+        failing("Doomed", "KILL"),
+    ])
+}
+
+fn with_deployment(schema: &Schema, settings: &Settings, uri: String, services: Value) -> Schema {
+    let mode = if settings.is_bidirectional {
+        "BIDI_STREAM"
+    } else {
+        "REQUEST_RESPONSE"
+    };
+    let manifest = json!({
+        "protocolMode": mode,
+        "minProtocolVersion": 5,
+        "maxProtocolVersion": settings.protocol,
+        "services": services,
+    });
+    let manifest = manifest::read(Response {
+        content_type: Some("application/vnd.restate.endpointmanifest.v4+json"),
+        server: None,
+        body: manifest.to_string().as_bytes(),
+    });
+    let discovered = Discovered {
+        uri,
+        role: None,
+        id_token: None,
+        additional_headers: BTreeMap::new(),
+        metadata: BTreeMap::new(),
+        http_version: HttpVersion::Http2,
+        sdk_version: None,
+        manifest: manifest.expect("the manifest is constant"),
+    };
+    let options = RegisterOptions {
+        id: DeploymentId(schema.deployments().count() as u128 + 1),
+        at: Timestamp(0),
+        force: false,
+        breaking: false,
+        routing_headers: &[],
+    };
+    let registered = register(schema, discovered, &options);
+    registered.expect("the services are new").0
+}

@@ -1,0 +1,83 @@
+//! The HTTP/2 server of the services. It never crashes, but it refuses some attempts, and others hang or are cut off.
+//! Start at [`Endpoint::serve`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::{sleep, timeout};
+use bytes::Bytes;
+use h2::RecvStream;
+use h2::server::SendResponse;
+use http::{Request, Response, StatusCode};
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::context::Context;
+use super::handlers;
+use crate::control::streams::End;
+use crate::partitions::ledger::Ledger;
+use crate::random::Random;
+
+/// Longer than a run. The library measures this time with the real clock.
+const REMEMBER_RESETS: Duration = Duration::from_secs(86_400);
+
+/// Runs the handlers. Clones share their random choices.
+#[derive(Clone)]
+pub(crate) struct Endpoint {
+    pub(crate) ledger: Ledger,
+    pub(crate) random: Arc<Random>,
+    /// The share of attempts that fail.
+    pub(crate) broken_attempts: f64,
+}
+
+impl Endpoint {
+    /// Serves the connections of all nodes.
+    pub(crate) async fn serve(self, mut accepted: UnboundedReceiver<End>) {
+        while let Some(stream) = accepted.recv().await {
+            let endpoint = Self {
+                ledger: self.ledger.of_this_era(),
+                ..self.clone()
+            };
+            tokio::spawn(endpoint.serve_connection(stream));
+        }
+    }
+
+    async fn serve_connection(self, stream: End) {
+        let handshake = h2::server::Builder::new()
+            .reset_stream_duration(REMEMBER_RESETS)
+            .max_pending_accept_reset_streams(usize::MAX)
+            .handshake(stream);
+        let Ok(mut connection) = handshake.await else {
+            return;
+        };
+        while let Some(Ok((request, respond))) = connection.accept().await {
+            tokio::spawn(self.clone().serve_attempt(request, respond));
+        }
+    }
+
+    async fn serve_attempt(self, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) {
+        let random = &self.random;
+        let fault = random.chance(self.broken_attempts);
+        match fault.then(|| random.index(10)) {
+            None => self.run(request, respond).await,
+            Some(0) => sleep(Duration::from_secs(3)).await,
+            Some(1 | 2) => {
+                let mut response = Response::new(());
+                *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+                // The node may have ended the attempt.
+                let _ = respond.send_response(response, true);
+            }
+            // Dropping the stream resets it.
+            Some(_) => drop(timeout(random.millis(0..30), self.run(request, respond)).await),
+        }
+    }
+
+    async fn run(&self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
+        let path = request.uri().path().to_owned();
+        let context = Context::open(request, respond, self.ledger.clone(), self.random.clone());
+        if let Some(mut context) = context.await {
+            let handler = path.trim_start_matches("/invoke/");
+            let result = handlers::run(handler, &mut context).await;
+            context.end(result).await;
+        }
+    }
+}

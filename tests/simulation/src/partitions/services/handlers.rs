@@ -1,0 +1,260 @@
+//! The handlers of all simulated services. Inputs and results are numbers, mostly tokens. Start at [`run`].
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use restate_sdk_shared_core::{
+    AttachInvocationTarget, NonEmptyValue, PayloadOptions, Target, VM as _, Value,
+};
+
+pub(crate) use super::context::{CANCELLED, decode, encode};
+use super::context::{Context, Stop};
+use crate::partitions::program::{Item, Step, Token};
+
+/// The message of a cancelled handler that has sent its compensation.
+pub(crate) const UNDONE: &str = "undone";
+/// Distinguishes the side effect of a handler from its result, which has the same token otherwise.
+const SIDE_EFFECT: Token = 1 << 31;
+
+/// Runs the handler `service/handler`.
+pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, Stop> {
+    let token = decode(&context.input.input);
+    match handler {
+        "List/append" => append(context, token).await,
+        "List/items" => context.get("items").await,
+        "Programs/run" => run_program(context, token).await,
+        "Programs/undoable" => run_undoable(context, token).await,
+        "Programs/complete" => complete_awakeable(context, token),
+        "Programs/tick" => tick(context, token).await,
+        "Vote/run" => count_vote(context, token).await,
+        "Vote/cast" => cast_vote(context, token).await,
+        "Receipt/run" | "Session/touch" => swap(context, token).await,
+        "Scoped/run" | "Limited/run" => context.run(token, 0).await.map(|()| encode(token)),
+        // A client leaves the note when the handler may succeed.
+        "Flaky/run" if context.ledger.note(token).is_some() => Ok(encode(token)),
+        "Flaky/run" | "Doomed/run" => Err(Stop::Retry),
+        other => unreachable!("{other} is not registered"),
+    }
+}
+
+/// Appends the token to a list and returns its position. Some calls hold the lock for a while.
+async fn append(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    context.ledger.happened(token, "the delayed call");
+    let items = context.get("items").await?;
+    if token.is_multiple_of(8) {
+        context.run(token | SIDE_EFFECT, 0).await?;
+    }
+    context.set("items", [items.clone(), encode(token)].concat().into())?;
+    Ok(encode((items.len() / size_of::<Token>()) as u32))
+}
+
+/// Runs the steps of a program and returns its token.
+async fn run_program(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    context.ledger.happened(token, "the delayed program");
+    let program = context.ledger.program(token);
+    for step in &program.expect("clients add programs first").steps {
+        run_step(context, step).await?;
+    }
+    Ok(encode(token))
+}
+
+/// Runs a program. If it is cancelled, it appends its own token to the first list.
+async fn run_undoable(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    match run_program(context, token).await {
+        Err(Stop::Failed(failure)) if failure.code == CANCELLED => {
+            context.send(list(Item { list: 0, token }), encode(token), None)?;
+            Err(Stop::failed(CANCELLED, UNDONE))
+        }
+        other => other,
+    }
+}
+
+async fn run_step(context: &mut Context, step: &Step) -> Result<(), Stop> {
+    match step {
+        Step::Run { token, failures } => context.run(*token, *failures).await?,
+        Step::Sleep(sleeps) => sleep_all(context, sleeps).await?,
+        Step::Append(item) => call_append(context, *item, None).await?,
+        Step::AppendTwice(item) => {
+            for _ in 0..2 {
+                call_append(context, *item, Some(item.token.to_string())).await?;
+            }
+        }
+        Step::Send(items) => {
+            for item in items {
+                context.send(list(*item), padded(item.token), None)?;
+            }
+        }
+        Step::SendLater(item, delay) => {
+            context.ledger.delay(item.token, *delay);
+            context.send(list(*item), encode(item.token), Some(*delay))?;
+        }
+        Step::Call(callee) => {
+            let result = context.call(programs("run"), encode(callee.token)).await?;
+            expect(context, callee.token, &result);
+        }
+        Step::Attach(callee) => send_and_attach(context, callee.token).await?,
+        Step::Awakeable(token) => {
+            let awakeable = context.vm.sys_awakeable()?;
+            let input = [&encode(*token)[..], awakeable.id.as_bytes()].concat();
+            context.send(programs("complete"), input.into(), None)?;
+            let result = context.value(awakeable.handle).await?;
+            expect(context, *token, &result);
+        }
+        Step::Approval(token) => {
+            let awakeable = context.vm.sys_awakeable()?;
+            context.ledger.leave_note(*token, awakeable.id);
+            let result = context.value(awakeable.handle).await?;
+            expect(context, *token, &result);
+        }
+        Step::Timeout(token, duration) => {
+            context.ledger.delay(*token, *duration);
+            let handles = [
+                context.vm.sys_awakeable()?.handle,
+                context.sleep(*duration)?,
+            ];
+            context.wait_for_any(&handles).await?;
+            context.ledger.happened(*token, "the timeout");
+        }
+        Step::Forever => {
+            let sleep = context.sleep(Duration::from_secs(86_400))?;
+            context.wait(sleep).await?;
+            context.ledger.fail("a sleep of a day has ended".to_owned());
+        }
+    }
+    Ok(())
+}
+
+async fn sleep_all(context: &mut Context, sleeps: &[(Token, Duration)]) -> Result<(), Stop> {
+    let mut started = Vec::new();
+    for (token, duration) in sleeps {
+        context.ledger.delay(*token, *duration);
+        started.push((*duration, *token, context.sleep(*duration)?));
+    }
+    // The shortest one first, so that a longer one does not hide its early end.
+    started.sort();
+    for (_, token, handle) in started {
+        context.wait(handle).await?;
+        context.ledger.happened(token, "the end of sleep");
+    }
+    Ok(())
+}
+
+async fn call_append(context: &mut Context, item: Item, key: Option<String>) -> Result<(), Stop> {
+    let target = Target {
+        idempotency_key: key,
+        ..list(item)
+    };
+    let position = context.call(target, encode(item.token)).await?;
+    context
+        .ledger
+        .received(item.token, decode(&position).into());
+    Ok(())
+}
+
+async fn send_and_attach(context: &mut Context, token: Token) -> Result<(), Stop> {
+    // The key retains the result.
+    let target = Target {
+        idempotency_key: Some(token.to_string()),
+        ..programs("run")
+    };
+    let sent = context.send(target, encode(token), None)?;
+    if let Value::InvocationId(id) = context.wait(sent).await? {
+        let target = AttachInvocationTarget::InvocationId(id);
+        let attached = context.vm.sys_attach_invocation(target)?;
+        let result = context.value(attached).await?;
+        expect(context, token, &result);
+    }
+    Ok(())
+}
+
+/// Completes the awakeable whose id follows the token in the input.
+fn complete_awakeable(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    let id = String::from_utf8_lossy(&context.input.input[size_of::<Token>()..]).into_owned();
+    let (value, options) = (
+        NonEmptyValue::Success(encode(token)),
+        PayloadOptions::default(),
+    );
+    context.vm.sys_complete_awakeable(id, value, options)?;
+    Ok(Bytes::new())
+}
+
+/// One run of a schedule. It appends the next of the tokens that follow that of the schedule.
+async fn tick(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    let counter = Target {
+        key: Some(ticks(token).to_string()),
+        ..target("List", "append")
+    };
+    // An odd token, so that it has no side effect.
+    let number = decode(&context.call(counter, encode(SIDE_EFFECT | 1)).await?);
+    let token = token + 1 + number;
+    context.ledger.happened(token, "the scheduled run");
+    context.send(list(Item { list: 1, token }), encode(token), None)?;
+    Ok(Bytes::new())
+}
+
+/// The list that counts the runs of a schedule.
+pub(crate) fn ticks(schedule: Token) -> u32 {
+    u32::from(u8::MAX) + schedule
+}
+
+/// Waits for the first vote and returns it.
+async fn count_vote(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    context.run(token | SIDE_EFFECT, 0).await?;
+    let vote = context.vm.sys_get_promise("vote".to_owned())?;
+    context.value(vote).await
+}
+
+/// Fails unless it is the first vote.
+async fn cast_vote(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    let (value, options) = (
+        NonEmptyValue::Success(encode(token)),
+        PayloadOptions::default(),
+    );
+    let name = "vote".to_owned();
+    let cast = context.vm.sys_complete_promise(name, value, options)?;
+    context.value(cast).await
+}
+
+/// Stores the token and returns the former one.
+async fn swap(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    let former = context.get("token").await?;
+    context.set("token", encode(token))?;
+    Ok(former)
+}
+
+fn expect(context: &Context, token: Token, result: &[u8]) {
+    let result = decode(result);
+    if result != token {
+        let violation = format!("step {token} has received the result of {result}");
+        context.ledger.fail(violation);
+    }
+}
+
+/// Some messages are large, so that they exceed limits in bytes.
+fn padded(token: Token) -> Bytes {
+    let padding = if token.is_multiple_of(7) { 3000 } else { 0 };
+    [&encode(token)[..], &vec![0; padding]].concat().into()
+}
+
+fn list(item: Item) -> Target {
+    Target {
+        key: Some(item.list.to_string()),
+        ..target("List", "append")
+    }
+}
+
+fn programs(handler: &str) -> Target {
+    target("Programs", handler)
+}
+
+fn target(service: &str, handler: &str) -> Target {
+    Target {
+        service: service.to_owned(),
+        handler: handler.to_owned(),
+        key: None,
+        idempotency_key: None,
+        scope: None,
+        limit_key: None,
+        headers: Vec::new(),
+    }
+}

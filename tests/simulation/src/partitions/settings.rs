@@ -1,0 +1,189 @@
+//! What a seed chooses before the run begins. Windows, queues and timeouts are often tiny, so that a short run exceeds
+//! them. Start at [`Settings::new`].
+
+use std::time::Duration;
+
+use abide_invoker::InvokerOptions;
+use abide_log::SequencerLimits;
+use abide_partition_store::{Simulation, StoreOptions};
+use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions};
+
+use crate::random::Random;
+
+/// The size of a cluster and the options of its nodes and services.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// The seed.
+    pub seed: u64,
+    /// The number of nodes.
+    pub nodes: usize,
+    /// The number of partitions.
+    pub partitions: u16,
+    /// The version of the state machine that the first node reports until it is upgraded.
+    pub old_version: Option<u32>,
+    /// The time that a packet needs at least.
+    pub latency: Duration,
+    /// How far the time of day of a node can be ahead.
+    pub skew_max: Duration,
+    /// The version of the service protocol.
+    pub protocol: u32,
+    /// Whether handlers receive results while they run. Otherwise they suspend for each one.
+    pub is_bidirectional: bool,
+    /// After this time, a handler that waits is suspended.
+    pub inactivity_timeout: Duration,
+    /// The share of attempts that the endpoint breaks off.
+    pub broken_attempts: f64,
+    /// Whether the partitions take snapshots.
+    pub has_snapshots: bool,
+    /// Whether operators run commands.
+    pub has_operators: bool,
+    pub(super) processor: ProcessorOptions,
+    pub(super) archive: ArchiveOptions,
+    pub(super) stores: StoreOptions,
+    pub(super) invoker: InvokerOptions,
+}
+
+const fn millis(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+impl Settings {
+    /// Chooses all settings.
+    pub fn new(seed: u64) -> Self {
+        let random = Random::new(seed, "settings");
+        let has_snapshots = random.chance(0.15);
+        let old_version = random.chance(0.1).then(|| random.one_of([2, 3, 4]));
+        Self {
+            seed,
+            nodes: random.one_of([3, 3, 3, 3, 3, 4, 4, 5]),
+            partitions: random.one_of([1, 2, 2, 3, 4]),
+            old_version,
+            latency: millis(random.one_of([0, 0, 0, 1, 5, 20])),
+            skew_max: millis(random.one_of([0, 0, 0, 30, 300])),
+            protocol: random.one_of([5, 6, 7, 7]),
+            is_bidirectional: random.chance(0.85),
+            inactivity_timeout: millis(random.one_of([20, 300, 60_000])),
+            broken_attempts: random.one_of([0.0, 0.03, 0.15]),
+            has_snapshots,
+            has_operators: old_version.is_none() && random.chance(0.25),
+            processor: processor(&random),
+            archive: archive(&random, has_snapshots),
+            stores: stores(&random),
+            invoker: InvokerOptions {
+                concurrency_max: random.one_of([4, 16, 1000]),
+                messages_max: random.one_of([3, 8, 1024]),
+                streams_per_connection_max: random.one_of([4, 128]),
+                connect_timeout: millis(1000),
+                keep_alive_interval: millis(2000),
+                keep_alive_timeout: millis(2000),
+                drain_timeout: millis(500),
+                scopes: true,
+                ..InvokerOptions::default()
+            },
+        }
+    }
+
+    /// Like [`Self::new`], for a scenario that needs a certain size and the latest version.
+    pub fn sized(seed: u64, nodes: usize, partitions: u16) -> Self {
+        Self {
+            nodes,
+            partitions,
+            old_version: None,
+            has_operators: true,
+            ..Self::new(seed)
+        }
+    }
+
+    /// Whether each node has a replica of each partition from the beginning to the end, and loses no disk.
+    pub(super) fn has_fixed_replicas(&self) -> bool {
+        self.nodes == 3 && !self.has_operators
+    }
+
+    /// Whether logs are trimmed only where all replicas have the effects on their disks.
+    pub(super) fn trims_behind_all_replicas(&self) -> bool {
+        matches!(
+            self.archive.durability,
+            DurabilityMode::ReplicaSetOnly | DurabilityMode::SnapshotAndReplicaSet
+        )
+    }
+}
+
+fn processor(random: &Random) -> ProcessorOptions {
+    let default = ProcessorOptions::default();
+    // Most seeds have only some tiny limits, because one of them can keep the others from being reached.
+    let share = random.one_of([0.1, 0.4, 0.8]);
+    let size = |tiny: [usize; 2], usual: usize| {
+        if random.chance(share) {
+            random.one_of(tiny)
+        } else {
+            usual
+        }
+    };
+    ProcessorOptions {
+        eager_state: random.chance(0.8),
+        eager_state_bytes_max: size([16, 64], default.eager_state_bytes_max),
+        timers_in_memory_max: size([1, 3], default.timers_in_memory_max),
+        timers_fired_max: size([1, 2], default.timers_fired_max),
+        events_max: size([4, 16], default.events_max),
+        effects_max: size([1, 4], default.effects_max),
+        waiters_max: size([4, 8], default.waiters_max),
+        proposals_max: size([2, 8], default.proposals_max),
+        proposals_bytes_max: size([1 << 10, 8 << 10], default.proposals_bytes_max),
+        record_commands_max: size([1, 3], default.record_commands_max),
+        record_bytes_max: size([200, 4 << 10], default.record_bytes_max),
+        records_in_flight_max: size([1, 8], default.records_in_flight_max),
+        sequencer: SequencerLimits {
+            flight_bytes_max: size([500, 8 << 10], default.sequencer.flight_bytes_max),
+            append_bytes_max: size([1, 2 << 10], default.sequencer.append_bytes_max),
+            window_bytes_max: size([1 << 10, 8 << 10], default.sequencer.window_bytes_max),
+        },
+        read_bytes_max: size([1, 2 << 10], default.read_bytes_max),
+        outbox_window_max: size([1, 3], default.outbox_window_max),
+        outbox_window_bytes_max: size([100, 4 << 10], default.outbox_window_bytes_max),
+        outbox_resend_after: millis(random.one_of([50, 1000])),
+        progress_interval: millis(random.one_of([200, 1000])),
+        cleanup_step_interval: millis(10),
+        cleanup_rows_max: size([10, 30], default.cleanup_rows_max),
+        cleanup_deleted_rows_max: size([3, 10], 10_000) as u32,
+        snapshot_retry_after: millis(1000),
+        cleanup_interval: millis(random.one_of([500, 2000])),
+        give_up_after: millis(5000),
+        ..default
+    }
+}
+
+fn archive(random: &Random, has_snapshots: bool) -> ArchiveOptions {
+    let with_snapshots = [
+        DurabilityMode::Balanced,
+        DurabilityMode::SnapshotOnly,
+        DurabilityMode::SnapshotAndReplicaSet,
+    ];
+    ArchiveOptions {
+        interval: has_snapshots.then(|| random.millis(2000..6000)),
+        num_retained: random.one_of([1, 2]),
+        durability: if has_snapshots {
+            random.one_of(with_snapshots)
+        } else {
+            DurabilityMode::ReplicaSetOnly
+        },
+        check_interval: millis(random.one_of([200, 1000])),
+        trim_records_min: random.one_of([1, 20]),
+        ..ArchiveOptions::default()
+    }
+}
+
+fn stores(random: &Random) -> StoreOptions {
+    // Files cost more than all the rest of a run.
+    let has_files = random.chance(0.04);
+    StoreOptions {
+        memory_bytes: 16 << 20,
+        spill_after_bytes: random.one_of([2 << 10, 8 << 10, 1 << 20]),
+        flush_after_bytes: 32 << 10,
+        flush_interval: millis(random.one_of([1000, 3000])),
+        simulation: Some(if has_files {
+            Simulation::Files
+        } else {
+            Simulation::Spills
+        }),
+    }
+}
