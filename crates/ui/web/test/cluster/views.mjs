@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { createServer, request as send } from "node:http";
+import { dirname, join } from "node:path";
 import { checkView, chooseLanguage, settled } from "../visit.mjs";
 import { Cluster } from "./cluster.mjs";
 import { button, cluster, open, row, scenario, shop, status, step } from "./site.mjs";
@@ -148,15 +150,12 @@ scenario("links open the same view on other nodes and behind a balancer", async 
 });
 
 scenario("reloading always gives a whole page while a balancer mixes versions", async (t) => {
-    const nodes = [...cluster.nodes];
-    // The UI of the previous version, whose document differs. It needs no data of the cluster.
-    const program = process.env.ABIDE_TEST_OLD_SERVER;
-    if (program) {
-        const older = await Cluster.start(1, { program });
-        t.after(() => older.stop({ failed: false }));
-        nodes.push(...older.nodes);
-    }
-    const page = await open(t, "services", { origin: await balance(t, nodes) });
+    // The UI of a release, whose document differs. It needs no data of the cluster.
+    const program = join(dirname(cluster.program), "../released/d2c59c9/abide-server");
+    assert.ok(existsSync(program), `${program} is missing; run scripts/released-programs d2c59c9`);
+    const older = await Cluster.start(1, { program });
+    t.after(() => older.stop({ failed: false }));
+    const page = await open(t, "services", { origin: await balance(t, [...cluster.nodes, ...older.nodes]) });
     for (let time = 0; time < 50; time++) {
         await page.reload({ waitUntil: "commit" });
         await page.getByRole("heading", { name: "Services" }).waitFor();
