@@ -404,7 +404,9 @@ impl Simulation {
     /// Committed records are on two of three disks.
     fn check(&self) {
         self.sequencer.check_invariants();
-        self.replicas.values().for_each(ReplicaLog::check_invariants);
+        self.replicas
+            .values()
+            .for_each(ReplicaLog::check_invariants);
         let tails = self.replicas.values().filter_map(|log| log.tail(EPOCH));
         let mut tails: Vec<Lsn> = tails.collect();
         let safe = quorum_tail(&mut tails, 2).unwrap_or(Lsn(5));
