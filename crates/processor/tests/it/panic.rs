@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use abide_partition_store::{PartitionStores, StoreOptions};
 use abide_processor::{PartitionManager, PartitionRole, PartitionStatus};
@@ -13,9 +13,9 @@ const WITHIN: Duration = Duration::from_secs(60);
 
 /// Polls, because partitions do not announce changes of their status.
 async fn until(manager: &PartitionManager, holds: impl Fn(&PartitionStatus) -> bool) {
-    let deadline = Instant::now() + WITHIN;
+    let deadline = abide_clock::now() + WITHIN;
     while !manager.statuses().get(&PARTITION).is_some_and(&holds) {
-        assert!(Instant::now() < deadline, "{:?}", manager.statuses());
+        assert!(abide_clock::now() < deadline, "{:?}", manager.statuses());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

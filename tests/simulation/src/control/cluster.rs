@@ -36,6 +36,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The interval grows up to this one.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
+/// Longer than a freeze and a stall of the disk.
+const ORDER_MAX: Duration = Duration::from_secs(15);
+
 /// A cluster whose time advances only in the methods of this type.
 pub struct ControlPlane {
     random: Random,
@@ -45,6 +48,8 @@ pub struct ControlPlane {
     links: Links,
     checks: Checks,
     nodes: Vec<Program>,
+    /// Commands of operators that were not waited for.
+    commands: Vec<JoinHandle<()>>,
 }
 
 /// Runs a scenario with nodes that have not started.
@@ -102,6 +107,7 @@ impl ControlPlane {
             nodes: (0..nodes).map(program).collect(),
             hosts: Hosts::new(seed, nodes + 1),
             outside: nodes,
+            commands: Vec::new(),
             links,
             checks,
         }
@@ -242,26 +248,37 @@ impl ControlPlane {
     /// # Errors
     /// The node is not ready.
     pub fn recover_from(&mut self, host: HostId) -> Result<(), Violation> {
-        let refused = |error: String| Violation(format!("cannot recover the metadata: {error}"));
-        let server = self.server(host);
-        let server = server.ok_or_else(|| refused("the server does not run".to_owned()))?;
-        let last = server
-            .holdings()
-            .map_err(|error| refused(error.to_string()))?;
-        let order = async move { server.order_recovery(last.last).await };
-        if let Some(order) = self.hosts.spawn(host, order) {
-            let at_most = Duration::from_secs(5);
-            self.wait("the recovery was not ordered", at_most, |_| {
-                order.is_finished()
-            })?;
-            if let Some(Ok(Err(error))) = order.now_or_never() {
-                return Err(refused(error.to_string()));
-            }
-        }
+        self.wait("the server did not start", ORDER_MAX, |cluster| {
+            cluster.server(host).is_some()
+        })?;
+        while !self.order_recovery(host)? {}
         self.checks.recovered();
         self.kill(host);
         self.start(host);
         Ok(())
+    }
+
+    /// Returns false if the order is void, because an entry that the lost servers had stored was committed meanwhile.
+    fn order_recovery(&mut self, host: HostId) -> Result<bool, Violation> {
+        let refused = |error: String| Violation(format!("cannot recover the metadata: {error}"));
+        let server = self.server(host);
+        let server = server.ok_or_else(|| refused("the server does not run".to_owned()))?;
+        let holdings = server.holdings();
+        let last = holdings.map_err(|error| refused(error.to_string()))?.last;
+        let ordering = server.clone();
+        let order = async move { ordering.order_recovery(last).await };
+        let order = self.hosts.spawn(host, order);
+        let order = order.ok_or_else(|| refused("the node does not run".to_owned()))?;
+        self.wait("the recovery was not ordered", ORDER_MAX, |_| {
+            order.is_finished()
+        })?;
+        if last.index < server.status().applied {
+            return Ok(false);
+        }
+        match order.now_or_never() {
+            Some(Ok(Err(error))) => Err(refused(error.to_string())),
+            _ => Ok(true),
+        }
     }
 
     /// Replaces the machines of all nodes, whose disks are empty, with new ones that wait for [`Self::provision`].
@@ -328,13 +345,19 @@ impl ControlPlane {
     /// Starts a command of an operator on a node, and does not wait for it. It ends with the process. Has no effect if
     /// the node is not ready.
     pub fn begin_command<F: Future<Output = ()> + Send + 'static>(
-        &self,
+        &mut self,
         host: HostId,
         command: impl FnOnce(Metadata) -> F,
     ) {
         if let Some(member) = self.member(host) {
-            self.hosts.spawn(host, command(member.metadata));
+            let command = self.hosts.spawn(host, command(member.metadata));
+            self.commands.extend(command);
         }
+    }
+
+    /// Interrupts the commands that still run. Their last request can still take effect.
+    pub fn abort_commands(&mut self) {
+        self.commands.drain(..).for_each(|command| command.abort());
     }
 
     fn running(&self, host: HostId) -> Option<Running> {

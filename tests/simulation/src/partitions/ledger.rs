@@ -72,7 +72,6 @@ impl Ledger {
         let mut state = self.state.lock();
         state.era += 1;
         state.results.clear();
-        state.notes.clear();
     }
 
     /// Reports that a rule does not hold.
@@ -142,10 +141,7 @@ impl Ledger {
     }
 
     pub(super) fn leave_note(&self, token: Token, note: String) {
-        let mut state = self.state.lock();
-        if self.is_current(&state) {
-            state.notes.insert(token, note);
-        }
+        self.state.lock().notes.insert(token, note);
     }
 
     pub(super) fn note(&self, token: Token) -> Option<String> {

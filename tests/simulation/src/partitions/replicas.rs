@@ -130,6 +130,9 @@ impl Replicas {
     /// lacks those of earlier ones.
     pub(super) fn incomplete(&self, view: &View) -> Option<String> {
         for (partition, entry) in &view.partition_table.partitions {
+            if entry.write_quorum < 2 {
+                return Some(format!("one replica is a quorum of log {partition}"));
+            }
             let stored = view.raw(&keys::log(*partition));
             let chain = stored.and_then(|stored| LogChain::from_json(&stored.value).ok());
             let Some(open) = chain.as_ref().and_then(LogChain::last) else {

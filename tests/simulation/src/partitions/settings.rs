@@ -33,6 +33,8 @@ pub struct Settings {
     pub inactivity_timeout: Duration,
     /// The share of attempts that the endpoint breaks off.
     pub broken_attempts: f64,
+    /// The time between an effect of an attempt and its arrival at the leader.
+    pub effects_lag: Duration,
     /// Whether the partitions take snapshots.
     pub has_snapshots: bool,
     /// Whether operators run commands.
@@ -64,6 +66,7 @@ impl Settings {
             is_bidirectional: random.chance(0.85),
             inactivity_timeout: millis(random.one_of([20, 300, 60_000])),
             broken_attempts: random.one_of([0.0, 0.03, 0.15]),
+            effects_lag: millis(random.one_of([0, 2, 15])),
             has_snapshots,
             has_operators: old_version.is_none() && random.chance(0.25),
             processor: processor(&random),
@@ -71,7 +74,7 @@ impl Settings {
             stores: stores(&random),
             invoker: InvokerOptions {
                 concurrency_max: random.one_of([4, 16, 1000]),
-                messages_max: random.one_of([3, 8, 1024]),
+                messages_max: random.one_of([2, 4, 1024]),
                 streams_per_connection_max: random.one_of([4, 128]),
                 connect_timeout: millis(1000),
                 keep_alive_interval: millis(2000),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::{Instant, now};
+use abide_clock::{Instant, now, sleep};
 use abide_invoker::Invoker;
 use abide_invoker::api::{Attempt, AttemptHandle, Effect, Effects, Retry};
 use abide_log::BoxFuture;
@@ -47,10 +47,13 @@ impl Attempts {
         Self { state, checks }
     }
 
-    /// Passes the attempts of a node's leaders to its invoker.
-    pub(super) fn watch(&self, invoker: Invoker) -> Arc<dyn RunAttempts> {
-        let attempts = self.clone();
-        Arc::new(Watched { invoker, attempts })
+    /// Passes the attempts of a node's leaders to its invoker. The effects of programs arrive after `lag`.
+    pub(super) fn watch(&self, invoker: Invoker, lag: Duration) -> Arc<dyn RunAttempts> {
+        Arc::new(Watched {
+            invoker,
+            attempts: self.clone(),
+            lag,
+        })
     }
 
     /// Checks that an invocation has used all of its attempts, and stops counting them.
@@ -120,6 +123,7 @@ impl Attempts {
 struct Watched {
     invoker: Invoker,
     attempts: Attempts,
+    lag: Duration,
 }
 
 impl RunAttempts for Watched {
@@ -139,6 +143,11 @@ impl RunAttempts for Watched {
     ) -> AttemptHandle {
         let (id, service) = (attempt.invocation, attempt.target.service.clone());
         tracing::debug!(%id, service, journal = attempt.journal.len(), "attempt");
+        if service == "Programs" && !self.lag.is_zero() {
+            return self
+                .invoker
+                .start(slot, attempt, delayed(effects, self.lag));
+        }
         if !matches!(&*service, "Scoped" | "Limited" | "Flaky" | "Doomed") {
             return self.invoker.start(slot, attempt, effects);
         }
@@ -162,4 +171,16 @@ impl RunAttempts for Watched {
         });
         self.invoker.start(slot, attempt, sender)
     }
+}
+
+/// In a server, an attempt runs on another thread than its leader, so its effects can arrive after it was aborted.
+fn delayed(effects: mpsc::Sender<Effects>, lag: Duration) -> mpsc::Sender<Effects> {
+    let (sender, mut reported) = mpsc::channel(4);
+    tokio::spawn(async move {
+        while let Some(batch) = reported.recv().await {
+            sleep(lag).await;
+            drop(effects.send(batch).await);
+        }
+    });
+    sender
 }

@@ -207,7 +207,9 @@ impl Member {
                 fail();
             }),
         };
-        let attempts = surroundings.attempts.watch(invoker.clone());
+        let attempts = surroundings
+            .attempts
+            .watch(invoker.clone(), settings.effects_lag);
         let stores = self.machine.open_stores();
         let partitions = PartitionManager::start(dependencies, Some((stores, attempts)));
         let directory = InstanceDirectory::new(partitions.router());

@@ -69,16 +69,18 @@ fn replace_disks(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
     }
 }
 
-/// Lets all nodes participate again.
+/// Lets all nodes participate again. The document is written in any case, so that a drain that is still on its way fails.
 pub(crate) fn end_drains(cluster: &mut ControlPlane) -> Result<(), Violation> {
-    let view = cluster.view(0);
-    let nodes = view.iter().flat_map(|view| view.nodes.members());
-    let drained = nodes.filter(|(_, entry)| entry.state == NodeState::Draining);
-    let drained: Vec<String> = drained.map(|(_, entry)| entry.name.clone()).collect();
-    for name in drained {
-        set_state(cluster, &name, NodeState::Active)?;
-    }
-    Ok(())
+    cluster.abort_commands();
+    change(cluster, |metadata| {
+        let mut nodes = Nodes::clone(&metadata.view().nodes);
+        for entry in nodes.nodes.values_mut() {
+            if entry.state == NodeState::Draining {
+                entry.state = NodeState::Active;
+            }
+        }
+        Txn::new().replace(&nodes)
+    })
 }
 
 /// Deletes the partition stores of a node, which copies them from the others.

@@ -143,8 +143,10 @@ impl Job {
             Self::Pause(program) => tools.pause(program).await,
             Self::Approve(program, approval) => {
                 let invocation = tools.program(program);
-                let (outcome, ()) = join(api.call(&invocation), tools.approve(*approval)).await;
-                returns(outcome, program.token)
+                // After a restore, the note can be older than the invocation, which would then miss the signal.
+                api.send(&invocation).await;
+                tools.approve(*approval).await;
+                returns(tools.result(invocation.id).await?, program.token)
             }
             Self::Stop(program, operation) => tools.stop(program, *operation).await,
             Self::Vote(tokens) => tools.vote(*tokens).await,
