@@ -204,8 +204,8 @@ impl SegmentWriter {
     fn on_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Read(node, Ok(records)) => self.sequencer.on_read(node, records),
-            Outcome::Read(_, Err(ReadError::Trimmed { first, .. })) => {
-                self.sequencer.on_trimmed(first);
+            Outcome::Read(node, Err(ReadError::Trimmed { first, .. })) => {
+                self.sequencer.on_read_trimmed(node, first);
             }
             Outcome::Read(node, Err(error)) => {
                 let partition = self.sequencer.partition();

@@ -327,7 +327,7 @@ impl Sequencer {
     }
 
     /// Adds the reads that are needed for replicas that fell behind the records in memory. Answer
-    /// each with [`Self::on_read`] or [`Self::on_read_failed`].
+    /// each with [`Self::on_read`], [`Self::on_read_trimmed`] or [`Self::on_read_failed`].
     pub fn poll_reads(&mut self, out: &mut Vec<CatchUp>) {
         for replica in &mut self.replicas {
             let behind = replica.caught_up.is_none() && replica.sent < self.window_first;
@@ -373,8 +373,14 @@ impl Sequencer {
         }
     }
 
-    /// Raises the trim point, which the replicas receive with their next append. Also call this if
-    /// the records of a [`CatchUp`] were trimmed.
+    /// Reports that the records of a [`CatchUp`] were trimmed. The replica continues at the trim point.
+    pub fn on_read_trimmed(&mut self, node: NodeId, trimmed: Lsn) {
+        self.on_trimmed(trimmed);
+        // It has reached the trim point by itself during the read, and would wait for records forever.
+        self.on_read_failed(node);
+    }
+
+    /// Raises the trim point, which the replicas receive with their next append.
     pub fn on_trimmed(&mut self, trimmed: Lsn) {
         // Uncommitted records cannot be trimmed. A peer that claims so is wrong.
         let trimmed = trimmed.min(self.committed);

@@ -252,7 +252,7 @@ fn a_replica_below_the_window_is_served_from_a_log_server() {
     sequencer.poll_reads(&mut reads);
     assert_eq!(reads.len(), 1);
     // The missing records were trimmed in the meantime: the replica continues at the trim point.
-    sequencer.on_trimmed(Lsn(12));
+    sequencer.on_read_trimmed(NodeId(3), Lsn(12));
     let mut out = Vec::new();
     sequencer.poll_send(&mut out);
     assert_eq!(out.len(), 1);
@@ -266,6 +266,28 @@ fn a_replica_below_the_window_is_served_from_a_log_server() {
     assert_eq!(sent(&mut sequencer), [(3, 12, 3, 15)]);
     ack(&mut sequencer, stored(3, 15));
     assert!(sequencer.is_settled());
+}
+
+#[test]
+fn a_replica_that_reaches_the_trim_point_during_a_read_receives_further_records() {
+    let mut sequencer = leader(SequencerLimits::default());
+    sequencer.on_disconnected(NodeId(3));
+    sequencer.append("x".into());
+    sent(&mut sequencer);
+    ack(&mut sequencer, stored(1, 6));
+    ack(&mut sequencer, stored(2, 6));
+    sequencer.on_trimmed(Lsn(6));
+    sequencer.on_connected(NodeId(3));
+    assert_eq!(sent(&mut sequencer), [(3, 5, 0, 6)], "only a probe");
+    let mut reads = Vec::new();
+    sequencer.poll_reads(&mut reads);
+    assert_eq!(reads.len(), 1);
+    // The probe has told the replica the trim point.
+    ack(&mut sequencer, stored(3, 6));
+    sequencer.on_read_trimmed(NodeId(3), Lsn(6));
+    sequencer.tick();
+    sequencer.append("y".into());
+    assert!(sent(&mut sequencer).contains(&(3, 6, 1, 6)));
 }
 
 #[test]
