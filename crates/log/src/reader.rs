@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::probe::{self, Probe};
-use abide_clock::sleep;
+use abide_clock::{Instant, now, sleep};
 use abide_types::{Lsn, NodeId, PartitionId};
 use tokio::sync::watch;
 
@@ -26,6 +26,8 @@ pub struct LogReader {
     commits: Option<watch::Receiver<Lsn>>,
     /// Whether a node was removed from the cluster. Its disk will not return.
     is_removed: Box<dyn Fn(NodeId) -> bool + Send + Sync>,
+    /// A record that no replica has returned, and since when. It outlives a read, because callers cancel reads often.
+    missing: Option<(Lsn, Instant)>,
 }
 
 /// Why records cannot be read.
@@ -75,6 +77,8 @@ const READ_DEADLINE: Duration = Duration::from_secs(5);
 const SILENCE: Duration = Duration::from_secs(10);
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
+/// A record of a closed segment is lost if all replicas reply that they lack it, this long after they did so first.
+const LOST_AFTER: Duration = Duration::from_secs(1);
 
 /// Committed records in their order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,6 +113,7 @@ impl LogReader {
             chains,
             commits,
             is_removed: Box::new(|_| false),
+            missing: None,
         }
     }
 
@@ -178,8 +183,8 @@ impl LogReader {
                 }
                 Fetched::Nothing if is_open => {}
                 Fetched::Failed if follows && !silent => silent = true,
-                // Every replica has replied several times, and a closed segment has no other records than committed ones.
-                Fetched::Nothing if retry == RETRY_MAX => {
+                // A closed segment has no other records than committed ones.
+                Fetched::Nothing if LOST_AFTER <= self.missing_for(from) => {
                     return Err(ReadError::Lost {
                         partition: self.partition,
                         lsn: from,
@@ -194,6 +199,12 @@ impl LogReader {
                 }
             }
         }
+    }
+
+    /// Notes that no replica has the record. Returns for how long that has been so.
+    fn missing_for(&mut self, lsn: Lsn) -> Duration {
+        self.missing.take_if(|(missing, _)| *missing != lsn);
+        now() - self.missing.get_or_insert((lsn, now())).1
     }
 
     fn trimmed(&self, first: Lsn) -> ReadError {

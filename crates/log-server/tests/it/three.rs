@@ -231,7 +231,9 @@ impl Leader {
             let replicas = self.chain.last().unwrap().nodes().collect();
             match LogReader::read_own(&self.client, request, replicas).await {
                 Ok(records) => self.sequencer.on_read(read.node, records),
-                Err(ReadError::Trimmed { first, .. }) => self.sequencer.on_trimmed(first),
+                Err(ReadError::Trimmed { first, .. }) => {
+                    self.sequencer.on_read_trimmed(read.node, first)
+                }
                 Err(_) => self.sequencer.on_read_failed(read.node),
             }
         }
@@ -580,8 +582,17 @@ async fn records_that_only_a_removed_node_had_are_lost() {
     cluster.start(2);
     let reader = cluster.reader(3);
     let mut reader = reader.without_removed(|node| node == NodeId(1));
-    let read = reader.read(Lsn::FIRST, 1000).await;
-    assert!(matches!(read, Err(ReadError::Lost { .. })), "{read:?}");
+    // A follower cancels its read whenever it has something else to do.
+    let read = async {
+        loop {
+            let read = reader.read(Lsn::FIRST, 1000);
+            if let Ok(read) = tokio::time::timeout(Duration::from_millis(300), read).await {
+                return read;
+            }
+        }
+    };
+    let read = tokio::time::timeout(Duration::from_secs(60), read).await;
+    assert!(matches!(read, Ok(Err(ReadError::Lost { .. }))), "{read:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
