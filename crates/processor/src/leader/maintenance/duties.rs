@@ -67,6 +67,10 @@ impl<'a> Maintenance<'a> {
         now: Instant,
         state: &mut LeaderState<'_>,
     ) -> Result<(), StoreError> {
+        if is_deleting(state) {
+            self.retention.postpone(now);
+            return Ok(());
+        }
         let time = state.context.now();
         if let Some(purge) = retention::step(&mut self.retention, state.store, time, now)? {
             probe::reached(Probe::RetentionPurged);
@@ -86,6 +90,10 @@ impl<'a> Maintenance<'a> {
         now: Instant,
         state: &mut LeaderState<'_>,
     ) -> Result<(), StoreError> {
+        if is_deleting(state) {
+            self.state_expiry.postpone(now);
+            return Ok(());
+        }
         let (schema, time) = (state.context.schema.borrow().clone(), state.context.now());
         let sweep = &mut self.state_expiry;
         if let Some(expire) = state_expiry::step(sweep, state.store, &schema, time, now)? {
@@ -231,4 +239,14 @@ impl<'a> Maintenance<'a> {
         };
         answer(responder, reply);
     }
+}
+
+/// Whether the command of an earlier step is not applied. Further steps would find the same rows, and on a slow log their
+/// commands would leave no room for requests.
+fn is_deleting(state: &LeaderState<'_>) -> bool {
+    state.proposals.commands().any(|command| match command {
+        Kind::Purge(purge) => !purge.expired.is_empty(),
+        Kind::ExpireState(_) => true,
+        _ => false,
+    })
 }

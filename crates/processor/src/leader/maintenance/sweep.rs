@@ -71,6 +71,11 @@ impl<'a> Sweep<'a> {
         Ok(())
     }
 
+    /// Leaves out one step.
+    pub(super) fn postpone(&mut self, now: Instant) {
+        self.next_step = now + self.options.cleanup_step_interval;
+    }
+
     /// Skips the remaining rows.
     pub(super) fn end_walk(&mut self, now: Instant) {
         self.at = None;
