@@ -20,6 +20,9 @@ use crate::world::Violation;
 /// The rows of completed invocations are kept for some time, however short their retention is.
 const UNTIL_DELETED: Duration = Duration::from_secs(3600);
 
+/// After this time, a node gives a takeover up.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Runs one seed.
 ///
 /// # Errors
@@ -44,6 +47,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
                     cluster.skip(UNTIL_DELETED);
                 }
                 1..=4 if parts.settings().has_operators => operate(cluster, parts)?,
+                6 if cluster.random().chance(0.1) => stall_takeovers(cluster, parts)?,
                 _ => {}
             }
             if round == 0 && parts.settings().old_version.is_some() {
@@ -108,6 +112,36 @@ pub fn survive_outage(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
     )?;
     isolate(cluster, false);
     cluster.start(host);
+    Ok(())
+}
+
+/// Cuts all links while partitions change their leaders, until the takeovers have timed out.
+///
+/// # Errors
+/// A rule did not hold.
+pub fn stall_takeovers(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    wait_until_idle(cluster, parts)?;
+    let set_slow = |slow| {
+        for engine in &parts.engines {
+            engine.disk().set_faults(|faults| faults.slow = slow);
+        }
+    };
+    let set_cut = |cluster: &mut ControlPlane, is_cut| {
+        let nodes = cluster.count();
+        for (from, to) in (0..nodes * nodes).map(|link| (link / nodes, link % nodes)) {
+            cluster.set_cut(from, to, is_cut && from != to);
+        }
+    };
+    let leader = cluster.leaders().into_values().next().unwrap_or(0);
+    coverage::count_fault();
+    set_slow(Duration::from_secs(2));
+    cluster.kill(leader);
+    cluster.run_for(Duration::from_millis(1500))?;
+    set_cut(cluster, true);
+    set_slow(Duration::ZERO);
+    cluster.run_for(TAKEOVER_TIMEOUT)?;
+    set_cut(cluster, false);
+    cluster.start(leader);
     Ok(())
 }
 

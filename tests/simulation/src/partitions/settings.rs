@@ -97,6 +97,22 @@ impl Settings {
         }
     }
 
+    /// Makes the log commit fewer commands than the search for expired rows could propose.
+    #[must_use]
+    pub fn with_slow_log(self) -> Self {
+        Self {
+            latency: millis(20),
+            processor: ProcessorOptions {
+                proposals_max: 2,
+                record_commands_max: 1,
+                records_in_flight_max: 1,
+                cleanup_deleted_rows_max: 3,
+                ..self.processor
+            },
+            ..self
+        }
+    }
+
     /// Whether each node has a replica of each partition from the beginning to the end, and loses no disk.
     pub(super) fn has_fixed_replicas(&self) -> bool {
         self.nodes == 3 && !self.has_operators

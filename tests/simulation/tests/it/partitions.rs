@@ -1,12 +1,15 @@
 //! Whole nodes under faults.
 
+use std::time::Duration;
+
+use abide_clock::probe::Probe;
 use abide_simulation::partitions::operators::backups::restore_backup;
 use abide_simulation::partitions::operators::commands::recover_outdated_metadata;
 use abide_simulation::partitions::operators::recover_logs::lose_first_records;
-use abide_simulation::partitions::scenario::run_settled;
+use abide_simulation::partitions::scenario::{run_settled, stall_takeovers};
 use abide_simulation::partitions::settings::Settings;
 use abide_simulation::runner::Scenario;
-use abide_simulation::trace;
+use abide_simulation::{coverage, trace};
 
 use crate::seeds;
 
@@ -41,6 +44,27 @@ fn a_restored_backup_contains_all_earlier_results() {
         let outcome = run_settled(Settings::sized(seed, 3, partitions), restore_backup);
         assert_eq!(outcome, Ok(()), "seed {seed}");
     }
+}
+
+#[test]
+fn a_takeover_that_times_out_is_repeated() {
+    let outcome = run_settled(Settings::sized(1, 3, 2), stall_takeovers);
+    assert_eq!(outcome, Ok(()));
+    assert!(
+        coverage::take()
+            .paths
+            .contains_key(&Probe::TakeoverRepeated)
+    );
+}
+
+#[test]
+fn deleting_expired_rows_leaves_room_for_requests() {
+    let settings = Settings::sized(0, 3, 1).with_slow_log();
+    let outcome = run_settled(settings, |cluster, _| {
+        cluster.run_for(Duration::from_secs(5))
+    });
+    assert_eq!(outcome, Ok(()));
+    assert!(coverage::take().paths.contains_key(&Probe::RetentionPurged));
 }
 
 #[test]
