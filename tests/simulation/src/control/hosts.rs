@@ -5,11 +5,12 @@
 //! to the next timer. Start at [`Hosts::step`].
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use abide_clock::{Instant, now, simulated};
+use abide_clock::{Instant, Sleep, now, simulated, sleep_until};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, RngSeed, Runtime, UnhandledPanic};
 use tokio::task::JoinHandle;
@@ -41,6 +42,8 @@ struct Process {
     idle: Idle,
     program: JoinHandle<()>,
     frozen_until: Instant,
+    /// Stops the clock at the end of a freeze, also if no other process has a timer.
+    thaw: Option<Pin<Box<Sleep>>>,
 }
 
 impl Hosts {
@@ -92,6 +95,7 @@ impl Hosts {
             runtime,
             idle,
             frozen_until: now(),
+            thaw: None,
         });
     }
 
@@ -104,6 +108,11 @@ impl Hosts {
     pub fn freeze(&mut self, host: HostId, duration: Duration) {
         if let Some(process) = &mut self.processes[host] {
             process.frozen_until = process.frozen_until.max(now() + duration);
+            let thaw = process
+                .thaw
+                .insert(Box::pin(sleep_until(process.frozen_until)));
+            // Polling sets the timer.
+            let _ = thaw.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         }
     }
 

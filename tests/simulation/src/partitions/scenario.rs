@@ -7,6 +7,7 @@ use abide_clock::now;
 use abide_clock::probe::Probe;
 
 use super::faults::Faults;
+use super::node::engine::Engine;
 use super::operators::commands::{end_drains, operate};
 use super::operators::waits::{wait_for, wait_until_complete, wait_until_idle};
 use super::parts::{self, Parts};
@@ -36,6 +37,10 @@ pub fn run(seed: u64) -> Result<(), Violation> {
             faults.storm(cluster, parts, count)?;
             parts.clients.set_pace(Pace::Slow);
             if parts.settings().has_operators {
+                // A command would end with the process of its node.
+                cluster.wait("a node did not restart", RECOVERY_MAX, |_| {
+                    !parts.engines.iter().any(Engine::is_stopping)
+                })?;
                 cluster.settle(RECOVERY_MAX)?;
                 end_drains(cluster)?;
             }

@@ -71,7 +71,14 @@ impl Engine {
 
     /// Asks the process to hand its partitions over and to restart.
     pub(crate) fn restart_gracefully(&self) {
-        self.0.running.lock().stop.notify_one();
+        let mut running = self.0.running.lock();
+        running.is_stopping = true;
+        running.stop.notify_one();
+    }
+
+    /// Whether a graceful restart is still to come.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.0.running.lock().is_stopping
     }
 
     /// The log server, if the node runs.

@@ -63,6 +63,8 @@ pub(super) struct Running {
     pub(super) partitions: Option<Arc<PartitionManager>>,
     /// Asks the process to hand its partitions over and to end.
     pub(super) stop: Arc<Notify>,
+    /// Whether it was asked.
+    pub(super) is_stopping: bool,
 }
 
 impl Machine {
