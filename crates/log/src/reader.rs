@@ -217,7 +217,7 @@ impl LogReader {
 
     /// Reads committed records of the closed segments of `chain`: at least one, about `bytes_max`
     /// in total, and none from `end` on. A new leader catches up with it before its own segment
-    /// begins.
+    /// begins. It does not wait for nodes that were removed; see [`Self::without_removed`].
     pub async fn read_chain(
         client: &Arc<LogClient>,
         partition: PartitionId,
@@ -225,6 +225,7 @@ impl LogReader {
         from: Lsn,
         end: Lsn,
         bytes_max: usize,
+        is_removed: impl Fn(NodeId) -> bool,
     ) -> Result<Found, ReadError> {
         let Some(segment) = chain.segment_at(from) else {
             return Err(ReadError::Trimmed {
@@ -232,7 +233,8 @@ impl LogReader {
                 first: chain.first_lsn(),
             });
         };
-        match Self::fetch_now(client, partition, segment, from, bytes_max).await {
+        let replicas = segment.nodes().filter(|node| !is_removed(*node)).collect();
+        match Self::fetch_now(client, partition, segment, from, bytes_max, replicas).await {
             Fetched::Records(mut found) => {
                 found.records.retain(|record| record.lsn() < end);
                 Ok(found)
@@ -250,25 +252,17 @@ impl LogReader {
         }
     }
 
-    /// Reads from any replica of a segment without waiting for new records.
+    /// Reads from any of `replicas` of a segment without waiting for new records.
     async fn fetch_now(
         client: &Arc<LogClient>,
         partition: PartitionId,
         segment: &Segment,
         from: Lsn,
         bytes_max: usize,
+        replicas: Vec<NodeId>,
     ) -> Fetched {
-        let sources = order(client, segment.nodes().collect(), from);
-        Self::fetch_from(
-            client,
-            partition,
-            segment,
-            from,
-            bytes_max,
-            &sources,
-            Duration::ZERO,
-        )
-        .await
+        let (sources, wait) = (order(client, replicas, from), Duration::ZERO);
+        Self::fetch_from(client, partition, segment, from, bytes_max, &sources, wait).await
     }
 
     /// Reads a page of committed records of `chain` from `from` on, about `bytes_max` in total.
@@ -291,7 +285,8 @@ impl LogReader {
                 false => Err(ReadError::Trimmed { partition, first }),
             };
         };
-        match Self::fetch_now(client, partition, segment, from, bytes_max).await {
+        let replicas = segment.nodes().collect();
+        match Self::fetch_now(client, partition, segment, from, bytes_max, replicas).await {
             Fetched::Records(found) => Ok(found.records),
             Fetched::Nothing if segment.end().is_none() => Ok(Vec::new()),
             Fetched::Trimmed(first) => Err(ReadError::Trimmed { partition, first }),

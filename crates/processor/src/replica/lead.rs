@@ -157,9 +157,9 @@ async fn catch_up(
     let mut progress_at = abide_clock::now();
     while store.applied().next() < base {
         let from = store.applied().next();
-        let read =
-            LogReader::read_chain(&context.log, partition, chain, from, base, bytes_max).await;
-        match read {
+        let (log, is_removed) = (&context.log, |node| context.view().nodes.is_removed(node));
+        let read = LogReader::read_chain(log, partition, chain, from, base, bytes_max, is_removed);
+        match read.await {
             Ok(found) => {
                 apply_found(context, &mut machine, store, found)?;
                 progress_at = abide_clock::now();

@@ -250,7 +250,8 @@ impl Context {
                 break;
             }
             let (client, chain) = (&self.client, &taken.chain);
-            let read = LogReader::read_chain(client, self.log, chain, next, base, READ_BYTES);
+            let read =
+                LogReader::read_chain(client, self.log, chain, next, base, READ_BYTES, |_| false);
             match read.await {
                 Ok(found) => self.apply(found.records.iter()),
                 Err(ReadError::Trimmed { first, .. }) => self.restore(first),

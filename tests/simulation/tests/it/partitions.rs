@@ -24,7 +24,8 @@ fn all_work_is_done_once_and_the_cluster_recovers() {
 
 #[test]
 fn replicas_copy_a_state_whose_records_are_lost() {
-    for seed in 0..2 {
+    // With seed 1, a leader with an empty store reads a segment that has a replica on the removed node.
+    for seed in 0..4 {
         let outcome = run_settled(Settings::sized(seed, 3, 1), lose_first_records);
         assert_eq!(outcome, Ok(()), "seed {seed}");
     }
