@@ -492,12 +492,14 @@ impl ControlPlane {
         let mut end = pin!(sleep_until(deadline));
         let mut context = Context::from_waker(Waker::noop());
         let (begun, mut check_at) = (now(), now());
+        // A short wait can be for a state that passes quickly.
+        let longest = ((deadline - begun) / 150).clamp(CHECK_INTERVAL, CHECK_INTERVAL_MAX);
         while end.as_mut().poll(&mut context).is_pending() {
             if check_at <= now() {
                 if holds(self) {
                     return Ok(true);
                 }
-                check_at = now() + ((now() - begun) / 8).clamp(CHECK_INTERVAL, CHECK_INTERVAL_MAX);
+                check_at = now() + ((now() - begun) / 8).clamp(CHECK_INTERVAL, longest);
             }
             self.hosts.step();
             if let Some(violation) = self.checks.violation() {
