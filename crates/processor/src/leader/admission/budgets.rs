@@ -17,8 +17,8 @@ use crate::leader::state::LeaderState;
 
 /// The partition whose leader is the keeper.
 pub(crate) const KEEPER: PartitionId = PartitionId(0);
-/// When to report again to a keeper that has not received the new rules yet.
-const RULES_WITHIN: Duration = Duration::from_millis(20);
+/// When to report again to a keeper that has not received the new rules or epoch yet.
+const METADATA_WITHIN: Duration = Duration::from_millis(20);
 /// When a report counts as lost.
 const LOST_AFTER: Duration = Duration::from_millis(200);
 
@@ -132,7 +132,7 @@ pub(crate) fn answer(state: &mut LeaderState<'_>, ask: wire::AskForStarts) {
     }
     let wait = keeper.former_starts(now);
     let report_again = match ask.keeper == epoch {
-        true => (book.version() < ask.rules).then_some(RULES_WITHIN),
+        true => (book.version() < ask.rules).then_some(METADATA_WITHIN),
         // The first report that is sent after this answer counts. Rounded up: the last fraction of a millisecond would
         // otherwise pass with reports and answers.
         false => Some(wait + Duration::from_nanos(999_999)),
@@ -182,7 +182,10 @@ pub(crate) fn accept(state: &mut LeaderState<'_>, answer: &wire::GrantStarts) {
         requests.heard = answer.keeper;
     }
     if answer.number == requests.report {
+        // A keeper that does not know of its successor yet has received the report, and the successor would wait for it forever.
+        let is_former = answer.keeper < requests.keeper.0;
         let again = answer.report_again_ms.map(Duration::from_millis);
+        let again = again.or(is_former.then_some(METADATA_WITHIN));
         requests.report_at = again.map(|again| now + again);
     }
 }
