@@ -103,6 +103,14 @@ pub enum NodeError {
         /// This node.
         node: NodeId,
     },
+    /// Another process has registered as this node, so the other nodes reject this one.
+    #[error(
+        "another start of {node} was registered after this one; check that no other process uses a copy of the data directory, then start the node again"
+    )]
+    LaterStart {
+        /// This node.
+        node: NodeId,
+    },
     /// The cluster uses a feature that this version does not support.
     #[error(
         "this version is too old for the cluster, which requires {required}; upgrade this node"

@@ -1,7 +1,7 @@
 //! Maintains this node's own entry in the nodes document.
 //!
-//! The entry lists the features that this version supports. The node stops when the entry is removed or when the
-//! cluster requires a feature that it lacks. Start at [`run`].
+//! The entry lists the features that this version supports. The node stops when the entry is removed or belongs to
+//! a later start, or when the cluster requires a feature that it lacks. Start at [`run`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,6 +58,10 @@ fn check_membership(view: &View, member: &Member) -> Option<NodeError> {
     let entry = view.nodes.nodes.get(&node)?;
     if entry.state == MembershipState::Removed {
         return Some(NodeError::Removed { node });
+    }
+    // The registration of a process that was killed can be committed after that of its successor.
+    if member.joined.generation < entry.generation {
+        return Some(NodeError::LaterStart { node });
     }
     let cluster = view.cluster.as_ref()?;
     let required = cluster.state_machine_in_force();

@@ -82,7 +82,7 @@ impl Member {
         }
     }
 
-    /// Returns after a graceful stop.
+    /// Returns when the process has to end.
     async fn serve(&self, log_server: Arc<LogServer>, fail: OnCrash) {
         let (host, surroundings) = (self.machine.host, &self.machine.surroundings);
         let identity = Identity {
@@ -124,7 +124,6 @@ impl Member {
             tokio::join!(
                 biased;
                 self.accept(&fabric),
-                self.connect(&fabric),
                 reports.support(version),
                 reports.replicas(&partitions, &log_server),
                 surroundings.ingress.serve(host, partitions.router()),
@@ -132,6 +131,7 @@ impl Member {
         };
         tokio::select! {
             biased;
+            () = self.connect(&fabric) => {}
             _ = work => {}
             () = stopped => {}
         }
@@ -238,12 +238,16 @@ impl Member {
         }
     }
 
-    /// Connects to the nodes in the metadata.
+    /// Connects to the nodes in the metadata. Returns if another start of this node was registered after this one.
     async fn connect(&self, fabric: &Fabric) {
         let mut views = self.metadata.watch();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             self.program.checks.seen(&view);
+            let own = view.nodes.get(self.joined.node);
+            if own.is_some_and(|own| self.joined.generation < own.generation) {
+                return;
+            }
             let peer = |entry: &abide_metadata::NodeEntry| Peer {
                 address: entry.address.clone(),
                 generation: entry.generation,
