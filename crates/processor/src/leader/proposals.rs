@@ -208,11 +208,6 @@ impl<'a> Proposals<'a> {
         (self.waiting.len(), self.waiting_bytes, self.in_flight.len())
     }
 
-    /// The time in the last record.
-    pub(crate) fn last_at(&self) -> Timestamp {
-        self.last_at
-    }
-
     /// The commands that are not applied, in their order.
     pub(crate) fn commands(&self) -> impl Iterator<Item = &Kind> {
         let appended = self
