@@ -13,6 +13,8 @@ use crate::limits::ProcessorOptions;
 
 /// Requests about snapshots that wait for a partition's task.
 const SNAPSHOT_REQUESTS_MAX: usize = 16;
+/// Notices that wait for a partition's task.
+const NOTICES_MAX: usize = 4096;
 
 /// A message to the task of a partition.
 #[allow(
@@ -26,16 +28,21 @@ pub(crate) enum Event {
     Deliveries(wire::Deliveries),
     /// Another partition has accepted messages of this one's outbox.
     DeliveryAcks(wire::DeliveryAcks),
+    /// A scan asks about the attempts of invocations.
+    Attempts(Question<InvocationId, AttemptInfo>),
+    /// A scan asks when instances sent their last heartbeat. They have the names of their service and their ids.
+    Heartbeats(Question<(String, String), Timestamp>),
+}
+
+/// A message that needs no room in the log. These have a queue of their own: behind the requests of an overloaded partition,
+/// granted starts would expire before they arrive.
+pub(crate) enum Notice {
     /// How much of the log a follower has applied.
     Progress(NodeId, wire::Progress),
     /// Another leader asks for starts of attempts.
     AskForStarts(wire::AskForStarts),
     /// The keeper grants starts of attempts.
     GrantStarts(wire::GrantStarts),
-    /// A scan asks about the attempts of invocations.
-    Attempts(Question<InvocationId, AttemptInfo>),
-    /// A scan asks when instances sent their last heartbeat. They have the names of their service and their ids.
-    Heartbeats(Question<(String, String), Timestamp>),
 }
 
 /// Asks a partition's leader what it knows about some things. `Err` is the response to the client of the scan.
@@ -52,25 +59,30 @@ pub(crate) type SnapshotRequest = (wire::ArchiveRequest, Responder);
 #[derive(Clone)]
 pub(crate) struct Senders {
     pub(crate) events: mpsc::Sender<Event>,
+    pub(crate) notices: mpsc::Sender<Notice>,
     pub(crate) snapshot_requests: mpsc::Sender<SnapshotRequest>,
 }
 
 /// The receiving ends of a partition's queues.
 pub(crate) struct Incoming {
     pub(crate) events: mpsc::Receiver<Event>,
+    pub(crate) notices: mpsc::Receiver<Notice>,
     pub(crate) snapshot_requests: mpsc::Receiver<SnapshotRequest>,
 }
 
 /// Creates the queues of one partition.
 pub(crate) fn queues(options: &ProcessorOptions) -> (Senders, Incoming) {
     let (events, event_receiver) = mpsc::channel(options.events_max);
+    let (notices, notice_receiver) = mpsc::channel(NOTICES_MAX);
     let (snapshot_requests, snapshot_request_receiver) = mpsc::channel(SNAPSHOT_REQUESTS_MAX);
     let senders = Senders {
         events,
+        notices,
         snapshot_requests,
     };
     let incoming = Incoming {
         events: event_receiver,
+        notices: notice_receiver,
         snapshot_requests: snapshot_request_receiver,
     };
     (senders, incoming)
@@ -84,11 +96,7 @@ impl Event {
             // A scan that has been cancelled needs no answer.
             Self::Attempts(question) => drop(question.answer.send(Err(response))),
             Self::Heartbeats(question) => drop(question.answer.send(Err(response))),
-            Self::Deliveries(_)
-            | Self::DeliveryAcks(_)
-            | Self::Progress(..)
-            | Self::AskForStarts(_)
-            | Self::GrantStarts(_) => {}
+            Self::Deliveries(_) | Self::DeliveryAcks(_) => {}
         }
     }
 }
@@ -99,6 +107,7 @@ impl Incoming {
         loop {
             tokio::select! {
                 Some(event) = self.events.recv() => event.refuse(response.clone()),
+                Some(_) = self.notices.recv() => {}
                 Some((_, responder)) = self.snapshot_requests.recv() => responder.answer(response.clone()),
                 else => return std::future::pending().await,
             }

@@ -20,7 +20,7 @@ use parking_lot::RwLock;
 use prost::Message as _;
 use tokio::sync::mpsc::{Sender, error::TrySendError};
 
-use crate::event::{Event, Senders};
+use crate::event::{Event, Notice, Senders};
 use crate::readers::{Scans, Transfers, unavailable};
 
 /// A partition of this node.
@@ -128,19 +128,29 @@ impl Inbox {
     /// Passes a message to the partition's task. It is lost if the queue is full; its sender repeats it.
     pub(crate) fn post(&self, from: NodeId, post: wire::Post) {
         use wire::post::Kind;
-        let (partition, event) = match post.kind {
-            Some(Kind::Deliveries(deliveries)) => (deliveries.to, Event::Deliveries(deliveries)),
-            Some(Kind::DeliveryAcks(acks)) => (acks.from, Event::DeliveryAcks(acks)),
-            Some(Kind::Progress(progress)) => (progress.partition, Event::Progress(from, progress)),
-            Some(Kind::AskForStarts(ask)) => (0, Event::AskForStarts(ask)),
-            Some(Kind::GrantStarts(grant)) => (grant.to, Event::GrantStarts(grant)),
-            None => return,
-        };
-        let Ok(partition) = u16::try_from(partition) else {
-            return;
-        };
-        if let Some(sender) = self.events_of(PartitionId(partition))
-            && let Err(TrySendError::Full(_)) = sender.try_send(event)
+        match post.kind {
+            Some(Kind::Deliveries(it)) => self.post_event(it.to, Event::Deliveries(it)),
+            Some(Kind::DeliveryAcks(it)) => self.post_event(it.from, Event::DeliveryAcks(it)),
+            Some(Kind::Progress(it)) => self.post_notice(it.partition, Notice::Progress(from, it)),
+            Some(Kind::AskForStarts(it)) => self.post_notice(0, Notice::AskForStarts(it)),
+            Some(Kind::GrantStarts(it)) => self.post_notice(it.to, Notice::GrantStarts(it)),
+            None => {}
+        }
+    }
+
+    fn post_event(&self, partition: u32, event: Event) {
+        self.post_to(partition, |senders| &senders.events, event);
+    }
+
+    fn post_notice(&self, partition: u32, notice: Notice) {
+        self.post_to(partition, |senders| &senders.notices, notice);
+    }
+
+    fn post_to<T>(&self, partition: u32, queue: fn(&Senders) -> &Sender<T>, message: T) {
+        let partitions = self.partitions.read();
+        if let Ok(partition) = u16::try_from(partition)
+            && let Some(entry) = partitions.get(&PartitionId(partition))
+            && let Err(TrySendError::Full(_)) = queue(&entry.senders).try_send(message)
         {
             self.refused.increment(1);
             probe::reached(Probe::EventQueueFull);

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use super::admission::budgets;
 use super::admission::keeper::{Keeper, LEASES};
 use super::attempts::effects;
-use super::attempts::start::{start_next, start_ready};
+use super::attempts::start::start_ready;
 use super::clients::{replies, requests};
 use super::deadlines::Deadline;
 use super::invariants::Invariants;
@@ -30,7 +30,7 @@ use super::state::LeaderState;
 use super::{actions, registry};
 use crate::context::Context;
 use crate::error::PartitionError;
-use crate::event::{Event, Incoming};
+use crate::event::{Event, Incoming, Notice};
 use crate::status::{PartitionLoad, PartitionRole};
 use crate::store_writes;
 
@@ -70,6 +70,8 @@ pub(crate) struct Leader<'a> {
     effects_sender: mpsc::Sender<Effects>,
     /// Whether events come before effects, because an effect was taken last.
     events_next: bool,
+    /// Whether timers come before events and effects when the full queue of commands has room again.
+    timers_next: bool,
     log: SegmentWriter,
     invariants: Option<Box<Invariants>>,
 }
@@ -95,6 +97,7 @@ impl<'a> Leader<'a> {
             effects,
             effects_sender,
             events_next: false,
+            timers_next: true,
             log: term.log,
             invariants: Invariants::if_checked(),
         }
@@ -146,14 +149,15 @@ impl<'a> Leader<'a> {
                     (self.maintenance).on_request(request, responder, &mut self.state, self.log.sequencer_mut());
                 }
                 Some(permit) = OptionFuture::from(self.state.slot.as_mut()) => {
-                    self.state.slot = None;
+                    (self.state.slot, self.state.permit) = (None, permit);
                     self.state.deadlines.touch(Deadline::Attempts);
-                    if let Some(permit) = permit {
-                        start_next(&mut self.state, &self.effects_sender, permit)?;
-                    }
                 }
                 Some(outcome) = self.maintenance.next_outcome() => {
                     (self.maintenance).on_outcome(outcome, &mut self.state, self.log.sequencer_mut());
+                }
+                Some(notice) = self.incoming.notices.recv(), if self.active => {
+                    self.on_notices(notice);
+                    self.take_in()?;
                 }
                 Some(effects) = self.effects.recv(), if takes_in && !self.is_turn_of_events() => {
                     self.on_effects(effects)?;
@@ -209,13 +213,23 @@ impl<'a> Leader<'a> {
                 state.outbox.receive(&acks, &mut state.proposals);
                 state.deadlines.touch(Deadline::Outbox);
             }
-            Event::Progress(node, progress) => self.maintenance.on_progress(node, &progress),
-            Event::AskForStarts(ask) => budgets::answer(state, ask),
-            Event::GrantStarts(answer) => budgets::accept(state, &answer),
             Event::Attempts(question) => requests::describe_attempts(state, question),
             Event::Heartbeats(question) => registry::requests::describe_heartbeats(state, question),
         }
         Ok(())
+    }
+
+    /// Handles a notice and those that wait behind it now.
+    fn on_notices(&mut self, first: Notice) {
+        let notices = &mut self.incoming.notices;
+        let waiting = (0..notices.len()).map_while(|_| notices.try_recv().ok());
+        for notice in std::iter::once(first).chain(waiting) {
+            match notice {
+                Notice::Progress(node, progress) => self.maintenance.on_progress(node, &progress),
+                Notice::AskForStarts(ask) => budgets::answer(&mut self.state, ask),
+                Notice::GrantStarts(answer) => budgets::accept(&mut self.state, &answer),
+            }
+        }
     }
 
     /// Applies the records that are committed, answers their clients and acts on them.
@@ -356,10 +370,25 @@ impl<'a> Leader<'a> {
             Deadline::Log => {
                 let was_full = !state.proposals.has_room();
                 self.append();
-                if was_full {
-                    self.schedule(Deadline::Timers, now);
+                if was_full && self.state.proposals.has_room() {
+                    self.share_room(now)?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Gives the room in a queue that was full to the timers and to all others in turns. Otherwise an overloaded partition
+    /// would fill it with requests each time, and no timer would fire.
+    fn share_room(&mut self, now: Instant) -> Result<(), PartitionError> {
+        self.schedule(Deadline::Timers, now);
+        if self.timers_next && self.state.deadlines.is_due(Deadline::Timers, now) {
+            self.run_part(Deadline::Timers, now)?;
+            self.append();
+            self.schedule(Deadline::Timers, now);
+            self.timers_next = false;
+        } else {
+            self.timers_next = true;
         }
         Ok(())
     }

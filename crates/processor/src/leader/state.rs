@@ -42,6 +42,8 @@ pub(crate) struct LeaderState<'a> {
     pub(crate) attempts: Attempts,
     /// Set while attempts wait for a slot of the invoker.
     pub(crate) slot: Option<SlotFuture>,
+    /// The slot that they have received, until they start in the same pass.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
     pub(crate) timers: Timers,
     pub(crate) outbox: Outbox<'a>,
     pub(crate) inbound: Inbound,
@@ -86,6 +88,7 @@ impl<'a> LeaderState<'a> {
             proposals: Proposals::new(&context.options),
             attempts: Attempts::new(abide_clock::now()),
             slot: None,
+            permit: None,
             timers: Timers::default(),
             outbox: Outbox::new(&context.options),
             inbound: Inbound::default(),

@@ -145,7 +145,8 @@ pub(crate) fn answer(state: &mut LeaderState<'_>, ask: wire::AskForStarts) {
         report_again_ms: report_again.filter(|_| ask.complete).map(millis),
     };
     context.post(from, wire::post::Kind::GrantStarts(answer));
-    if keeper.needs_record(now) {
+    // If the queue is full, records follow anyway.
+    if state.proposals.has_room() && keeper.needs_record(now) {
         // An empty purge changes nothing. It only has to be committed.
         let command = Kind::Purge(state::Purge::default());
         state.proposals.propose(command, Callback::None);

@@ -16,12 +16,16 @@ use crate::leader::rows::read_invocation;
 use crate::leader::state::LeaderState;
 
 /// Starts ready invocations while slots are free. If the slots run out, the leader waits for the next one.
+///
+/// It does not wait again after it had a slot and could start nothing. Two leaders would otherwise pass the last slot back and
+/// forth in a busy loop.
 pub(crate) fn start_ready(
     state: &mut LeaderState<'_>,
     effects: &mpsc::Sender<Effects>,
 ) -> Result<(), StoreError> {
+    let mut awaited = state.permit.take();
     while state.slot.is_none() && state.attempts.has_ready() {
-        let Some(permit) = state.context.invoker.try_slot() else {
+        let Some(permit) = awaited.take().or_else(|| state.context.invoker.try_slot()) else {
             probe::reached(Probe::WaitedForSlot);
             state.slot = Some(state.context.invoker.slot());
             break;
@@ -34,7 +38,7 @@ pub(crate) fn start_ready(
 }
 
 /// Starts an attempt of the next ready invocation. Returns whether there was one.
-pub(crate) fn start_next(
+fn start_next(
     state: &mut LeaderState<'_>,
     effects: &mpsc::Sender<Effects>,
     permit: OwnedSemaphorePermit,

@@ -410,3 +410,60 @@ fn messages_beyond_the_window_follow_the_acknowledgements() {
         "#]],
     );
 }
+
+#[test]
+fn timers_and_requests_take_turns_in_an_overloaded_partition() {
+    check_with(
+        tiny(),
+        "send t1 in 1s; send t2 in 1s
+         stall log; send a; send b; send c; send d; send e
+         wait 1s
+         commit 1
+         commit 1
+         commit 1
+         commit 1
+         commit 1",
+        expect![[r#"
+            1 client 1 receives accepted (2 times)
+            4 a starts
+            4 client 2 receives accepted
+            5 b starts
+            5 client 2 receives accepted
+            6 t1 starts
+            7 c starts
+            7 client 2 receives accepted
+            8 t2 starts
+        "#]],
+    );
+}
+
+#[test]
+fn an_overloaded_keeper_answers_at_once() {
+    check_with(
+        tiny(),
+        "stall log; send a; send b; send c
+         ask for starts",
+        expect![[r#"
+            2 the peer receives an answer of the keeper
+        "#]],
+    );
+}
+
+#[test]
+fn a_leader_that_cannot_use_a_slot_does_not_wait_for_the_next_one() {
+    // The retry has to wait until the result of the step is applied.
+    check(
+        "call a
+         occupy all slots
+         stall log; write a 1 MiB; retry a
+         pass a slot
+         resume log
+         free a slot",
+        expect![[r#"
+            1 a starts
+            3 the leader waits for a slot
+            5 the leader waits for a slot
+            6 a starts with 1 entries
+        "#]],
+    );
+}

@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use abide_invoker::api::{
@@ -22,8 +23,8 @@ use abide_partition_client::api::{DeploymentChoice, Outcome};
 use abide_partition_client::protocol::{Request, Response};
 use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions};
 use abide_rpc::proto::partition::{
-    ArchiveReply, ArchiveRequest, DeliveryAcks, Hold, Position, Post, Progress, archive_reply,
-    archive_request, post,
+    ArchiveReply, ArchiveRequest, AskForStarts, DeliveryAcks, Hold, Position, Post, Progress,
+    archive_reply, archive_request, post,
 };
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_schema::{
@@ -48,7 +49,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::memory_log::{MemoryChains, MemoryLog};
 use crate::context::{Context, RunAttempts};
-use crate::event::{Event, Incoming, queues};
+use crate::event::{Event, Incoming, Notice, queues};
 use crate::inbox::Inbox;
 use crate::leader::event_loop::{Leader, StepDown, Term};
 use crate::limits::ProcessorOptions;
@@ -73,6 +74,8 @@ thread_local! {
 struct Handlers {
     slots: Arc<Semaphore>,
     started: Mutex<Vec<Running>>,
+    /// How often the leader has begun to wait for a slot.
+    waits: AtomicUsize,
 }
 
 struct Running {
@@ -93,6 +96,7 @@ impl RunAttempts for Handlers {
     }
 
     fn slot(&self) -> BoxFuture<'static, Option<OwnedSemaphorePermit>> {
+        self.waits.fetch_add(1, Ordering::Relaxed);
         let slots = self.slots.clone();
         Box::pin(async move { slots.acquire_owned().await.ok() })
     }
@@ -160,6 +164,7 @@ impl World {
         let handlers = Arc::new(Handlers {
             slots: Arc::new(Semaphore::new(100)),
             started: Mutex::default(),
+            waits: AtomicUsize::new(0),
         });
         let views = watch::Sender::new(Arc::new(view(Epoch(1))));
         let inbox = Arc::<Inbox>::default();
@@ -268,7 +273,28 @@ impl World {
             ["output", name] => self.ask(Request::Output(id(name))),
             ["finish", name, result] => self.finish(name, result).await,
             ["propose", "purge"] => self.propose(Kind::Purge(state::Purge::default())),
-            ["fail", name] => self.fail(name).await,
+            ["fail", name] => self.fail(name, Duration::from_secs(3600)).await,
+            ["retry", name] => self.fail(name, Duration::ZERO).await,
+            ["occupy", "all", "slots"] => {
+                // Also the next one that an attempt returns.
+                let slots = &self.handlers.slots;
+                slots.forget_permits(usize::MAX);
+                self.wait_for_slot().await;
+            }
+            ["pass", "a", "slot"] => {
+                self.wait_for_slot().await;
+                self.handlers.slots.add_permits(1);
+            }
+            ["free", "a", "slot"] => self.handlers.slots.add_permits(1),
+            ["ask", "for", "starts"] => {
+                let ask = AskForStarts {
+                    from: PEER.0.into(),
+                    number: 1,
+                    ..Default::default()
+                };
+                let kind = Some(post::Kind::AskForStarts(ask));
+                self.context.inbox.post(NODE.node, Post { kind });
+            }
             ["write", name, count, "MiB"] => {
                 for number in 0..count.parse().expect("a number") {
                     let result = Bytes::from(vec![0; 1 << 20]);
@@ -405,14 +431,21 @@ impl World {
         sent.expect("the leader that started the attempt");
     }
 
-    /// The attempt fails and is repeated after an hour.
-    async fn fail(&mut self, name: &str) {
+    /// Another leader waits for a slot, and keeps it.
+    async fn wait_for_slot(&self) {
+        let slot = self.handlers.slots.clone().acquire_owned();
+        tokio::spawn(async { slot.await.expect("an open semaphore").forget() });
+        tokio::task::yield_now().await;
+    }
+
+    /// The attempt fails and is repeated after `delay`.
+    async fn fail(&mut self, name: &str, delay: Duration) {
         let failure = AttemptFailure {
             failure: Failure::new(500, "failed"),
             code: None,
             related: RelatedCommand::default(),
             deployment: None,
-            retry: Retry::After(Duration::from_secs(3600)),
+            retry: Retry::After(delay),
             bumps_retry_count: true,
         };
         self.report(name, vec![Effect::Failed(failure)]).await;
@@ -531,6 +564,14 @@ impl World {
                 entries => format!("{name} starts with {entries} entries"),
             });
             self.running.insert(name, running);
+        }
+        for _ in 0..self.handlers.waits.swap(0, Ordering::Relaxed) {
+            lines.push("the leader waits for a slot".to_owned());
+        }
+        while let Ok(notice) = self.peer.notices.try_recv() {
+            if let Notice::GrantStarts(_) = notice {
+                lines.push("the peer receives an answer of the keeper".to_owned());
+            }
         }
         while let Ok(event) = self.peer.events.try_recv() {
             match event {
