@@ -39,7 +39,7 @@ pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
                 .unwrap_or_default()
                 .next(),
             leader: Some(leader),
-            write_quorum: cluster.quorum_of(goal.len()),
+            write_quorum: write_quorum(cluster, replicas.len(), goal.len()),
             replicas,
             next,
         };
@@ -48,6 +48,16 @@ pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
         }
     }
     changes
+}
+
+/// The write quorum of a partition with `replicas`, of which `kept` remain after the current change.
+fn write_quorum(cluster: &Cluster, replicas: usize, kept: usize) -> usize {
+    let quorum = cluster.quorum_of(kept);
+    if replicas < 3 {
+        return quorum;
+    }
+    // With a quorum of one, the next takeover would need all replicas, also one that has failed already.
+    quorum.max(cluster.quorum_of(replicas).min(2))
 }
 
 impl Placement {

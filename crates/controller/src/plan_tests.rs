@@ -389,6 +389,23 @@ fn a_growing_cluster_adds_replicas_before_it_removes_any() {
 }
 
 #[test]
+fn a_change_toward_one_replica_survives_the_failure_of_a_node() {
+    let mut test = TestCluster::new(1, 3);
+    test.step();
+    test.cluster.behind.insert((PartitionId(0), id(3)));
+    test.member(1).eligible = false;
+    test.member(2).eligible = false;
+    let quorum = |test: &mut TestCluster| {
+        test.step();
+        let placement = &test.cluster.table[&PartitionId(0)];
+        (placement.replicas.len(), placement.write_quorum)
+    };
+    assert_eq!(quorum(&mut test), (3, 2));
+    test.cluster.behind.clear();
+    assert_eq!(quorum(&mut test), (1, 1));
+}
+
+#[test]
 fn a_new_write_quorum_changes_only_the_epoch() {
     let mut test = TestCluster::new(1, 3);
     test.step();
