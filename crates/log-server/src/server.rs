@@ -9,6 +9,7 @@ use abide_log::{
     Answer, AppendOutcome, AppendReply, AppendRequest, BoxFuture, FenceReply, FenceRequest,
     LocalLog, PublishedChain, ReadOutcome, ReadReply, ReadRequest, Refusal, StorageId, TailReply,
 };
+use abide_rpc::proto::cluster::{LogStatus, SegmentStatus};
 use abide_types::{Lsn, NodeId, PartitionId};
 use futures::executor::block_on;
 use tokio::sync::watch;
@@ -196,6 +197,24 @@ impl LogServer {
             storage: self.storage,
             is_full: self.full.load(Ordering::Relaxed),
             logs: self.views.partitions().len(),
+        }
+    }
+
+    /// What this server stores of one log, for operators.
+    pub fn log_status(&self, partition: PartitionId) -> LogStatus {
+        let status = self.tail(partition);
+        let segments = status.segments.iter().map(|segment| SegmentStatus {
+            epoch: segment.epoch.0,
+            base: segment.base.0,
+            tail: segment.tail.0,
+            committed: segment.committed.0,
+        });
+        LogStatus {
+            partition: partition.0.into(),
+            promised: status.promised.0,
+            trimmed: status.trimmed.0,
+            storage: status.storage.0,
+            segments: segments.collect(),
         }
     }
 

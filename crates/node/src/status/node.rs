@@ -1,9 +1,8 @@
 //! The status of this node, as `cluster.proto` describes it.
 
-use abide_log::LocalLog as _;
 use abide_metadata::{ServerState, ServerStatus};
 use abide_rpc::proto::cluster::{
-    DiskStatus, LogStatus, MetadataServerStatus, NodeStatus, PanicStatus, SegmentStatus,
+    DiskStatus, LogStatus, MetadataServerStatus, NodeStatus, PanicStatus,
 };
 use abide_types::{NodeId, PartitionId};
 
@@ -84,22 +83,6 @@ fn logs(member: &Member) -> Vec<LogStatus> {
     let Some(server) = &member.log_server else {
         return Vec::new();
     };
-    let log = |partition: PartitionId| {
-        let status = server.tail(partition);
-        let segments = status.segments.iter().map(|segment| SegmentStatus {
-            epoch: segment.epoch.0,
-            base: segment.base.0,
-            tail: segment.tail.0,
-            committed: segment.committed.0,
-        });
-        LogStatus {
-            partition: partition.0.into(),
-            promised: status.promised.0,
-            trimmed: status.trimmed.0,
-            storage: status.storage.0,
-            segments: segments.collect(),
-        }
-    };
     let partitions = (0..member.partition_count()).map(PartitionId);
-    partitions.map(log).collect()
+    partitions.map(|it| server.log_status(it)).collect()
 }

@@ -7,12 +7,10 @@ use std::time::Duration;
 
 use abide_clock::sleep;
 use abide_controller::recover_logs::{NodeStatuses, order, survey};
-use abide_log::LocalLog as _;
-use abide_log_server::LogServer;
 use abide_metadata::{Document as _, Metadata, PartitionTable, Txn, View, keys};
 use abide_processor::{PartitionRole, PartitionStatus};
 use abide_rpc::CallError;
-use abide_rpc::proto::cluster::{LogStatus, NodeStatus, ReplicaStatus, SegmentStatus};
+use abide_rpc::proto::cluster::{NodeStatus, ReplicaStatus};
 use abide_rpc::proto::recovery::{LogSurvey, RecoverLog};
 use abide_types::{NodeId, PartitionId};
 
@@ -58,16 +56,17 @@ fn lose_others(
     moves: bool,
 ) -> Result<(), Violation> {
     let victims = [1, 2].map(|distance| (survivor + distance) % cluster.count());
-    let view = cluster.view(survivor);
-    if !view.is_some_and(|view| is_recoverable(&view, &parts.engines, victims)) {
-        return Ok(());
-    }
-    tracing::info!(?victims, "recover the logs");
     // No message between partitions may be on its way.
     wait_until_idle(cluster, parts)?;
     wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| {
         parts.replicas.unequal(view)
     })?;
+    let view = cluster.newest_view();
+    if !view.is_some_and(|view| is_recoverable(&view, &parts.engines, victims)) {
+        parts.clients.set_pace(Pace::Slow);
+        return Ok(());
+    }
+    tracing::info!(?victims, "recover the logs");
     for host in victims {
         cluster.cut_power(host);
         parts.engines[host].wipe();
@@ -87,7 +86,7 @@ fn lose_others(
     Ok(())
 }
 
-/// Whether each partition has a replica on another node than the victims.
+/// Whether each partition has a replica on another node than the victims, which the controller is not about to remove.
 fn is_recoverable(view: &View, engines: &[Engine], victims: [HostId; 2]) -> bool {
     let lost = victims.map(|host| {
         let found = view.nodes.by_name(&engines[host].name());
@@ -95,10 +94,8 @@ fn is_recoverable(view: &View, engines: &[Engine], victims: [HostId; 2]) -> bool
     });
     let mut entries = view.partition_table.partitions.values();
     entries.all(|entry| {
-        entry
-            .replicas
-            .iter()
-            .any(|node| !lost.contains(&Some(*node)))
+        let mut replicas = entry.replicas.iter();
+        entry.next.is_empty() && replicas.any(|node| !lost.contains(&Some(*node)))
     })
 }
 
@@ -161,7 +158,9 @@ fn statuses(view: &View, engines: &[Engine]) -> NodeStatuses {
     let status = |name: &str| {
         let engine = engines.iter().find(|engine| engine.name() == name)?;
         let server = engine.log_server()?;
-        let logs = partitions.iter().map(|partition| log(*partition, &server));
+        let logs = partitions
+            .iter()
+            .map(|partition| server.log_status(*partition));
         let replicas = engine.statuses().into_iter();
         Some(NodeStatus {
             logs: logs.collect(),
@@ -175,23 +174,6 @@ fn statuses(view: &View, engines: &[Engine]) -> NodeStatuses {
         (node, status)
     });
     statuses.collect()
-}
-
-fn log(partition: PartitionId, server: &LogServer) -> LogStatus {
-    let status = server.tail(partition);
-    let segments = status.segments.iter().map(|segment| SegmentStatus {
-        epoch: segment.epoch.0,
-        base: segment.base.0,
-        tail: segment.tail.0,
-        committed: segment.committed.0,
-    });
-    LogStatus {
-        partition: partition.0.into(),
-        promised: status.promised.0,
-        trimmed: status.trimmed.0,
-        storage: status.storage.0,
-        segments: segments.collect(),
-    }
 }
 
 fn replica((partition, status): (PartitionId, PartitionStatus)) -> ReplicaStatus {
