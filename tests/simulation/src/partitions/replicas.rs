@@ -135,8 +135,9 @@ impl Replicas {
             }
             let stored = view.raw(&keys::log(*partition));
             let chain = stored.and_then(|stored| LogChain::from_json(&stored.value).ok());
-            let Some(open) = chain.as_ref().and_then(LogChain::last) else {
-                return Some(format!("log {partition} has no segment"));
+            let open = chain.as_ref().and_then(LogChain::last);
+            let Some(open) = open.filter(|open| open.epoch() == entry.epoch) else {
+                return Some(format!("log {partition} has no segment of {}", entry.epoch));
             };
             for node in &entry.replicas {
                 let Some(engine) = self.engine(view, *node) else {

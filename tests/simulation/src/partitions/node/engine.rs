@@ -98,15 +98,7 @@ impl Engine {
 
     /// The status of the replicas on the node.
     pub(crate) fn statuses(&self) -> BTreeMap<PartitionId, PartitionStatus> {
-        let partitions = self.partitions();
-        let statuses = partitions.map_or_else(BTreeMap::new, |partitions| partitions.statuses());
-        let mut reached = self.0.reached.lock();
-        for (partition, status) in &statuses {
-            let (durable, snapshot) = reached.entry(*partition).or_default();
-            *durable = status.durable.max(*durable);
-            *snapshot = status.snapshot_lsn.max(*snapshot);
-        }
-        statuses
+        self.0.statuses()
     }
 
     /// The highest durable record and snapshot of a replica that [`Self::statuses`] has returned, or that a process had

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use abide_log_server::LogServer;
 use abide_partition_store::{PartitionStores, Simulation};
-use abide_processor::PartitionManager;
+use abide_processor::{PartitionManager, PartitionStatus};
 use abide_schema::Schema;
 use abide_types::{Lsn, PartitionId};
 use parking_lot::Mutex;
@@ -71,6 +71,19 @@ impl Machine {
     /// Contains the partition stores.
     pub(super) fn directory(&self) -> PathBuf {
         self.surroundings.directory.join(self.host.to_string())
+    }
+
+    /// The status of the replicas. Notes how far they have come.
+    pub(super) fn statuses(&self) -> BTreeMap<PartitionId, PartitionStatus> {
+        let partitions = self.running.lock().partitions.clone();
+        let statuses = partitions.map_or_else(BTreeMap::new, |partitions| partitions.statuses());
+        let mut reached = self.reached.lock();
+        for (partition, status) in &statuses {
+            let (durable, snapshot) = reached.entry(*partition).or_default();
+            *durable = status.durable.max(*durable);
+            *snapshot = status.snapshot_lsn.max(*snapshot);
+        }
+        statuses
     }
 
     /// The partition stores for a new process.

@@ -125,6 +125,9 @@ fn recover_metadata(
 ) -> Result<(), Violation> {
     recover_soon(cluster, survivor)?;
     cluster.start_all();
+    // An outdated survivor can restore a drain that had ended.
+    cluster.settle(MOVED_MAX)?;
+    end_drains(cluster)?;
     wait_until_complete(cluster, parts, MOVED_MAX)
 }
 

@@ -22,12 +22,29 @@ pub(crate) fn wait_until_complete(
     parts: &Parts,
     at_most: Duration,
 ) -> Result<(), Violation> {
-    cluster.settle(at_most)?;
-    wait_for(cluster, "replicas lack records", at_most, |view| {
-        parts.replicas.incomplete(view)
-    })?;
-    let spare = cluster.wait("no voter is spare", at_most, ControlPlane::has_spare_voter);
-    spare.map(drop)
+    // The controller continues during each wait, so the conditions must hold together in the end.
+    loop {
+        cluster.settle(at_most)?;
+        wait_for(cluster, "replicas keep moving", MOVED_MAX, moving)?;
+        let incomplete = |view: &View| parts.replicas.incomplete(view);
+        wait_for(cluster, "replicas lack records", at_most, incomplete)?;
+        cluster.wait("no voter is spare", at_most, ControlPlane::has_spare_voter)?;
+        let view = cluster.newest_view().filter(|_| cluster.is_settled());
+        if view.is_some_and(|view| moving(&view).or_else(|| incomplete(&view)).is_none()) {
+            return Ok(());
+        }
+    }
+}
+
+/// A partition that does not have its final replicas.
+fn moving(view: &View) -> Option<String> {
+    let wanted = match view.cluster.as_ref()?.replication.replicas {
+        0 => 3,
+        replicas => usize::from(replicas),
+    };
+    let mut entries = view.partition_table.partitions.iter();
+    let found = entries.find(|(_, it)| !it.next.is_empty() || it.replicas.len() != wanted);
+    found.map(|(partition, entry)| format!("partition {partition} has {entry:?}"))
 }
 
 /// Pauses the clients, and waits until their jobs have ended and the partitions have done all work.
