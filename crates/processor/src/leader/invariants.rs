@@ -10,7 +10,7 @@ use abide_log::Sequencer;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
 use abide_state_machine::{CheckError, OutboxPosition, StoreError, check_invariants};
-use abide_types::{InvocationId, Lsn, PartitionId};
+use abide_types::{InvocationId, Lsn, PartitionId, Timestamp};
 use bytes::Bytes;
 
 use super::attempts::invoked::Start;
@@ -29,6 +29,8 @@ pub(crate) struct Invariants {
     applied: Lsn,
     /// The record after which all rows are checked again.
     next_whole_check: Lsn,
+    /// The highest time of day so far. The clock can go back before the command of a timer is applied.
+    time: Timestamp,
     timers: BTreeSet<Bytes>,
     outbox: BTreeSet<(PartitionId, OutboxPosition)>,
     inbound: BTreeMap<PartitionId, OutboxPosition>,
@@ -72,9 +74,9 @@ impl Invariants {
             self.check_rows(state)?;
             self.read(state)?;
         }
-        state
-            .timers
-            .check_invariants(&self.timers, proposals, state.context.now());
+        self.time = self.time.max(state.context.now());
+        let timers = &state.timers;
+        timers.check_invariants(&self.timers, proposals, self.time);
         state.outbox.check_invariants(&self.outbox, proposals);
         state.inbound.check_invariants(&self.inbound, proposals);
         let waits_for_slot = state.slot.is_some();

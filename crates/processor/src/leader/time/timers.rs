@@ -27,8 +27,6 @@ pub(crate) struct Timers {
     horizon: Option<Bytes>,
     /// How many timers are loaded at a time.
     in_memory_max: usize,
-    /// The highest time of day at which timers were fired. The clock can go back before their commands are applied.
-    fired_at: Timestamp,
 }
 
 impl Timers {
@@ -99,7 +97,6 @@ impl Timers {
         proposals: &mut Proposals<'_>,
     ) -> Result<(), StoreError> {
         let now = context.now();
-        self.fired_at = self.fired_at.max(now);
         for _ in 0..context.options.timers_fired_max {
             if !proposals.has_room() {
                 break;
@@ -148,7 +145,7 @@ impl Timers {
         proposals: &Proposals<'_>,
         time: Timestamp,
     ) {
-        let has_been_due = |key: &Bytes| due(key) <= Some(time.max(self.fired_at));
+        let has_been_due = |key: &Bytes| due(key) <= Some(time);
         let (mut firing, mut stepping) = (BTreeSet::new(), BTreeSet::new());
         for command in proposals.commands() {
             if let Kind::FireTimer(FireTimer { key }) = command {
