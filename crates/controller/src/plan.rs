@@ -73,5 +73,4 @@ impl Placement {
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
-#[path = "plan_tests.rs"]
 mod tests;
