@@ -257,6 +257,7 @@ impl World {
         self.settle().await;
     }
 
+    #[expect(clippy::too_many_lines, reason = "a flat match")]
     async fn carry_out(&mut self, step: &str) {
         let words: Vec<&str> = step.split_whitespace().collect();
         match words[..] {
