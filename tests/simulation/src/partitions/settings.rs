@@ -118,6 +118,11 @@ impl Settings {
         self.nodes == 3 && !self.has_operators
     }
 
+    /// Whether a log server that is behind receives only one record in a long round trip.
+    pub(super) fn catches_up_slowly(&self) -> bool {
+        self.processor.sequencer.append_bytes_max == 1 && millis(20) <= self.latency
+    }
+
     /// Whether logs are trimmed only where all replicas have the effects on their disks.
     pub(super) fn trims_behind_all_replicas(&self) -> bool {
         matches!(

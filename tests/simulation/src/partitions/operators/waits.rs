@@ -13,6 +13,8 @@ use crate::world::Violation;
 
 /// A cluster moves replicas one after the other.
 pub(crate) const MOVED_MAX: Duration = Duration::from_secs(120);
+/// A log server that has not caught up after this time is not faster than the clients.
+const CAUGHT_UP_AFTER: Duration = Duration::from_secs(10);
 /// Pause before a change of the metadata is repeated.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
@@ -27,7 +29,14 @@ pub(crate) fn wait_until_complete(
         cluster.settle(at_most)?;
         wait_for(cluster, "replicas keep moving", MOVED_MAX, moving)?;
         let incomplete = |view: &View| parts.replicas.incomplete(view);
-        wait_for(cluster, "replicas lack records", at_most, incomplete)?;
+        let mut wait = |at_most| wait_for(cluster, "replicas lack records", at_most, incomplete);
+        if !parts.settings().catches_up_slowly() {
+            wait(at_most)?;
+        } else if wait(CAUGHT_UP_AFTER).is_err() {
+            let pace = parts.clients.set_pace(Pace::Paused);
+            wait(at_most)?;
+            parts.clients.set_pace(pace);
+        }
         cluster.wait("no voter is spare", at_most, ControlPlane::has_spare_voter)?;
         let view = cluster.newest_view().filter(|_| cluster.is_settled());
         if view.is_some_and(|view| moving(&view).or_else(|| incomplete(&view)).is_none()) {

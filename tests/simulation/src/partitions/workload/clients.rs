@@ -152,8 +152,9 @@ impl Clients {
         }
     }
 
-    pub(crate) fn set_pace(&self, pace: Pace) {
-        self.0.state.lock().pace = pace;
+    /// Returns the former pace.
+    pub(crate) fn set_pace(&self, pace: Pace) -> Pace {
+        std::mem::replace(&mut self.0.state.lock().pace, pace)
     }
 
     /// A job that began until this time and has not ended.
