@@ -47,10 +47,9 @@ pub(crate) fn wait_until_complete(
 
 /// A partition that does not have its final replicas.
 fn moving(view: &View) -> Option<String> {
-    let wanted = match view.cluster.as_ref()?.replication.replicas {
-        0 => 3,
-        replicas => usize::from(replicas),
-    };
+    let replication = view.cluster.as_ref()?.replication;
+    // Every simulated cluster has at least three nodes.
+    let wanted = usize::from(replication.effective(3).0);
     let mut entries = view.partition_table.partitions.iter();
     let found = entries.find(|(_, it)| !it.next.is_empty() || it.replicas.len() != wanted);
     found.map(|(partition, entry)| format!("partition {partition} has {entry:?}"))
