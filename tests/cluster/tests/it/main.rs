@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod abide;
+mod accepted;
 mod bad_input;
 mod damage;
 mod failover;
@@ -20,14 +21,17 @@ mod metrics;
 mod observability;
 mod official_cli;
 mod operator;
+mod proxies;
 mod query;
 mod rates;
 mod recovery;
 mod registration;
 mod registry;
 mod schedules;
+mod shortages;
 mod snapshots;
 mod supervision;
+mod surroundings;
 mod tls;
 mod tracing;
 mod web_ui;

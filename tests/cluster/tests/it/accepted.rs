@@ -1,0 +1,1 @@
+//! Accepted work is done unchanged.

@@ -1,0 +1,1 @@
+//! Services and clients behind nginx and HAProxy.

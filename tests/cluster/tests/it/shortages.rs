@@ -1,0 +1,1 @@
+//! Nodes with low limits on files and memory, and large records.

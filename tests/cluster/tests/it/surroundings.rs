@@ -1,0 +1,1 @@
+//! Wrong clocks, broken links, long round trips and old disks.
