@@ -1,6 +1,7 @@
 //! A cluster of `abide-server` processes.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,6 +14,7 @@ use tempfile::TempDir;
 
 use crate::api::{Answer, Api};
 use crate::binaries;
+use crate::cleanup::Cleanup;
 use crate::network::Network;
 use crate::ports::free_port;
 use crate::process::Process;
@@ -81,6 +83,8 @@ struct Node {
     node_port: u16,
     /// Replaces the server under test.
     program: Option<PathBuf>,
+    /// A command with its arguments, which runs the server.
+    wrapper: Vec<String>,
     process: Option<Process>,
 }
 
@@ -111,6 +115,7 @@ pub struct Cluster {
     api: Api,
     /// Dropped last, because a failed test prints the logs in this folder when the nodes are dropped.
     folder: TempDir,
+    _cleanup: Cleanup,
 }
 
 impl Cluster {
@@ -153,8 +158,12 @@ impl Cluster {
 
     /// Creates a cluster without starting its nodes.
     pub fn prepare(nodes: usize, options: Options) -> Cluster {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        // The nodes are killed at the same time, and must stop writing first.
+        let cleanup = Cleanup::on_death("sleep 2; rm -rf \"$1\"", folder.path());
         Cluster {
-            folder: tempfile::tempdir().expect("a temporary folder"),
+            folder,
+            _cleanup: cleanup.expect("start a shell"),
             nodes: (1..=nodes).map(Node::new).collect(),
             options,
             api: Api::default(),
@@ -169,6 +178,12 @@ impl Cluster {
     /// Makes a node run another program from its next start.
     pub fn set_program(&mut self, node: usize, program: PathBuf) {
         self.nodes[node].program = Some(program);
+    }
+
+    /// Starts a node through a command such as `["prlimit", "--nofile=1024:"]` from its next start. The command receives
+    /// the server and its arguments, and must replace itself with the server.
+    pub fn set_wrapper(&mut self, node: usize, command: &[&str]) {
+        self.nodes[node].wrapper = command.iter().map(|word| (*word).to_owned()).collect();
     }
 
     /// The host at which nodes reach servers in the test process.
@@ -286,12 +301,16 @@ impl Cluster {
             .path()
             .join(format!("{}.log", self.nodes[index].name));
         let program = (self.nodes[index].program.clone()).unwrap_or_else(binaries::server);
+        let wrapper = &self.nodes[index].wrapper;
+        let mut words: Vec<OsString> = wrapper.iter().map(OsString::from).collect();
+        words.push(program.into_os_string());
         let mut command = match &self.options.network {
-            Some(network) => network.command(index, &program),
-            None => Command::new(program),
+            Some(network) => network.command(index, Path::new(&words[0])),
+            None => Command::new(&words[0]),
         };
         let environment = self.options.environment.get(&index);
         command
+            .args(&words[1..])
             .arg("--config-file")
             .arg(config)
             .current_dir(self.folder.path())
@@ -584,6 +603,7 @@ impl Node {
             admin_port: free_port(),
             node_port: free_port(),
             program: None,
+            wrapper: Vec::new(),
             process: None,
         }
     }

@@ -10,6 +10,7 @@
 mod api;
 mod binaries;
 mod certificates;
+mod cleanup;
 mod cluster;
 pub mod disk;
 pub mod drill;

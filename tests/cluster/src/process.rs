@@ -7,11 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A child process in its own process group. Dropping it kills the group.
+use crate::cleanup::Cleanup;
+
+/// A child process in its own process group. The group is killed when this is dropped, or when the test dies.
 pub struct Process {
     name: String,
     child: Child,
     log: PathBuf,
+    _cleanup: Cleanup,
 }
 
 impl Process {
@@ -25,6 +28,7 @@ impl Process {
             .process_group(0)
             .spawn()?;
         Ok(Process {
+            _cleanup: Cleanup::on_death("kill -s KILL -- -$1", child.id().to_string())?,
             name: name.to_owned(),
             child,
             log: log.to_owned(),
