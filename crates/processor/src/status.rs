@@ -139,6 +139,8 @@ pub struct PartitionLoad {
     pub records: usize,
     /// Their size in bytes.
     pub records_bytes: u64,
+    /// When the oldest of them was appended.
+    pub oldest_uncommitted: Option<Instant>,
     /// Invocations whose next attempt is delayed after a failure.
     pub backing_off: usize,
     /// Timers in memory.

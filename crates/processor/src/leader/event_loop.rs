@@ -442,6 +442,7 @@ impl<'a> Leader<'a> {
             proposals_bytes,
             records,
             records_bytes: self.log.sequencer().uncommitted_bytes(),
+            oldest_uncommitted: state.proposals.oldest_in_flight(),
             backing_off: state.attempts.backing_off(),
             timers: state.timers.len(),
             outbox,

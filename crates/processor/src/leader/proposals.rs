@@ -203,6 +203,11 @@ impl<'a> Proposals<'a> {
         self.in_flight.is_empty()
     }
 
+    /// When the oldest record that is not applied was appended.
+    pub(crate) fn oldest_in_flight(&self) -> Option<Instant> {
+        self.in_flight.front().map(|record| record.appended_at)
+    }
+
     /// Queued commands, their size in bytes, and appended records.
     pub(crate) fn counts(&self) -> (usize, usize, usize) {
         (self.waiting.len(), self.waiting_bytes, self.in_flight.len())
