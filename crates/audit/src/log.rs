@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 use std::{fs, io, thread};
 
 use tokio::sync::{mpsc, oneshot};
@@ -64,7 +64,7 @@ impl AuditLog {
     /// Records an event. Never waits.
     pub fn record(&self, kind: Kind, event: Event) {
         let Some(jobs) = &self.jobs else { return };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = abide_clock::time_of_day().duration_since(UNIX_EPOCH);
         let at_ms = now.map_or(0, |now| u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
         if jobs.try_send(Job::Record { kind, at_ms, event }).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);

@@ -4,7 +4,6 @@
 //! Start at [`Session::next_response`].
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use abide_access::{AccessControl, Action, Denied, Handler, Sender, Target};
 use abide_partition_client::PartitionClient;
@@ -221,7 +220,7 @@ where
             Some(producer) => unique(producer, offset),
             None => rand::random(),
         };
-        let now = Timestamp::from_system(SystemTime::now());
+        let now = Timestamp::from_system(abide_clock::time_of_day());
         let invocation = {
             let schema = self.context.schema.borrow();
             record::invocation(record, &self.defaults, &schema, unique, now)

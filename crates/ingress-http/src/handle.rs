@@ -1,7 +1,7 @@
 //! Handles one request. Start at [`IngressService::respond`].
 
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use abide_access::{Action, Denied, Handler, Sender, Target};
 use abide_listener::{BodyError, ByteBudget, ClientInfo, Reservation, read_body};
@@ -457,7 +457,7 @@ fn announced_length(parts: &Parts) -> Option<u64> {
 /// sort by age, and 80 random bits.
 fn arrival() -> Arrival {
     const RANDOM_BITS: u32 = 80;
-    let at = Timestamp::from_system(SystemTime::now());
+    let at = Timestamp::from_system(abide_clock::time_of_day());
     let random = rand::random::<u128>() & ((1 << RANDOM_BITS) - 1);
     Arrival {
         at,

@@ -4,7 +4,6 @@
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
 
 use abide_admin::{ClusterEvent, ClusterEventKind};
 use abide_rpc::proto::cluster::Problem;
@@ -91,7 +90,7 @@ impl ClusterHistory {
 fn event(kind: ClusterEventKind, message: String) -> ClusterEvent {
     ClusterEvent {
         number: 0,
-        at: Timestamp::from_system(SystemTime::now()),
+        at: Timestamp::from_system(abide_clock::time_of_day()),
         kind,
         partition: None,
         node: None,

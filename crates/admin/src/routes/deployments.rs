@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use abide_access::Visible;
 use abide_invoker::DiscoverRequest;
@@ -281,7 +280,7 @@ async fn register(
     };
     let options = RegisterOptions {
         id: DeploymentId(ulid::Ulid::generate().into()),
-        at: Timestamp::from_system(SystemTime::now()),
+        at: Timestamp::from_system(abide_clock::time_of_day()),
         force,
         breaking: body.breaking,
         routing_headers,

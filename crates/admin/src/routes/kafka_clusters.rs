@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use abide_schema::{KafkaCluster, KafkaClusterError, KafkaProperties, Schema, is_secret_property};
 use abide_types::Timestamp;
@@ -72,7 +71,7 @@ async fn create(
     let cluster = KafkaCluster {
         name: body.name.to_string(),
         properties: body.properties,
-        created_at: Timestamp::from_system(SystemTime::now()),
+        created_at: Timestamp::from_system(abide_clock::time_of_day()),
     };
     let mut tried = false;
     context

@@ -1,7 +1,7 @@
 //! The limits behind SQL tables: the rules, and the current use of each scope and rule.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use abide_metadata::{Metadata, keys};
 use abide_partition_client::PartitionClient;
@@ -31,7 +31,7 @@ impl ConcurrencyLimits for ClusterLimits {
         let book = RuleBook::from_json(&stored.value).map_err(|error| error.to_string())?;
         let mut uses = BTreeMap::<String, RuleUse>::new();
         if book.rules().next().is_some() {
-            let now = Timestamp::from_system(SystemTime::now());
+            let now = Timestamp::from_system(abide_clock::time_of_day());
             // The rules are known even if a partition does not answer.
             let states = timeout(USE_TIMEOUT, self.queues()).await;
             let states = states.map_or_else(|_| Vec::new(), Result::unwrap_or_default);
