@@ -2,25 +2,31 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use abide_schema::KafkaProperties;
 use rdkafka::client::OAuthToken;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
-use rdkafka::consumer::{BaseConsumer, ConsumerContext, Rebalance, StreamConsumer};
+use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext, Rebalance, StreamConsumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::{ClientContext, Statistics, TopicPartitionList};
 use tokio::sync::mpsc;
 
+use crate::health::Sample;
 use crate::oauth::Tokens;
+use crate::start::{self, StartOffsets};
 
+/// Timeout of a request for offsets or metadata.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Defaults that differ from those of librdkafka.
 const DEFAULTS: [(&str, &str); 3] = [
-    // The interval at which lag is reported.
-    ("statistics.interval.ms", "5000"),
     // Prefetched records per consumer. More would use memory without reading faster.
     ("queued.max.messages.kbytes", "16384"),
     // The default of one second delays reading after the queue was full.
     ("fetch.queue.backoff.ms", "20"),
+    // The default finds new partitions after five minutes.
+    ("topic.metadata.refresh.interval.ms", "10000"),
 ];
 /// Defaults that the client sets unless the broker decides them (`group.protocol=consumer`).
 const SESSIONS: [(&str, &str); 2] = [
@@ -29,23 +35,30 @@ const SESSIONS: [(&str, &str); 2] = [
     ("heartbeat.interval.ms", "2000"),
 ];
 /// Properties that a subscription cannot override: the reader stores offsets, the client commits
-/// them.
-const FORCED: [(&str, &str); 2] = [
+/// them, and its statistics show lag and outages.
+const FORCED: [(&str, &str); 3] = [
     ("enable.auto.commit", "true"),
     ("enable.auto.offset.store", "false"),
+    ("statistics.interval.ms", "2000"),
 ];
+/// Properties that name the certificate authorities of the brokers.
+const AUTHORITY_PROPERTIES: [&str; 2] = ["ssl.ca.location", "ssl.ca.pem"];
+/// Environment variables that name them for OpenSSL.
+const AUTHORITY_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "SSL_CERT_DIR"];
 
 pub(crate) type Consumer = StreamConsumer<Context>;
 
 /// What the client reports besides records. The rate is limited by rebalances and the statistics
 /// interval.
 pub(crate) enum ClientEvent {
-    /// These partitions were assigned to this consumer.
-    Assigned(Vec<i32>),
+    /// These partitions were assigned to this consumer, each with the first offset to deliver.
+    Assigned(BTreeMap<i32, i64>),
     /// These partitions were taken away from this consumer.
     Revoked(Vec<i32>),
-    /// Number of records that are not consumed yet, by partition.
-    Lag(BTreeMap<i32, i64>),
+    /// The client's lag and connections.
+    Sample(Sample),
+    /// An assignment could not be prepared. The session must end before it uses another record.
+    Failed(KafkaError),
 }
 
 /// Forwards the client's callbacks to the reader and its messages to the log.
@@ -55,6 +68,10 @@ pub(crate) struct Context {
     events: mpsc::UnboundedSender<ClientEvent>,
     /// Only for brokers that use OAuth.
     tokens: Option<Tokens>,
+    /// Set before the client joins its group, if the subscription begins at the end of the topic.
+    pub(crate) start: OnceLock<StartOffsets>,
+    /// The client's description of its last error. Its results contain only a code.
+    last_error: Mutex<Option<String>>,
 }
 
 /// Creates the client of a subscription. It connects in the background.
@@ -65,6 +82,19 @@ pub(crate) fn connect(
     tokens: Option<Tokens>,
     events: mpsc::UnboundedSender<ClientEvent>,
 ) -> KafkaResult<Consumer> {
+    let is_set = |name: &&str| std::env::var_os(name).is_some();
+    let config = config(properties, AUTHORITY_VARIABLES.iter().any(is_set));
+    config.create_with_context(Context {
+        subscription,
+        topic,
+        events,
+        tokens,
+        start: OnceLock::new(),
+        last_error: Mutex::new(None),
+    })
+}
+
+fn config(properties: &KafkaProperties, environment_has_authorities: bool) -> ClientConfig {
     let mut config = ClientConfig::new();
     let broker_decides = properties
         .get("group.protocol")
@@ -77,19 +107,25 @@ pub(crate) fn connect(
     for (name, value) in DEFAULTS.iter().chain(sessions) {
         config.set(*name, *value);
     }
+    let is_set = |name: &&str| properties.contains_key(*name);
+    if !environment_has_authorities && !AUTHORITY_PROPERTIES.iter().any(is_set) {
+        // OpenSSL knows only the location of the distribution on which it was built.
+        config.set("ssl.ca.location", "probe");
+    }
     for (name, value) in properties {
         config.set(name, value);
     }
     for (name, value) in FORCED {
         config.set(name, value);
     }
+    if start::begins_at_end(properties) {
+        // The start offsets replace this property. What remains are later partitions and offsets
+        // that retention has deleted, and `latest` would skip their records.
+        config.remove(start::RESET_PROPERTIES[1]);
+        config.set(start::RESET_PROPERTIES[0], "earliest");
+    }
     config.set_log_level(RDKafkaLogLevel::Info);
-    config.create_with_context(Context {
-        subscription,
-        topic,
-        events,
-        tokens,
-    })
+    config
 }
 
 /// Whether the client recovers from the error without help.
@@ -110,6 +146,41 @@ impl Context {
     fn send(&self, event: ClientEvent) {
         // Fails only after the reader has ended.
         let _ = self.events.send(event);
+    }
+
+    /// Adds the client's last error to the description of a failure.
+    pub(crate) fn explain(&self, failure: &str) -> String {
+        match &*self.last_error() {
+            Some(error) => format!("{failure}: {error}"),
+            None => failure.to_owned(),
+        }
+    }
+
+    /// Keeps an error that has passed out of later explanations.
+    pub(crate) fn forget_error(&self) {
+        *self.last_error() = None;
+    }
+
+    fn last_error(&self) -> MutexGuard<'_, Option<String>> {
+        (self.last_error.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Prepares partitions that are about to be assigned. Returns the first offset to deliver of each.
+    fn prepare(
+        &self,
+        consumer: &BaseConsumer<Self>,
+        partitions: &TopicPartitionList,
+    ) -> KafkaResult<BTreeMap<i32, i64>> {
+        let mut first: BTreeMap<_, _> = numbers(partitions).into_iter().map(|it| (it, 0)).collect();
+        if first.is_empty() || self.events.is_closed() {
+            return Ok(first);
+        }
+        // A partition stays paused across rebalances. Resuming it later would rewind the fetcher.
+        consumer.resume(&partition_list(&self.topic, first.keys().copied()))?;
+        if let Some(start) = self.start.get() {
+            first.extend(start.apply(consumer, &self.topic, partitions)?);
+        }
+        Ok(first)
     }
 }
 
@@ -141,33 +212,31 @@ impl ClientContext for Context {
     }
 
     fn stats(&self, statistics: Statistics) {
-        let Some(topic) = statistics.topics.get(&self.topic) else {
-            return;
-        };
-        let known = topic
-            .partitions
-            .iter()
-            .filter(|(_, partition)| partition.consumer_lag_stored >= 0)
-            .map(|(partition, statistics)| (*partition, statistics.consumer_lag_stored));
-        self.send(ClientEvent::Lag(known.collect()));
+        self.send(ClientEvent::Sample(Sample::new(&statistics, &self.topic)));
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
         tracing::debug!(subscription = self.subscription, %error, "{reason}");
+        // This error only counts the brokers. The one before it has the cause.
+        let is_summary = matches!(
+            error,
+            KafkaError::Global(RDKafkaErrorCode::AllBrokersDown | RDKafkaErrorCode::PartitionEOF)
+        );
+        if !is_summary {
+            *self.last_error() = Some(reason.to_owned());
+        }
     }
 }
 
 impl ConsumerContext for Context {
-    fn pre_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
-        if let Rebalance::Revoke(partitions) = rebalance {
-            self.send(ClientEvent::Revoked(numbers(partitions)));
-        }
-    }
-
-    fn post_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
+    fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
         match rebalance {
-            Rebalance::Assign(partitions) => self.send(ClientEvent::Assigned(numbers(partitions))),
-            Rebalance::Revoke(_) => {}
+            Rebalance::Assign(partitions) => {
+                // The client must not fetch before it has the start offsets, so this waits.
+                let prepared = tokio::task::block_in_place(|| self.prepare(consumer, partitions));
+                self.send(prepared.map_or_else(ClientEvent::Failed, ClientEvent::Assigned));
+            }
+            Rebalance::Revoke(partitions) => self.send(ClientEvent::Revoked(numbers(partitions))),
             Rebalance::Error(error) => {
                 tracing::warn!(subscription = self.subscription, %error, "rebalance failed");
             }
@@ -190,4 +259,58 @@ impl ConsumerContext for Context {
 fn numbers(partitions: &TopicPartitionList) -> Vec<i32> {
     let elements = partitions.elements();
     elements.iter().map(|element| element.partition()).collect()
+}
+
+pub(crate) fn partition_list(
+    topic: &str,
+    partitions: impl IntoIterator<Item = i32>,
+) -> TopicPartitionList {
+    let mut partition_list = TopicPartitionList::new();
+    for partition in partitions {
+        partition_list.add_partition(topic, partition);
+    }
+    partition_list
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn value(name: &str, given: &[(&str, &str)], environment: bool) -> Option<String> {
+        let given = given.iter();
+        let given = given.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let config = config(&given.collect(), environment);
+        config.get(name).map(str::to_owned)
+    }
+
+    #[test]
+    fn the_authorities_of_the_system_are_probed_unless_others_are_named() {
+        let name = "ssl.ca.location";
+        assert_eq!(value(name, &[], false).as_deref(), Some("probe"));
+        assert_eq!(value(name, &[(name, "/ca")], false).as_deref(), Some("/ca"));
+        assert_eq!(value(name, &[("ssl.ca.pem", "x")], false), None);
+        assert_eq!(value(name, &[], true), None);
+    }
+
+    #[test]
+    fn the_client_never_skips_to_the_end_by_itself() {
+        let name = "auto.offset.reset";
+        assert_eq!(value(name, &[], false).as_deref(), Some("earliest"));
+        for (given, used) in [
+            ("latest", "earliest"),
+            ("END", "earliest"),
+            ("error", "error"),
+        ] {
+            assert_eq!(value(name, &[(name, given)], false).as_deref(), Some(used));
+        }
+    }
+
+    #[test]
+    fn the_client_has_every_codec() {
+        for codec in ["gzip", "snappy", "lz4", "zstd"] {
+            let mut config = ClientConfig::new();
+            config.set("compression.codec", codec);
+            assert!(config.create_native_config().is_ok(), "{codec}");
+        }
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Every worker runs one consumer per subscription ([`KafkaIngress`]). The consumers of a
 //! subscription form a group, so that Kafka distributes the topic's partitions over the nodes. A
-//! consumer reads records ([`reader`]), converts them to invocations ([`record`]), sends them to
+//! consumer reads records ([`session`]), converts them to invocations ([`record`]), sends them to
 //! the leaders of their partitions in offset order ([`source`]), and stores an offset only after
 //! all records up to it are durably accepted.
 //!
@@ -11,17 +11,25 @@
 //! and ignores messages at or below it. Therefore a record that is read again, by any node, creates
 //! no second invocation.
 //!
+//! A partition without a committed offset is read from the subscription's stored start ([`start`]).
+//! A consumer that cannot progress is listed in [`Outages`].
+//!
 //! Not here: the definition of subscriptions (`abide_schema`) and deduplication
 //! (`abide_state_machine`).
 
 mod client;
+mod health;
 mod metrics;
 mod oauth;
 mod options;
+mod outages;
 mod reader;
 mod record;
+mod session;
+mod start;
 mod subscriptions;
 mod trace;
 
 pub use options::KafkaOptions;
+pub use outages::{Outage, Outages};
 pub use subscriptions::KafkaIngress;

@@ -13,6 +13,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rdkafka::client::OAuthToken;
 use reqwest::Client;
 use serde::Deserialize;
+use serde_json::Value;
 use tokio::task::AbortHandle;
 
 /// Timeout of a request to the identity provider.
@@ -20,7 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after a failed request. The old token stays valid for at least half of its lifetime.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// The lifetime of a token for which the identity provider does not tell it.
-const DEFAULT_LIFETIME: u64 = 300;
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(300);
+/// Tokens with a longer lifetime are renewed as if they had this one.
+const MAX_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// The account of this server at an identity provider.
 #[derive(Clone)]
@@ -56,7 +59,8 @@ impl Account {
         #[derive(Deserialize)]
         struct Granted {
             access_token: String,
-            expires_in: Option<u64>,
+            #[serde(default)]
+            expires_in: Value,
         }
         let mut body = "grant_type=client_credentials".to_owned();
         if let Some(scope) = &self.scope {
@@ -75,7 +79,7 @@ impl Account {
             .await?
             .error_for_status()?;
         let granted: Granted = response.json().await?;
-        let lifetime = Duration::from_secs(granted.expires_in.unwrap_or(DEFAULT_LIFETIME));
+        let lifetime = lifetime(&granted.expires_in);
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
         let token = OAuthToken {
             principal_name: subject(&granted.access_token)
@@ -144,6 +148,19 @@ async fn refresh(account: Account, http: Client, first: Duration, current: Arc<M
     }
 }
 
+/// Reads `expires_in`. Some providers, such as Microsoft Entra ID, send the number as text.
+fn lifetime(expires_in: &Value) -> Duration {
+    let seconds = match expires_in {
+        Value::String(text) => text.trim().parse().ok(),
+        other => other.as_f64(),
+    };
+    seconds
+        .filter(|seconds: &f64| *seconds >= 1.0)
+        .map_or(DEFAULT_LIFETIME, |seconds| {
+            Duration::from_secs_f64(seconds.min(MAX_LIFETIME.as_secs_f64()))
+        })
+}
+
 /// The subject of a token in the JWT format. The Kafka client uses it only in its log.
 fn subject(token: &str) -> Option<String> {
     #[derive(Deserialize)]
@@ -189,6 +206,24 @@ mod tests {
             ["bootstrap.servers", "sasl.mechanism", "security.protocol"]
         );
         assert!(Account::take(&mut properties("PLAIN")).is_none());
+    }
+
+    #[test]
+    fn the_lifetime_is_a_number_or_text_within_bounds() {
+        for (json, seconds) in [
+            ("3599", 3599),
+            ("3599.0", 3599),
+            (r#""3599""#, 3599),
+            ("18446744073709551615", 86_400),
+            ("null", 300),
+            ("0", 300),
+            ("-1", 300),
+            (r#""NaN""#, 300),
+            (r#""soon""#, 300),
+        ] {
+            let expires_in = serde_json::from_str(json).expect("valid JSON");
+            assert_eq!(lifetime(&expires_in).as_secs(), seconds, "{json}");
+        }
     }
 
     #[test]

@@ -60,6 +60,10 @@ impl From<&BorrowedMessage<'_>> for Record {
 
 fn trace(message: &BorrowedMessage<'_>) -> Option<(String, String)> {
     let headers = message.headers()?;
+    // rdkafka panics for a name that is not UTF-8, and has no safe way to read its bytes.
+    let headers: Vec<_> = (0..headers.count())
+        .filter_map(|index| abide_supervisor::catch_expected(|| headers.try_get(index)).flatten())
+        .collect();
     let find = |name: &str| {
         let header = headers
             .iter()

@@ -48,6 +48,7 @@ fn subscription(service: &str, handler: &str) -> Subscription {
         service: service.to_owned(),
         handler: handler.to_owned(),
         options: BTreeMap::new(),
+        created_at: None,
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use abide_metadata::Metadata;
 use abide_partition_client::PartitionClient;
 use abide_schema::{KafkaProperties, Schema};
 use abide_types::SubscriptionId;
@@ -11,6 +12,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::options::KafkaOptions;
+use crate::outages::{Cause, Outages, Reporter};
 use crate::reader::Reader;
 
 /// Consumes the topics of all subscriptions on one node.
@@ -18,7 +20,11 @@ pub struct KafkaIngress {
     options: KafkaOptions,
     partitions: PartitionClient,
     schema: watch::Receiver<Arc<Schema>>,
+    metadata: Metadata,
     readers: HashMap<SubscriptionId, Running>,
+    /// Subscriptions whose Kafka cluster this node does not know.
+    ignored: HashMap<SubscriptionId, Reporter>,
+    outages: Outages,
 }
 
 struct Running {
@@ -28,18 +34,27 @@ struct Running {
 }
 
 impl KafkaIngress {
-    /// Creates an ingress that follows `schema`.
+    /// Creates an ingress that follows `schema`. It stores start offsets in `metadata`.
     pub fn new(
         options: KafkaOptions,
         partitions: PartitionClient,
         schema: watch::Receiver<Arc<Schema>>,
+        metadata: Metadata,
     ) -> Self {
         Self {
             options,
             partitions,
             schema,
+            metadata,
             readers: HashMap::new(),
+            ignored: HashMap::new(),
+            outages: Outages::default(),
         }
+    }
+
+    /// The subscriptions that cannot progress on this node.
+    pub fn outages(&self) -> Outages {
+        self.outages.clone()
     }
 
     /// Runs until `stop`. Then commits the stored offsets and leaves the consumer groups.
@@ -63,6 +78,7 @@ impl KafkaIngress {
     /// Starts, restarts and stops readers so that they match the schema.
     fn reconcile(&mut self) {
         let schema = self.schema.borrow_and_update().clone();
+        self.report_unknown_clusters(&schema);
         self.readers.retain(|id, running| {
             let wanted = schema.subscription(*id).is_some();
             if !wanted {
@@ -81,8 +97,6 @@ impl KafkaIngress {
                 previous.stop.cancel();
             }
             let Some(properties) = properties else {
-                tracing::warn!(subscription = %subscription.id, cluster = subscription.cluster,
-                    "subscription ignored: unknown Kafka cluster");
                 continue;
             };
             let reader = Reader {
@@ -91,6 +105,8 @@ impl KafkaIngress {
                 options: self.options.clone(),
                 partitions: self.partitions.clone(),
                 schema: self.schema.clone(),
+                metadata: self.metadata.clone(),
+                reporter: self.outages.reporter(subscription),
             };
             let stop = CancellationToken::new();
             let stopping = stop.clone();
@@ -109,6 +125,23 @@ impl KafkaIngress {
                     task,
                 },
             );
+        }
+    }
+
+    fn report_unknown_clusters(&mut self, schema: &Schema) {
+        let mut before = std::mem::take(&mut self.ignored);
+        for subscription in schema.subscriptions() {
+            let (id, cluster) = (subscription.id, &subscription.cluster);
+            if schema.kafka_cluster(cluster).is_some() {
+                continue;
+            }
+            let reporter = before.remove(&id).unwrap_or_else(|| {
+                tracing::warn!(subscription = %id, cluster, "subscription ignored: unknown Kafka cluster");
+                let reporter = self.outages.reporter(subscription);
+                reporter.set(Cause::Client, format!("unknown Kafka cluster '{cluster}'"));
+                reporter
+            });
+            self.ignored.insert(id, reporter);
         }
     }
 }

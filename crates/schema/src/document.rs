@@ -75,6 +75,9 @@ struct SubscriptionDoc {
     service: String,
     handler: String,
     options: BTreeMap<String, String>,
+    /// Needs no new format: it matters only until the start offsets are stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    created_at_ms: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -323,6 +326,7 @@ impl From<&Subscription> for SubscriptionDoc {
             service: subscription.service.clone(),
             handler: subscription.handler.clone(),
             options: subscription.options.clone(),
+            created_at_ms: subscription.created_at.map(|at| at.0),
         }
     }
 }
@@ -344,6 +348,7 @@ impl TryFrom<SubscriptionDoc> for Subscription {
             service: doc.service,
             handler: doc.handler,
             options: doc.options,
+            created_at: doc.created_at_ms.map(Timestamp),
         })
     }
 }

@@ -60,6 +60,8 @@ pub struct Subscription {
     pub handler: String,
     /// Properties of the consumer. They override those of the cluster.
     pub options: KafkaProperties,
+    /// When it was created. `None` if an earlier version created it or rewrote the schema.
+    pub created_at: Option<Timestamp>,
 }
 
 impl Subscription {

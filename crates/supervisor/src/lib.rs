@@ -17,7 +17,7 @@ mod watchdog;
 
 pub use activity::{Busy, busy};
 pub use failure::{Cause, Failure, failed};
-pub use panics::{Panic, PanicCount, catch, count_panics, panic_count};
+pub use panics::{Panic, PanicCount, catch, catch_expected, count_panics, panic_count};
 pub use task::{Monitored, guard, monitor, spawn, supervise};
 pub use thread::spawn_thread;
 pub use watchdog::{abort_after_timeout, start_watchdog};

@@ -4,7 +4,7 @@
 //! otherwise. Start at [`count_panics`].
 
 use std::any::Any;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::sync::Once;
 use std::time::Instant;
@@ -21,6 +21,8 @@ static COUNT: Mutex<PanicCount> = Mutex::new(PanicCount {
 thread_local! {
     /// Where this thread panicked most recently. The caught value does not contain it.
     static LOCATION: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// Whether this thread is inside [`catch_expected`].
+    static EXPECTED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The panics of this process.
@@ -37,8 +39,10 @@ pub fn count_panics() {
     INSTALLED.call_once(|| {
         let before = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
-            record(info);
-            before(info);
+            if !EXPECTED.get() {
+                record(info);
+                before(info);
+            }
         }));
     });
 }
@@ -98,4 +102,13 @@ impl Panic {
 pub async fn catch<F: Future>(future: F) -> Result<F::Output, Panic> {
     let caught = AssertUnwindSafe(future).catch_unwind().await;
     caught.map_err(Panic::new)
+}
+
+/// Calls a library function that rejects its input with a panic, and returns `None` if it does.
+/// The panic is neither counted nor logged, because it does not indicate a bug.
+pub fn catch_expected<T>(call: impl FnOnce() -> T) -> Option<T> {
+    let before = EXPECTED.replace(true);
+    let result = panic::catch_unwind(AssertUnwindSafe(call));
+    EXPECTED.set(before);
+    result.ok()
 }

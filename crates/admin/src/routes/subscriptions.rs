@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use abide_schema::{KafkaProperties, Subscription, SubscriptionError};
-use abide_types::SubscriptionId;
+use abide_types::{SubscriptionId, Timestamp};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
@@ -103,6 +104,7 @@ async fn create(
         service,
         handler,
         options: body.options.unwrap_or_default(),
+        created_at: Some(Timestamp::from_system(SystemTime::now())),
     };
     let mut tried = false;
     let schema = context

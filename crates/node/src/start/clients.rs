@@ -112,6 +112,7 @@ impl ClientServers<'_> {
             options::kafka(config, tracer, secret_headers),
             self.engine.processors.router(),
             self.engine.schema.clone(),
+            self.member.metadata.clone(),
         );
         let stop = self.running.clients.clone();
         self.spawn("kafka ingress", ingress.run(stop));

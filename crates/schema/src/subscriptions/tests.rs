@@ -61,6 +61,7 @@ fn subscription(id: u128, cluster: &str, handler: &str) -> Subscription {
         service: "Cart".to_owned(),
         handler: handler.to_owned(),
         options: owned(&[("auto.offset.reset", "earliest")]),
+        created_at: Some(abide_types::Timestamp(5)),
     }
 }
 

@@ -1,0 +1,535 @@
+//! The life of one Kafka client in its consumer group.
+//!
+//! A session reads the assigned partitions, delivers their records and stores the offsets of
+//! accepted ones. One task owns all state. Start at [`Session::run`].
+//!
+//! A batch that is in flight when a session or an assignment ends may still be accepted. The next
+//! reader sends it again, and the receiver ignores the duplicates.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_partition_client::api::{IngestOutcome, Produced, Producer};
+use abide_partition_client::source::{Batch, Source};
+use abide_types::PartitionId;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use rdkafka::consumer::Consumer as _;
+use rdkafka::error::KafkaResult;
+use rdkafka::message::BorrowedMessage;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use crate::client::{self, ClientEvent, Consumer, REQUEST_TIMEOUT, partition_list};
+use crate::health::{Health, Sample, Verdict};
+use crate::metrics::Metrics;
+use crate::outages::Cause;
+use crate::reader::{RETRY_AFTER, Reader};
+use crate::record::{Record, producer};
+use crate::trace;
+
+/// Maximum number of records that are read before the next batches are sent.
+const ROUND_RECORDS_MAX: usize = 256;
+/// After this time without room for records, partitions are paused and polling continues. Kafka
+/// removes a consumer from its group that does not poll.
+const PAUSE_AFTER: Duration = Duration::from_secs(3);
+
+/// One partition of the topic, while it is assigned to this client.
+struct Assignment {
+    /// Distinguishes this assignment from earlier ones of the same partition.
+    assignment: u64,
+    producer: Producer,
+    source: Source<Produced>,
+    /// Records before this offset are older than the subscription.
+    start: i64,
+    /// The lowest expected offset.
+    next: i64,
+    /// The record that cannot be converted, and the ones after it.
+    held: VecDeque<Record>,
+    retry: Option<Retry>,
+    duplicates_logged: bool,
+    metrics: Metrics,
+}
+
+/// When the conversion of a record is retried.
+struct Retry {
+    at: Instant,
+    pause: Duration,
+}
+
+/// An accepted batch.
+struct Delivered {
+    partition: i32,
+    assignment: u64,
+    batch: Batch<Produced>,
+    outcome: IngestOutcome,
+}
+
+/// Whether reading is limited because too many bytes of records are not accepted yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BackPressure {
+    /// There is room for more records.
+    Off,
+    /// The client is not polled since this time.
+    Since(Instant),
+    /// The client is polled, but all partitions are paused.
+    Paused,
+}
+
+type Delivery = Pin<Box<dyn Future<Output = Delivered> + Send>>;
+/// The first offset of a partition that still exists; `None` if the request failed.
+type LowWatermark = Pin<Box<dyn Future<Output = (i32, Option<i64>)> + Send>>;
+
+/// The state of one client's assignments and deliveries.
+pub(crate) struct Session<'a> {
+    reader: &'a mut Reader,
+    consumer: Arc<Consumer>,
+    events: mpsc::UnboundedReceiver<ClientEvent>,
+    health: Health,
+    assigned: BTreeMap<i32, Assignment>,
+    last_assignment: u64,
+    in_flight: FuturesUnordered<Delivery>,
+    /// Size of all records that were converted and are not accepted. Held records do not count,
+    /// because a blocked partition must not stop the others.
+    bytes: usize,
+    back_pressure: BackPressure,
+    low_watermarks: FuturesUnordered<LowWatermark>,
+    /// Whether any record was accepted.
+    pub(crate) progress: bool,
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        for partition in self.assigned.keys() {
+            self.reader.reporter.clear(Cause::Blocked(*partition));
+        }
+    }
+}
+
+impl<'a> Session<'a> {
+    pub(crate) fn new(
+        reader: &'a mut Reader,
+        consumer: Arc<Consumer>,
+        events: mpsc::UnboundedReceiver<ClientEvent>,
+    ) -> Self {
+        Self {
+            health: Health::new(&reader.properties),
+            reader,
+            consumer,
+            events,
+            assigned: BTreeMap::new(),
+            last_assignment: 0,
+            in_flight: FuturesUnordered::new(),
+            bytes: 0,
+            back_pressure: BackPressure::Off,
+            low_watermarks: FuturesUnordered::new(),
+            progress: false,
+        }
+    }
+
+    /// Joins the group and consumes until `stop` or a permanent error.
+    pub(crate) async fn run(&mut self, stop: &CancellationToken) -> KafkaResult<()> {
+        let consumer = Arc::clone(&self.consumer);
+        consumer.subscribe(&[&self.reader.subscription.topic])?;
+        let mut stream = consumer.stream();
+        loop {
+            self.update_back_pressure()?;
+            let pause_at = match self.back_pressure {
+                BackPressure::Since(since) => Some(since + PAUSE_AFTER),
+                BackPressure::Off | BackPressure::Paused => None,
+            };
+            let retry = self.next_retry();
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return Ok(()),
+                Some(event) = self.events.recv() => self.on_client_event(event)?,
+                Some(delivered) = self.in_flight.next(), if !self.in_flight.is_empty() => {
+                    self.on_delivered(delivered);
+                }
+                changed = self.reader.schema.changed() => {
+                    if changed.is_err() {
+                        return Ok(());
+                    }
+                    self.retry_blocked(None)?;
+                }
+                () = sleep_until(retry.unwrap_or_else(Instant::now)), if retry.is_some() => {
+                    self.retry_blocked(Some(Instant::now()))?;
+                }
+                Some((partition, first)) = self.low_watermarks.next(), if !self.low_watermarks.is_empty() => {
+                    self.on_low_watermark(partition, first)?;
+                }
+                () = sleep_until(pause_at.unwrap_or_else(Instant::now)), if pause_at.is_some() => {
+                    self.pause_all()?;
+                }
+                Some(message) = stream.next(), if pause_at.is_none() => {
+                    let mut ready = BTreeSet::new();
+                    self.on_message(message, &mut ready)?;
+                    for _ in 1..ROUND_RECORDS_MAX {
+                        if self.is_full() {
+                            break;
+                        }
+                        let Some(Some(message)) = stream.next().now_or_never() else { break };
+                        self.on_message(message, &mut ready)?;
+                    }
+                    for (partition, to) in ready {
+                        self.send(partition, to);
+                    }
+                }
+            }
+        }
+    }
+
+    fn on_client_event(&mut self, event: ClientEvent) -> KafkaResult<()> {
+        let id = self.reader.subscription.id;
+        match event {
+            ClientEvent::Assigned(partitions) => {
+                tracing::info!(subscription = %id, partitions = ?partitions.keys(), "partitions assigned");
+                self.health.on_rebalance();
+                for (partition, start) in partitions {
+                    self.assign(partition, start);
+                }
+                if self.back_pressure == BackPressure::Paused {
+                    return self.pause_all();
+                }
+            }
+            ClientEvent::Revoked(partitions) => {
+                tracing::info!(subscription = %id, ?partitions, "partitions revoked");
+                self.health.on_rebalance();
+                for partition in partitions {
+                    self.unassign(partition);
+                }
+            }
+            ClientEvent::Sample(sample) => self.on_sample(&sample),
+            ClientEvent::Failed(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn on_sample(&mut self, sample: &Sample) {
+        for (partition, records) in &sample.lag {
+            if let Some(assigned) = self.assigned.get(partition) {
+                assigned.metrics.lag(*records);
+            }
+        }
+        // The client needs no connection for a paused partition.
+        let is_paused = self.back_pressure == BackPressure::Paused;
+        let fetching = (self.assigned.iter())
+            .filter(|(_, assigned)| !is_paused && assigned.retry.is_none())
+            .map(|(partition, _)| *partition);
+        match self.health.judge(sample, fetching, Instant::now()) {
+            Verdict::Working => {
+                self.consumer.context().forget_error();
+                self.reader.reporter.clear(Cause::Client);
+            }
+            Verdict::Failing(reason) => {
+                let reason = self.consumer.context().explain(&reason);
+                self.reader.reporter.set(Cause::Client, reason);
+            }
+            Verdict::Unknown => {}
+        }
+    }
+
+    /// Drops the records of a partition that are not in flight. The next reader reads them again.
+    fn unassign(&mut self, partition: i32) {
+        if let Some(assigned) = self.assigned.remove(&partition) {
+            self.bytes -= assigned.source.waiting_bytes();
+            self.reader.reporter.clear(Cause::Blocked(partition));
+        }
+    }
+
+    fn assign(&mut self, partition: i32, start: i64) {
+        self.unassign(partition);
+        let subscription = &self.reader.subscription;
+        let group = self.reader.properties.get("group.id");
+        let group = group.map_or("", String::as_str);
+        self.last_assignment += 1;
+        let assigned = Assignment {
+            assignment: self.last_assignment,
+            producer: Producer {
+                id: producer(subscription, group, partition),
+                subscription: Some(subscription.id),
+            },
+            source: Source::default(),
+            start,
+            next: 0,
+            held: VecDeque::new(),
+            retry: None,
+            duplicates_logged: false,
+            metrics: Metrics::new(subscription, partition),
+        };
+        self.assigned.insert(partition, assigned);
+    }
+
+    /// Adds a record, and adds the lanes that have messages to send to `ready`.
+    fn on_message(
+        &mut self,
+        message: KafkaResult<BorrowedMessage<'_>>,
+        ready: &mut BTreeSet<(i32, PartitionId)>,
+    ) -> KafkaResult<()> {
+        // The poll that returned this message may have completed a rebalance before.
+        while let Ok(event) = self.events.try_recv() {
+            self.on_client_event(event)?;
+        }
+        let record = match message {
+            Ok(message) => Record::from(&message),
+            Err(error) if client::is_transient(&error) => {
+                tracing::debug!(subscription = %self.reader.subscription.id, %error, "waiting for a broker");
+                return Ok(());
+            }
+            Err(error) => return Err(error),
+        };
+        let partition = record.partition;
+        match self.assigned.get(&partition) {
+            None => self.assign(partition, 0),
+            Some(assigned) if record.offset < assigned.start => return Ok(()),
+            Some(assigned) if record.offset < assigned.next => {
+                tracing::warn!(subscription = %self.reader.subscription.id, topic = self.reader.subscription.topic,
+                    partition, offset = record.offset, "offsets went back; records that were accepted before are ignored");
+                let start = assigned.start;
+                self.assign(partition, start);
+            }
+            Some(_) => {}
+        }
+        if let Some(assigned) = self.assigned.get_mut(&partition) {
+            assigned.next = record.offset + 1;
+            assigned.held.push_back(record);
+            if assigned.retry.is_none() {
+                self.convert_held(partition, ready)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Converts held records to invocations, up to the first one that cannot be converted. The
+    /// records after it wait, to preserve their order.
+    fn convert_held(
+        &mut self,
+        partition: i32,
+        ready: &mut BTreeSet<(i32, PartitionId)>,
+    ) -> KafkaResult<()> {
+        let Some(assigned) = self.assigned.get_mut(&partition) else {
+            return Ok(());
+        };
+        let subscription = &self.reader.subscription;
+        let schema = self.reader.schema.borrow().clone();
+        while let Some(record) = assigned.held.front() {
+            match record.invocation(subscription, &assigned.producer.id, &schema) {
+                Ok(mut produced) => {
+                    let secret_headers = &self.reader.options.secret_headers;
+                    secret_headers.seal(&mut produced.invocation.headers);
+                    let tracer = &self.reader.options.tracer;
+                    if tracer.is_on() {
+                        trace::read(
+                            tracer,
+                            subscription,
+                            &assigned.producer.id,
+                            record,
+                            &mut produced,
+                        );
+                    }
+                    let to = self.reader.partitions.partition_of(&produced.invocation.id);
+                    assigned
+                        .source
+                        .push(record.offset, to, record.bytes(), produced);
+                    self.bytes += record.bytes();
+                    ready.insert((partition, to));
+                    assigned.held.pop_front();
+                }
+                Err(error) => {
+                    let pause = (assigned.retry.take())
+                        .map_or(RETRY_AFTER.0, |retry| (retry.pause * 2).min(RETRY_AFTER.1));
+                    tracing::warn!(subscription = %subscription.id, topic = subscription.topic, partition,
+                        offset = record.offset, %error, retry_in = ?pause,
+                        "cannot convert a record to an invocation; its partition is blocked");
+                    assigned.metrics.blocked.set(1.0);
+                    let offset = record.offset;
+                    let reason = format!(
+                        "the record at offset {offset} blocks partition {partition}: {error}"
+                    );
+                    self.reader.reporter.set(Cause::Blocked(partition), reason);
+                    let at = Instant::now() + pause;
+                    assigned.retry = Some(Retry { at, pause });
+                    // The records after it would only use memory.
+                    let one = partition_list(&subscription.topic, [partition]);
+                    return self.consumer.pause(&one);
+                }
+            }
+        }
+        if assigned.retry.take().is_some() {
+            assigned.metrics.blocked.set(0.0);
+            self.reader.reporter.clear(Cause::Blocked(partition));
+            if self.back_pressure != BackPressure::Paused {
+                let one = partition_list(&subscription.topic, [partition]);
+                return self.consumer.resume(&one);
+            }
+        }
+        Ok(())
+    }
+
+    fn next_retry(&self) -> Option<Instant> {
+        let retries = self
+            .assigned
+            .values()
+            .filter_map(|assigned| assigned.retry.as_ref());
+        retries.map(|retry| retry.at).min()
+    }
+
+    /// Retries the conversion of blocked records: all of them, or those that are due.
+    fn retry_blocked(&mut self, due: Option<Instant>) -> KafkaResult<()> {
+        let blocked: Vec<i32> = self
+            .assigned
+            .iter()
+            .filter(|(_, assigned)| {
+                let retry = assigned.retry.as_ref();
+                retry.is_some_and(|retry| due.is_none_or(|now| retry.at <= now))
+            })
+            .map(|(partition, _)| *partition)
+            .collect();
+        for partition in blocked {
+            let mut ready = BTreeSet::new();
+            self.convert_held(partition, &mut ready)?;
+            for (partition, to) in ready {
+                self.send(partition, to);
+            }
+            self.fetch_low_watermark(partition);
+        }
+        Ok(())
+    }
+
+    /// Checks whether the blocking record still exists. An operator can skip it by deleting it from
+    /// the topic.
+    fn fetch_low_watermark(&mut self, partition: i32) {
+        let waits_long = self.assigned.get(&partition).is_some_and(|assigned| {
+            let retry = assigned.retry.as_ref();
+            retry.is_some_and(|retry| retry.pause * 4 > RETRY_AFTER.1)
+        });
+        if !waits_long {
+            return;
+        }
+        let consumer = Arc::clone(&self.consumer);
+        let topic = self.reader.subscription.topic.clone();
+        let asked = tokio::task::spawn_blocking(move || {
+            let found = consumer.fetch_watermarks(&topic, partition, REQUEST_TIMEOUT);
+            found.ok().map(|(first, _)| first)
+        });
+        self.low_watermarks.push(Box::pin(
+            async move { (partition, asked.await.ok().flatten()) },
+        ));
+    }
+
+    fn on_low_watermark(&mut self, partition: i32, first: Option<i64>) -> KafkaResult<()> {
+        let (Some(first), Some(assigned)) = (first, self.assigned.get_mut(&partition)) else {
+            return Ok(());
+        };
+        let mut is_gone = false;
+        while let Some(record) = assigned.held.pop_front_if(|record| record.offset < first) {
+            tracing::warn!(subscription = %self.reader.subscription.id, partition, offset = record.offset,
+                "skipped a blocking record that was deleted from its topic");
+            is_gone = true;
+        }
+        if is_gone {
+            self.retry_blocked(None)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Sends the next batch of a lane, unless one is in flight.
+    fn send(&mut self, partition: i32, to: PartitionId) {
+        let Some(assigned) = self.assigned.get_mut(&partition) else {
+            return;
+        };
+        let bytes_max = self.reader.options.batch_bytes_max;
+        let Some(batch) = assigned.source.next_batch(to, bytes_max) else {
+            return;
+        };
+        let (partitions, producer) = (self.reader.partitions.clone(), assigned.producer.clone());
+        let assignment = assigned.assignment;
+        self.in_flight.push(Box::pin(async move {
+            let outcome = partitions.deliver(Some(&producer), &batch).await;
+            Delivered {
+                partition,
+                assignment,
+                batch,
+                outcome,
+            }
+        }));
+    }
+
+    fn on_delivered(&mut self, delivered: Delivered) {
+        let Delivered {
+            partition,
+            assignment,
+            batch,
+            outcome,
+        } = delivered;
+        self.progress = true;
+        self.bytes -= batch.bytes;
+        // The partition may have been revoked and assigned again while the batch was in flight.
+        let assigned = self.assigned.get_mut(&partition);
+        if let Some(assigned) = assigned.filter(|assigned| assigned.assignment == assignment) {
+            assigned
+                .metrics
+                .accepted
+                .increment(batch.offsets.len() as u64);
+            assigned.metrics.duplicates.increment(outcome.known.into());
+            if outcome.known > 0 && !assigned.duplicates_logged {
+                assigned.duplicates_logged = true;
+                tracing::info!(subscription = %self.reader.subscription.id, partition,
+                    "ignoring records that were accepted before");
+            }
+            if let Some(offset) = assigned.source.accepted(batch.to, &batch.offsets) {
+                let topic = &self.reader.subscription.topic;
+                // Fails if the partition was just revoked; the event follows.
+                if let Err(error) = self.consumer.store_offset(topic, partition, offset) {
+                    tracing::debug!(subscription = %self.reader.subscription.id, partition, offset, %error,
+                        "cannot store offset");
+                }
+            }
+            self.send(partition, batch.to);
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes >= self.reader.options.inflight_bytes_max
+    }
+
+    /// Starts or ends back-pressure, whichever event has changed `bytes`.
+    fn update_back_pressure(&mut self) -> KafkaResult<()> {
+        if !self.is_full() {
+            return self.resume_all();
+        }
+        if self.back_pressure == BackPressure::Off {
+            self.back_pressure = BackPressure::Since(Instant::now());
+        }
+        Ok(())
+    }
+
+    fn resume_all(&mut self) -> KafkaResult<()> {
+        if self.back_pressure == BackPressure::Paused {
+            let unblocked = self
+                .assigned
+                .iter()
+                .filter(|(_, assigned)| assigned.retry.is_none());
+            let unblocked = unblocked.map(|(partition, _)| *partition);
+            let unblocked = partition_list(&self.reader.subscription.topic, unblocked);
+            self.consumer.resume(&unblocked)?;
+        }
+        self.back_pressure = BackPressure::Off;
+        Ok(())
+    }
+
+    fn pause_all(&mut self) -> KafkaResult<()> {
+        tracing::warn!(subscription = %self.reader.subscription.id, bytes = self.bytes,
+            "too many records are not accepted yet; pausing consumption");
+        let all = partition_list(
+            &self.reader.subscription.topic,
+            self.assigned.keys().copied(),
+        );
+        self.back_pressure = BackPressure::Paused;
+        self.consumer.pause(&all)
+    }
+}

@@ -1,0 +1,172 @@
+//! Where a subscription starts if it begins at the end of its topic.
+//!
+//! The Kafka client would look up the end whenever a partition without a committed offset is
+//! assigned, and so skip the records since the last assignment. Instead, the first consumer stores
+//! the ends in the metadata plane. A partition that is missing there was added later and is read
+//! from its beginning. Start at [`StartOffsets::load`].
+//!
+//! The offsets have their own key, because earlier versions drop unknown fields of the schema. The
+//! key outlives the subscription, because a new one with the same id continues it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
+use abide_schema::{KafkaProperties, Subscription};
+use abide_types::Timestamp;
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::{Offset, TopicPartitionList};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::client::{Consumer, Context, REQUEST_TIMEOUT, partition_list};
+
+/// The two names of the property that selects the start.
+pub(crate) const RESET_PROPERTIES: [&str; 2] = ["auto.offset.reset", "topic.auto.offset.reset"];
+/// A record that is dated further in the future does not tell when it was written.
+const MAX_PRODUCER_SKEW: Duration = Duration::from_secs(60);
+
+/// Whether a subscription with these properties ignores the records that are older than itself.
+pub(crate) fn begins_at_end(properties: &KafkaProperties) -> bool {
+    let mut values = (RESET_PROPERTIES.iter()).filter_map(|name| properties.get(*name));
+    values.all(|value| matches!(&*value.to_lowercase(), "latest" | "largest" | "end"))
+}
+
+/// The first offset of each partition that existed when the subscription began.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StartOffsets {
+    offsets: BTreeMap<i32, i64>,
+}
+
+/// Why the start offsets are not known. The next session tries again.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    #[error("cannot get the start offsets from the brokers: {0}")]
+    Brokers(#[from] KafkaError),
+    #[error("cannot read the start offsets: {0}")]
+    Read(#[from] MetadataError),
+    #[error("cannot store the start offsets: {0}")]
+    Store(#[from] CommitError),
+    #[error("invalid start offsets: {0}")]
+    Invalid(#[from] serde_json::Error),
+    #[error("cannot get the start offsets: {0}")]
+    Interrupted(#[from] tokio::task::JoinError),
+}
+
+impl StartOffsets {
+    /// Reads the stored offsets. If there are none, asks the brokers and stores their answer.
+    pub(crate) async fn load(
+        metadata: &Metadata,
+        subscription: &Subscription,
+        group: &str,
+        consumer: &Arc<Consumer>,
+    ) -> Result<Self, StartError> {
+        let origin = xxh3_64(format!("{}\0{group}", subscription.source()).as_bytes());
+        let key = format!("subscription-start/{}/{origin:016x}", subscription.id);
+        loop {
+            if let Some(stored) = metadata.read(&key).await? {
+                return Ok(serde_json::from_slice(&stored.value)?);
+            }
+            let (consumer, subscription) = (Arc::clone(consumer), subscription.clone());
+            let asked = tokio::task::spawn_blocking(move || Self::find(&consumer, &subscription));
+            let found = asked.await??;
+            let create = Txn::new().expect(&key, 0);
+            let create = create.put(&key, serde_json::to_vec(&found)?);
+            match metadata.commit(create).await {
+                Ok(_) => return Ok(found),
+                // Another node was first.
+                Err(CommitError::Conflict { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Asks the brokers where the partitions ended when the subscription was created.
+    fn find(consumer: &Consumer, subscription: &Subscription) -> KafkaResult<Self> {
+        let topic = &subscription.topic;
+        let partitions = partitions(consumer, topic)?;
+        if partitions.is_empty() {
+            let offsets = BTreeMap::new();
+            return Ok(Self { offsets });
+        }
+        let lookup = |time: Offset| {
+            let mut list = partition_list(topic, partitions.iter().copied());
+            list.set_all_offsets(time)?;
+            offsets(&consumer.offsets_for_times(list, REQUEST_TIMEOUT)?)
+        };
+        let since = |time: Timestamp| lookup(Offset::Offset(time.0.try_into().unwrap_or(i64::MAX)));
+        let mut offsets = lookup(Offset::End)?;
+        // Records may have been written since the creation, while no consumer reached the brokers.
+        if let Some(created_at) = subscription.created_at {
+            let newer = since(created_at)?;
+            let misdated = since(Timestamp::from_system(
+                SystemTime::now() + MAX_PRODUCER_SKEW,
+            ))?;
+            for (partition, end) in &mut offsets {
+                let first = newer.get(partition);
+                if let Some(first) = first.filter(|_| first != misdated.get(partition)) {
+                    *end = (*end).min(*first);
+                }
+            }
+        }
+        Ok(Self { offsets })
+    }
+
+    /// Sets the offsets of those partitions of a pending assignment that have no committed one.
+    /// Returns the first offset to deliver of each partition with a start offset. Blocks.
+    pub(crate) fn apply(
+        &self,
+        consumer: &BaseConsumer<Context>,
+        topic: &str,
+        assignment: &TopicPartitionList,
+    ) -> KafkaResult<BTreeMap<i32, i64>> {
+        let mut first = self.offsets.clone();
+        first.retain(|partition, _| assignment.find_partition(topic, *partition).is_some());
+        if first.is_empty() {
+            return Ok(first);
+        }
+        let asked = partition_list(topic, first.keys().copied());
+        let committed = offsets(&consumer.committed_offsets(asked, REQUEST_TIMEOUT)?)?;
+        let mut started = TopicPartitionList::new();
+        for (partition, start) in &mut first {
+            if let Some(committed) = committed.get(partition) {
+                // A group that is older than the start offsets may have a backlog.
+                *start = (*start).min(*committed);
+            } else if let Some(mut element) = assignment.find_partition(topic, *partition) {
+                element.set_offset(Offset::Offset(*start))?;
+                started.add_partition_offset(topic, *partition, Offset::Offset(*start))?;
+            }
+        }
+        if started.count() > 0 {
+            // For nodes of earlier versions and for Kafka's tools. This version does not need it.
+            consumer.commit(&started, CommitMode::Async)?;
+        }
+        Ok(first)
+    }
+}
+
+/// The partitions of a topic; none if it does not exist yet.
+fn partitions(consumer: &Consumer, topic: &str) -> KafkaResult<Vec<i32>> {
+    let metadata = consumer.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
+    let found = metadata.topics().first();
+    let found = found.ok_or(KafkaError::MetadataFetch(RDKafkaErrorCode::UnknownTopic))?;
+    match found.error().map(RDKafkaErrorCode::from) {
+        None => Ok(found.partitions().iter().map(|it| it.id()).collect()),
+        Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(Vec::new()),
+        Some(code) => Err(KafkaError::MetadataFetch(code)),
+    }
+}
+
+/// The offsets in an answer of the brokers, without the partitions that have none.
+fn offsets(answer: &TopicPartitionList) -> KafkaResult<BTreeMap<i32, i64>> {
+    let mut offsets = BTreeMap::new();
+    for element in answer.elements() {
+        element.error()?;
+        if let Offset::Offset(offset) = element.offset() {
+            offsets.insert(element.partition(), offset);
+        }
+    }
+    Ok(offsets)
+}
