@@ -28,6 +28,11 @@ test("a command and its result become one step", () => {
     ]);
 });
 
+test("a sleep beyond the range of dates has a time that can be shown", () => {
+    const [, sleep] = toSteps(new JournalBuilder(0).input("1").sleep(2 ** 64, false));
+    assert.equal(new Date(sleep?.wakeUp ?? NaN).toISOString(), "9999-12-31T00:00:00.000Z");
+});
+
 test("a call knows its callee, also from the entry after it", () => {
     const journal = new JournalBuilder(0)
         .input("1")

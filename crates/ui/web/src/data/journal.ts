@@ -120,6 +120,8 @@ function parse<T>(text: string | null | undefined): T | null {
 
 const text = (value: unknown) => (typeof value === "string" ? value : "");
 const number = (value: unknown) => (typeof value === "number" ? value : null);
+/** A handler can sleep until a time that `Date` and `Intl` reject with an exception. */
+const time = (value: unknown) => (typeof value === "number" ? Math.min(value, Date.UTC(9999, 11, 31)) : null);
 
 function toStep(entry: Entry, kind: string, body: Body): Step {
     const begin = parseTime(entry.appended_at) ?? 0;
@@ -135,7 +137,7 @@ function toStep(entry: Entry, kind: string, body: Body): Step {
         failed: body.result === "Failure",
         completion,
         resultIndex: null,
-        wakeUp: kind === "Sleep" ? number(body.wake_up_time) : null,
+        wakeUp: kind === "Sleep" ? time(body.wake_up_time) : null,
         callee: text(body.invocation_id) || text(body.target_invocation_id) || text(target?.InvocationId) || null,
         calleeIndex: null,
         failures: [],
