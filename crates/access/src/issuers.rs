@@ -116,7 +116,12 @@ impl TrustedIssuer {
 
 impl ClaimGrants {
     fn read(&self, claims: &Map<String, Value>) -> Vec<Grant> {
-        let values = texts(find(claims, &self.claim));
+        let mut values = texts(find(claims, &self.claim));
+        if let [scopes] = values[..]
+            && self.is_list_of_scopes(scopes)
+        {
+            values = scopes.split(' ').collect();
+        }
         match self.by_value.is_empty() {
             // Unknown grants of later versions allow nothing.
             true => (values.iter().flat_map(|value| value.split(',')))
@@ -127,6 +132,18 @@ impl ClaimGrants {
                 .cloned()
                 .collect(),
         }
+    }
+
+    /// Whether spaces separate the values (RFC 8693, 4.2). In other claims they can be part of the name of a group.
+    fn is_list_of_scopes(&self, text: &str) -> bool {
+        let is_one_value = match self.by_value.is_empty() {
+            // As a list, `caller on Checkout` would contain the grant `caller`.
+            true => text
+                .split_whitespace()
+                .any(|word| matches!(word, "on" | "in")),
+            false => self.by_value.contains_key(text),
+        };
+        matches!(self.claim.rsplit('.').next(), Some("scope" | "scp")) && !is_one_value
     }
 }
 
@@ -187,6 +204,23 @@ mod tests {
             ("realm_access", &[], ""),
         ] {
             assert_eq!(grants(claim, by_value, &claims), expected, "{claim}");
+        }
+    }
+
+    #[test]
+    fn only_scopes_are_separated_by_spaces() {
+        let names = [("abide.admin", "admin"), ("a b", "viewer")];
+        for (claim, text, by_value, expected) in [
+            ("scope", "openid abide.admin", &names[..], "admin"),
+            ("scp", "abide.admin  openid", &names, "admin"),
+            ("scope", "a b", &names, "viewer"),
+            ("scope", "openid viewer caller", &[], "viewer, caller"),
+            ("scope", "caller on Checkout", &[], "caller on Checkout"),
+            ("scope", "openid caller on Checkout", &[], ""),
+            ("groups", "former abide.admin", &names, ""),
+        ] {
+            let claims = json!({ claim: text });
+            assert_eq!(grants(claim, by_value, &claims), expected, "{text}");
         }
     }
 }

@@ -1,7 +1,5 @@
 //! Why a token is not valid.
 
-use jsonwebtoken::errors::ErrorKind;
-
 /// Why a token is not valid. The texts contain nothing of the token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidJwt {
@@ -34,22 +32,4 @@ pub enum InvalidJwt {
     /// The issuer has not responded since this node started.
     #[error("cannot verify the token: the keys of its issuer are not available")]
     NoKeys,
-}
-
-impl InvalidJwt {
-    /// `audience` is the expected one.
-    pub(crate) fn new(error: &ErrorKind, audience: &str) -> Self {
-        match error {
-            ErrorKind::InvalidSignature => Self::Signature,
-            ErrorKind::ExpiredSignature => Self::Expired,
-            ErrorKind::ImmatureSignature => Self::TooEarly,
-            ErrorKind::InvalidAudience => Self::Audience(audience.to_owned()),
-            ErrorKind::InvalidIssuer => Self::Claim("iss".to_owned()),
-            ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
-                Self::Claim(claim.clone())
-            }
-            ErrorKind::InvalidAlgorithm => Self::Algorithm,
-            _ => Self::Malformed,
-        }
-    }
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, Validation, decode};
+use jsonwebtoken::{Algorithm, crypto};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Map, Value};
 
+use crate::identity::now;
 use crate::jwt::invalid::InvalidJwt;
 use crate::jwt::key_set::KeySet;
 use crate::jwt::key_source::{KeySource, KeySourceError};
 use crate::jwt::provider;
 
 /// How much the clocks of the issuer and of this node may differ.
-const LEEWAY_SECONDS: u64 = 60;
+const LEEWAY_MS: u64 = 60_000;
 
 /// Only asymmetric ones. With a symmetric one, the public key would be the secret.
 const ALGORITHMS: [Algorithm; 9] = [
@@ -134,51 +134,65 @@ impl Issuer {
         self.keys.version()
     }
 
-    /// Verifies the signature and the claims of a token.
+    /// Verifies the signature and the claims of a token. `jsonwebtoken::decode` cannot do this: it rejects header
+    /// parameters that are not strings, and reads the clock of the machine.
     ///
     /// # Errors
     /// The token is not valid.
     pub async fn verify(&self, token: &str) -> Result<Verified, InvalidJwt> {
-        let header = token.split('.').next().and_then(decode_part::<Header>);
-        let header = header.filter(|header| header.crit.is_none());
+        let (message, signature) = token.rsplit_once('.').ok_or(InvalidJwt::Malformed)?;
+        let (header, claims) = message.split_once('.').ok_or(InvalidJwt::Malformed)?;
+        let header = decode_part::<Header>(header).filter(|header| header.crit.is_none());
         let header = header.ok_or(InvalidJwt::Malformed)?;
         let algorithm = header.alg.parse().ok();
         let algorithm = algorithm.filter(|algorithm| ALGORITHMS.contains(algorithm));
         let algorithm = algorithm.ok_or(InvalidJwt::Algorithm)?;
-        let validation = self.validation(algorithm);
-        let mut invalid = ErrorKind::InvalidSignature;
-        for key in self.keys.find(header.kid.as_deref(), algorithm).await? {
-            match decode::<Claims>(token, &key, &validation) {
-                Ok(token) => return Ok(token.claims.into()),
-                Err(error) => invalid = error.into_kind(),
-            }
-            // The other keys would have the same result.
-            if invalid != ErrorKind::InvalidSignature {
-                break;
-            }
+        let keys = self.keys.find(header.kid.as_deref(), algorithm).await?;
+        let has_signed = |key| {
+            let verified = crypto::verify(signature, message.as_bytes(), key, algorithm);
+            verified.unwrap_or(false)
+        };
+        if !keys.iter().any(has_signed) {
+            return Err(InvalidJwt::Signature);
         }
-        Err(InvalidJwt::new(&invalid, &self.audience))
+        self.check(decode_part(claims).ok_or(InvalidJwt::Malformed)?)
     }
 
-    fn validation(&self, algorithm: Algorithm) -> Validation {
-        let mut validation = Validation::new(algorithm);
-        validation.leeway = LEEWAY_SECONDS;
-        validation.validate_nbf = true;
-        validation.set_issuer(&[&self.issuer]);
-        validation.set_audience(&[&self.audience]);
-        validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
-        validation
+    /// Checks the registered claims of RFC 7519, 4.1.
+    fn check(&self, claims: Claims) -> Result<Verified, InvalidJwt> {
+        let invalid = |claim: &str| InvalidJwt::Claim(claim.to_owned());
+        let claim = |name: &str| claims.others.get(name).unwrap_or(&Value::Null);
+        if claim("iss").as_str() != Some(self.issuer.as_str()) {
+            return Err(invalid("iss"));
+        }
+        let expires_at_ms = millis(claims.exp).saturating_add(LEEWAY_MS);
+        if expires_at_ms <= now() {
+            return Err(InvalidJwt::Expired);
+        }
+        let not_before = match claim("nbf") {
+            Value::Null => 0,
+            time => millis(time.as_f64().ok_or_else(|| invalid("nbf"))?),
+        };
+        if now() < not_before.saturating_sub(LEEWAY_MS) {
+            return Err(InvalidJwt::TooEarly);
+        }
+        let is_for_this_cluster = match claim("aud") {
+            Value::String(audience) => *audience == self.audience,
+            Value::Array(audiences) => audiences.iter().any(|it| *it == self.audience),
+            _ => return Err(invalid("aud")),
+        };
+        if !is_for_this_cluster {
+            return Err(InvalidJwt::Audience(self.audience.clone()));
+        }
+        Ok(Verified {
+            subject: claims.sub,
+            expires_at_ms,
+            claims: claims.others,
+        })
     }
 }
 
-impl From<Claims> for Verified {
-    fn from(claims: Claims) -> Self {
-        // Saturates for times that are too large.
-        let expires_at = claims.exp as u64;
-        Self {
-            subject: claims.sub,
-            expires_at_ms: (expires_at.saturating_add(LEEWAY_SECONDS)).saturating_mul(1000),
-            claims: claims.others,
-        }
-    }
+/// Converts the time of a claim. Saturates if it is negative or too large.
+fn millis(seconds: f64) -> u64 {
+    (seconds * 1000.0) as u64
 }

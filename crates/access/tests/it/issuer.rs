@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use abide_access::jwt::{InvalidJwt, Issuer, IssuerOptions, KeySource, issuer_of};
 use abide_clock::simulated::{self, Simulated};
@@ -100,7 +100,9 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
 
 /// A time relative to now, in seconds since the epoch.
 fn at(offset: i64) -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    let now = abide_clock::time_of_day()
+        .duration_since(UNIX_EPOCH)
+        .unwrap();
     i64::try_from(now.as_secs()).unwrap() + offset
 }
 
@@ -191,6 +193,9 @@ async fn tokens_with_asymmetric_signatures_are_accepted() {
         // Without the ID of its key.
         let token = key.sign(&json!({"alg": key.algorithm()}), &claims);
         assert!(issuer.verify(&token).await.is_ok());
+        // Unknown parameters are ignored, whatever their type (RFC 7515, 4).
+        let header = json!({"alg": key.algorithm(), "ver": 2, "tags": ["a"], "more": {"b": null}});
+        assert!(issuer.verify(&key.sign(&header, &claims)).await.is_ok());
     }
     assert_eq!(provider.requests.load(Ordering::Relaxed), 1);
 }
@@ -214,6 +219,10 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
             json!({"nbf": at(HOUR), "exp": at(2 * HOUR)}),
             Some(InvalidJwt::TooEarly),
         ),
+        (json!({"nbf": at(30), "exp": 1e30, "aud": "abide"}), None),
+        (json!({"nbf": "now"}), Some(claim("nbf"))),
+        (json!({"exp": -1}), Some(InvalidJwt::Expired)),
+        (json!({"aud": ["shop"]}), Some(audience())),
         (json!({"aud": "shop"}), Some(audience())),
         (json!({"aud": null}), Some(claim("aud"))),
         (json!({"exp": null}), Some(InvalidJwt::Malformed)),
@@ -253,6 +262,20 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
         assert_eq!(error, expected);
         assert!(!error.to_string().contains("alice"));
     }
+}
+
+#[tokio::test]
+async fn tokens_expire_by_the_clock_of_the_cluster() {
+    let _clock = Simulated::begin();
+    let (folder, key) = (tempfile::tempdir().unwrap(), Key::edwards());
+    let path = folder.path().join("keys.json");
+    std::fs::write(&path, json!({"keys": [key.public("k")]}).to_string()).unwrap();
+    let provider = Provider::start(&[]).await;
+    let issuer = provider.issuer(KeySource::File(path));
+    let token = key.token("k", &provider.claims(json!({})));
+    assert!(issuer.verify(&token).await.is_ok());
+    advance(Duration::from_secs(7200)).await;
+    assert_eq!(issuer.verify(&token).await, Err(InvalidJwt::Expired));
 }
 
 #[tokio::test]
