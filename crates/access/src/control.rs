@@ -181,6 +181,11 @@ impl AccessControl {
         }
     }
 
+    /// Whether [`Self::allow`] would succeed. Records no refusal.
+    pub fn would_allow(&self, sender: &Sender, action: Action, target: &Target<'_>) -> bool {
+        self.mode != Mode::Required || sender.identity.allows(action, target).is_ok()
+    }
+
     /// What a sender may read in lists and queries.
     pub fn visible_to(&self, sender: &Sender) -> Visible {
         match self.mode {

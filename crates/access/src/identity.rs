@@ -121,6 +121,24 @@ impl Sender {
         }
     }
 
+    /// Whether a grant of the sender covers a service or a part of it, with any role.
+    pub fn has_grant_for(&self, service: &str) -> bool {
+        match &self.identity {
+            Identity::Trusted(_) => true,
+            Identity::Token(owner) => {
+                let mut services = owner.grants.iter().map(Grant::service);
+                services.any(|named| named.is_none_or(|named| named == service))
+            }
+            Identity::Unknown(_) => false,
+        }
+    }
+
+    /// Whether the sender may do something with an invocation, in any mode.
+    pub fn may(&self, action: Action, id: InvocationId, target: &InvocationTarget) -> bool {
+        let target = Target::Handler(self.handler_of(id, target));
+        self.identity.allows(action, &target).is_ok()
+    }
+
     /// The handler of an invocation, with its scope if a grant of the sender names it.
     pub fn handler_of<'a>(&'a self, id: InvocationId, target: &'a InvocationTarget) -> Handler<'a> {
         match &self.identity {

@@ -1,6 +1,6 @@
 //! Which things a sender may read in lists and queries. Start at [`Visible::covers`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_types::{InvocationId, InvocationTarget};
@@ -10,31 +10,64 @@ use crate::identity::{Identity, Owner, Sender};
 use crate::role::Action;
 use crate::target::{Handler, Target};
 
+/// Shown in place of a credential.
+const MASK: &str = "***";
+
 /// The things that a sender may read.
 #[derive(Debug, Clone)]
-pub struct Visible(Option<Arc<Owner>>);
+pub struct Visible {
+    /// `None` if all things are visible.
+    limited_to: Option<Arc<Owner>>,
+    /// Whether the sender may read the credentials with which nodes call deployments.
+    has_credentials: bool,
+}
 
 impl Visible {
     /// All things of the cluster.
     pub const fn everything() -> Self {
-        Self(None)
+        Self {
+            limited_to: None,
+            has_credentials: true,
+        }
     }
 
     /// What the grants of a sender cover.
     pub(crate) fn to(sender: &Sender) -> Self {
-        match &sender.identity {
-            Identity::Trusted(_) => Self::everything(),
-            Identity::Token(owner) if owner.allows(Action::View, &Target::Cluster) => {
-                Self::everything()
-            }
-            Identity::Token(owner) => Self(Some(Arc::clone(owner))),
-            Identity::Unknown(_) => Self(Some(Arc::default())),
+        let owner = match &sender.identity {
+            Identity::Trusted(_) => return Self::everything(),
+            Identity::Token(owner) => Arc::clone(owner),
+            Identity::Unknown(_) => Arc::default(),
+        };
+        Self {
+            // A client that can move a deployment can have them sent to itself.
+            has_credentials: owner.allows(Action::Deploy, &Target::Cluster),
+            limited_to: (!owner.allows(Action::View, &Target::Cluster)).then_some(owner),
+        }
+    }
+
+    /// Masks the parts of a deployment that can be credentials, unless the sender may read them: the values of its
+    /// headers, and the user and the query of its URI.
+    pub fn mask_credentials(&self, uri: &mut String, headers: &mut BTreeMap<String, String>) {
+        if self.has_credentials {
+            return;
+        }
+        for value in headers.values_mut() {
+            MASK.clone_into(value);
+        }
+        if let Some(query) = uri.find('?') {
+            uri.replace_range(query + 1.., MASK);
+        }
+        if let Some(start) = uri.find("://").map(|scheme| scheme + "://".len())
+            && let Some(authority) = uri[start..].split('/').next()
+            && let Some(length) = authority.rfind('@')
+        {
+            uri.replace_range(start..start + length, MASK);
         }
     }
 
     /// Whether some things are hidden.
     pub const fn is_limited(&self) -> bool {
-        self.0.is_some()
+        self.limited_to.is_some()
     }
 
     /// Checks whether nothing is hidden.
@@ -42,7 +75,7 @@ impl Visible {
     /// # Errors
     /// The sender needs a grant without limits.
     pub fn needs_everything(&self) -> Result<(), Denied> {
-        match &self.0 {
+        match &self.limited_to {
             None => Ok(()),
             Some(owner) => Err(owner.missing(Action::View, &Target::Cluster)),
         }
@@ -51,7 +84,7 @@ impl Visible {
     /// Whether a service, a handler or its invocation is visible.
     pub fn covers(&self, handler: Handler<'_>) -> bool {
         let target = Target::Handler(handler);
-        (self.0.as_ref()).is_none_or(|owner| owner.allows(Action::View, &target))
+        (self.limited_to.as_ref()).is_none_or(|owner| owner.allows(Action::View, &target))
     }
 
     /// Whether a service with all its handlers is visible.
@@ -65,7 +98,7 @@ impl Visible {
 
     /// Whether an invocation is visible.
     pub fn covers_invocation(&self, id: InvocationId, target: &InvocationTarget) -> bool {
-        match &self.0 {
+        match &self.limited_to {
             None => true,
             Some(owner) => self.covers(owner.handler_of(id, target)),
         }
@@ -73,7 +106,7 @@ impl Visible {
 
     /// The services to which all visible things belong. `None` if these can be any.
     pub fn services(&self) -> Option<BTreeSet<&str>> {
-        let grants = self.0.as_ref()?.grants.iter();
+        let grants = self.limited_to.as_ref()?.grants.iter();
         let grants = grants.filter(|grant| grant.allows(Action::View, &Target::Anything));
         grants.map(|grant| grant.service()).collect()
     }

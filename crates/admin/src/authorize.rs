@@ -176,9 +176,9 @@ pub(crate) async fn allow_invocation(
         Some(id) => context.engine.get(id).await.ok().flatten(),
         None => None,
     };
-    let Some(info) = found else {
-        return context.access.allow(sender, action, &Target::Cluster);
-    };
-    let target = Target::Handler(sender.handler_of(info.id, &info.target));
-    context.access.allow(sender, action, &target)
+    if found.is_some_and(|info| sender.may(action, info.id, &info.target)) {
+        return Ok(());
+    }
+    // The error must not reveal whether the invocation exists, or its handler.
+    context.access.allow(sender, action, &Target::Cluster)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use abide_access::{Action, Denied, Handler, Sender, Target};
+use abide_access::{Action, Denied, Sender, Target};
 use abide_listener::{BodyError, ByteBudget, ClientInfo, Reservation, read_body};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::{AttachOutcome, Finished, NewInvocation, Outcome, RouteError};
@@ -19,9 +19,10 @@ use metrics::Gauge;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::error::{Attempted, IngressError};
+use crate::grants::Grants;
 use crate::metrics::{Metrics, RequestOutcome, Series};
 use crate::options::IngressOptions;
-use crate::path::{Mode, ReadMode};
+use crate::path::{self, Mode, NamedHandler, ReadMode};
 use crate::plan::{self, Arrival, Operation};
 use crate::rate::RateLimiter;
 use crate::registry::{self, Registry};
@@ -162,17 +163,36 @@ impl IngressService {
         if !access.is_on() || is_health_check(parts) {
             return Ok(sender);
         }
-        let action = registry::action(parts.uri.path());
-        access.allow(&sender, action, &Target::Anything)?;
+        match parts.uri.path() {
+            path if path::trimmed(path) == path::CLUSTER_STATS => {
+                access.allow(&sender, Action::View, &Target::Cluster)?;
+            }
+            path => access.allow(&sender, registry::action(path), &Target::Anything)?,
+        }
         sender.remove_token(&mut parts.headers);
         Ok(sender)
     }
 
-    /// Checks whether the sender may call a handler.
-    fn allow(&self, sender: &Sender, target: Handler<'_>) -> Result<(), IngressError> {
-        let target = Target::Handler(target);
-        let allowed = self.options.access.allow(sender, Action::Call, &target);
-        allowed.map_err(IngressError::Denied)
+    fn grants<'a>(&'a self, sender: &'a Sender) -> Grants<'a> {
+        let access = &self.options.access;
+        Grants { access, sender }
+    }
+
+    /// Checks the grants of a limited sender before an invocation is read: for the handler that the request names, or
+    /// else for that of the invocation.
+    async fn allow_selecting(
+        &self,
+        sender: &Sender,
+        id: InvocationId,
+        named: Option<NamedHandler>,
+    ) -> Result<(), IngressError> {
+        let grants = self.grants(sender);
+        match named {
+            _ if !grants.is_limited() => Ok(()),
+            Some(named) => grants.allow_handler(named, &self.schema()),
+            // In a box, so that the future of other requests does not become larger.
+            None => Box::pin(grants.allow_invocation(id, &self.partitions)).await,
+        }
     }
 
     /// Checks whether the sender may read the result of an invocation: if it may call the handler.
@@ -182,7 +202,8 @@ impl IngressService {
         id: InvocationId,
         target: &InvocationTarget,
     ) -> Result<(), IngressError> {
-        self.allow(sender, sender.handler_of(id, target))
+        let handler = sender.handler_of(id, target);
+        self.grants(sender).allow(&Target::Handler(handler))
     }
 
     /// Admits a request unless the limit of concurrent requests is reached.
@@ -233,10 +254,11 @@ impl IngressService {
             let response = self.serve_registry(parts, body, sender, route?).await?;
             return Ok(HandledRequest::completed(response));
         }
-        let schema = self.schema();
+        let (schema, grants) = (self.schema(), self.grants(sender));
+        grants.allow_path(parts.uri.path())?;
         match plan::operation(parts, &schema)? {
             Operation::Invoke(callee) => {
-                self.allow(sender, callee.target())?;
+                grants.allow(&Target::Handler(callee.target()))?;
                 *series = self.metrics.of(&callee.handler.service, callee.mode);
                 let mode = callee.mode;
                 let (body, memory) = self.read(body).await?;
@@ -254,19 +276,23 @@ impl IngressService {
                     Mode::Send => self.send(invocation).await,
                 }
             }
-            Operation::Get { read_mode, id } => {
+            Operation::Get {
+                read_mode,
+                id,
+                named,
+            } => {
                 drop(schema);
-                self.get(sender, read_mode, id).await
+                self.get(sender, read_mode, id, named).await
             }
             Operation::GetByBody(read_mode) => {
                 drop(schema);
                 let (body, _memory) = self.read(body).await?;
-                self.get(sender, read_mode, plan::invocation_in_body(&body)?)
-                    .await
+                let (id, named) = plan::invocation_in_body(&body)?;
+                self.get(sender, read_mode, id, named).await
             }
             Operation::LookUp => {
                 let (body, _memory) = self.read(body).await?;
-                let id = plan::invocation_in_body(&body)?;
+                let (id, _) = plan::invocation_in_body(&body)?;
                 Ok(HandledRequest::completed(response::lookup_result(&id)))
             }
             Operation::Awakeable { id, resolve } => {
@@ -274,7 +300,11 @@ impl IngressService {
                 let (body, _memory) = self.read(body).await?;
                 self.complete(sender, id, resolve, body).await
             }
-            Operation::Health => Ok(HandledRequest::completed(response::health(&schema))),
+            Operation::Health => {
+                let services = schema.services().map(|service| service.name.as_str());
+                let services = services.filter(|service| grants.shows_service(service));
+                Ok(HandledRequest::completed(response::health(services)))
+            }
             Operation::NodeHealth => {
                 let unready = self.status.unready_reason();
                 Ok(HandledRequest::completed(response::node_health(unready)))
@@ -367,7 +397,9 @@ impl IngressService {
         sender: &Sender,
         read_mode: ReadMode,
         id: InvocationId,
+        named: Option<NamedHandler>,
     ) -> Result<HandledRequest, IngressError> {
+        self.allow_selecting(sender, id, named).await?;
         let attached = match read_mode {
             ReadMode::Attach => self.partitions.attach(id).await,
             ReadMode::Output => self.partitions.output(id).await,
@@ -420,13 +452,7 @@ impl IngressService {
         let Some(id) = id else {
             return Ok(HandledRequest::completed(response::completed()));
         };
-        // The ids of workflows and of calls with an idempotency key can be computed.
-        if sender.is_limited(Action::Call) {
-            let found = self.partitions.get(id.invocation).await;
-            if let Some(info) = found.map_err(routing(Attempted::Read))? {
-                self.allow_reading(sender, id.invocation, &info.target)?;
-            }
-        }
+        self.allow_selecting(sender, id.invocation, None).await?;
         let outcome = if resolve {
             Outcome::Value(body)
         } else {

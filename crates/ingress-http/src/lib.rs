@@ -13,6 +13,7 @@ mod cors;
 mod error;
 #[cfg(test)]
 mod fixture;
+mod grants;
 mod handle;
 mod instance_bodies;
 mod metrics;

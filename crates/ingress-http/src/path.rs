@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use abide_access::{Handler, Target};
 use abide_schema::{Schema, ServiceView};
 use abide_types::{
     AwakeableId, HandlerKind, InvocationId, InvocationTarget, LegacyAwakeableId, ServiceKind,
@@ -13,6 +14,8 @@ use abide_types::{
 use crate::error::IngressError;
 use crate::query::decode_segment;
 
+/// The trimmed path of the status of the cluster.
+pub(crate) const CLUSTER_STATS: &str = "api/v1/cluster/stats";
 /// Number of slashes that a trimmed path may have.
 const SLASHES: std::ops::RangeInclusive<usize> = 2..=7;
 
@@ -69,16 +72,62 @@ pub(crate) enum InvocationRef<'a> {
     /// By its id. Parsed after the method is checked, because that error has priority.
     Id(&'a str),
     /// By its target.
-    Target(InvocationId),
+    Target(InvocationId, NamedHandler),
 }
 
 impl InvocationRef<'_> {
-    /// The id.
-    pub(crate) fn id(&self) -> Result<InvocationId, IngressError> {
+    /// The id, and the handler if the path names it.
+    pub(crate) fn resolve(self) -> Result<(InvocationId, Option<NamedHandler>), IngressError> {
         match self {
-            Self::Id(text) => invocation_id(text),
-            Self::Target(id) => Ok(*id),
+            Self::Id(text) => Ok((invocation_id(text)?, None)),
+            Self::Target(id, named) => Ok((id, Some(named))),
         }
+    }
+}
+
+/// The handler that a request names. It does not have to exist.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct NamedHandler {
+    pub(crate) service: String,
+    /// `None` for the handler that runs a workflow.
+    pub(crate) handler: Option<String>,
+    pub(crate) scope: Option<String>,
+}
+
+impl NamedHandler {
+    /// The service in a path, with its likely handler. Unlike [`route`], this reveals nothing about the schema.
+    pub(crate) fn in_path(path: &str) -> Option<Self> {
+        let segments: Vec<_> = trimmed(path).split('/').collect();
+        let (service, handler, scope) = match segments[..] {
+            ["restate", "workflow", service, ..] => (service, None, None),
+            ["restate", "scope", scope, _, service, .., handler] => {
+                (service, Some(handler), decode_segment(scope).ok())
+            }
+            ["restate", "invocation", service, .., handler, _, _]
+            | ["restate", "call" | "send", service, .., handler] => (service, Some(handler), None),
+            ["restate", "invocation", service, _, _]
+            | ["restate", "call" | "send", service]
+            | ["restate", "scope", _, _, service] => (service, None, None),
+            ["restate", ..] | ["api", "v1", "cluster", "stats"] => return None,
+            [service, .., handler, "send"] | [service, .., handler] => {
+                (service, Some(handler), None)
+            }
+            _ => return None,
+        };
+        Some(Self {
+            service: service.to_owned(),
+            handler: handler.map(str::to_owned),
+            scope: scope.map(Into::into),
+        })
+    }
+
+    /// The target as grants name it.
+    pub(crate) fn target(&self) -> Target<'_> {
+        Target::Handler(Handler {
+            service: &self.service,
+            handler: self.handler.as_deref(),
+            scope: self.scope.as_deref(),
+        })
     }
 }
 
@@ -93,7 +142,7 @@ pub(crate) fn route<'a>(path: &'a str, schema: &'a Schema) -> Result<Route<'a>, 
     // These paths cannot be calls: the first has no handler, and only `send` can follow a handler.
     match path {
         "health" => return Ok(Route::NodeHealth),
-        "api/v1/cluster/stats" => return Ok(Route::ClusterStats),
+        CLUSTER_STATS => return Ok(Route::ClusterStats),
         _ => {}
     }
     // Includes the leading slash, which was trimmed.
@@ -233,7 +282,12 @@ fn invocation<'a>(
     let idempotency_key = segments.next().ok_or_else(otherwise)?;
     let read_mode = read_mode(segments.next(), otherwise())?;
     let id = idempotent_id(None, &service.name, key, handler, idempotency_key);
-    let id = InvocationRef::Target(id);
+    let named = NamedHandler {
+        service: service.name.clone(),
+        handler: Some(handler.to_owned()),
+        scope: None,
+    };
+    let id = InvocationRef::Target(id, named);
     Ok(Route::Get { read_mode, id })
 }
 
@@ -243,7 +297,12 @@ fn workflow(mut segments: Segments<'_>) -> Result<Route<'_>, IngressError> {
     let name = segments.next().ok_or_else(otherwise)?;
     let key = segments.next().ok_or_else(otherwise)?;
     let read_mode = read_mode(segments.next(), otherwise())?;
-    let id = InvocationRef::Target(workflow_id(None, name, decode(key)?.into_owned()));
+    let named = NamedHandler {
+        service: name.to_owned(),
+        handler: None,
+        scope: None,
+    };
+    let id = InvocationRef::Target(workflow_id(None, name, decode(key)?.into_owned()), named);
     Ok(Route::Get { read_mode, id })
 }
 

@@ -18,7 +18,7 @@ use serde::Deserialize;
 use ulid::Ulid;
 
 use crate::error::IngressError;
-use crate::path::{self, Mode, ReadMode, Route};
+use crate::path::{self, Mode, NamedHandler, ReadMode, Route};
 use crate::query::parameter;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -37,6 +37,7 @@ pub(crate) enum Operation<'a> {
     Get {
         read_mode: ReadMode,
         id: InvocationId,
+        named: Option<NamedHandler>,
     },
     /// Read the body, then [`invocation_in_body`].
     GetByBody(ReadMode),
@@ -92,8 +93,12 @@ pub(crate) fn operation<'a>(
         }
         Route::Get { read_mode, id } => {
             allow(&parts.method, &[Method::GET])?;
-            let id = id.id()?;
-            Operation::Get { read_mode, id }
+            let (id, named) = id.resolve()?;
+            Operation::Get {
+                read_mode,
+                id,
+                named,
+            }
         }
         Route::GetByBody(read_mode) => {
             allow(&parts.method, &[Method::POST])?;
@@ -305,9 +310,11 @@ enum InvocationSelector {
     },
 }
 
-/// The id of the invocation that a body selects. Neither the invocation nor its service has to
-/// exist.
-pub(crate) fn invocation_in_body(body: &[u8]) -> Result<InvocationId, IngressError> {
+/// The id of the invocation that a body selects, and its handler if the body names it. Neither
+/// has to exist.
+pub(crate) fn invocation_in_body(
+    body: &[u8],
+) -> Result<(InvocationId, Option<NamedHandler>), IngressError> {
     let checked = |scope: Option<String>| match scope {
         Some(scope) => match check_name(&scope) {
             Ok(()) => Ok(Some(scope)),
@@ -322,11 +329,13 @@ pub(crate) fn invocation_in_body(body: &[u8]) -> Result<InvocationId, IngressErr
             scope,
         } => {
             let scope = checked(scope)?;
-            Ok(path::workflow_id(
-                scope.as_deref(),
-                &workflow_name,
-                workflow_key,
-            ))
+            let id = path::workflow_id(scope.as_deref(), &workflow_name, workflow_key);
+            let named = NamedHandler {
+                service: workflow_name,
+                handler: None,
+                scope,
+            };
+            Ok((id, Some(named)))
         }
         InvocationSelector::IdempotentInvocation {
             service,
@@ -336,15 +345,18 @@ pub(crate) fn invocation_in_body(body: &[u8]) -> Result<InvocationId, IngressErr
             scope,
         } => {
             let scope = checked(scope)?;
-            Ok(path::idempotent_id(
-                scope.as_deref(),
-                &service,
-                key,
-                &handler,
-                &idempotency_key,
-            ))
+            let id =
+                path::idempotent_id(scope.as_deref(), &service, key, &handler, &idempotency_key);
+            let named = NamedHandler {
+                service,
+                handler: Some(handler),
+                scope,
+            };
+            Ok((id, Some(named)))
         }
-        InvocationSelector::Invocation { invocation_id } => path::invocation_id(&invocation_id),
+        InvocationSelector::Invocation { invocation_id } => {
+            Ok((path::invocation_id(&invocation_id)?, None))
+        }
     }
 }
 

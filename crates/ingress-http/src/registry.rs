@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::num::NonZeroU16;
+use std::sync::Arc;
 
 use abide_access::{AccessControl, Action, Handler, Sender, Target};
 use abide_partition_client::PartitionClient;
@@ -124,7 +125,7 @@ pub(crate) fn route(path: &str) -> Option<Result<Route, IngressError>> {
 pub(crate) struct Registry<'a> {
     pub(crate) partitions: &'a PartitionClient,
     pub(crate) instances: &'a InstanceDirectory,
-    pub(crate) access: &'a AccessControl,
+    pub(crate) access: &'a Arc<AccessControl>,
     pub(crate) sender: &'a Sender,
 }
 
@@ -137,7 +138,9 @@ impl Registry<'_> {
     ) -> Result<Response, IngressError> {
         self.allow(Action::Call, &service)?;
         let subscription = self.instances.subscribe(&service);
-        subscribe::accept(request, service, subscription)
+        let (access, sender) = (Arc::clone(self.access), self.sender.clone());
+        let is_allowed = move || access.would_allow(&sender, Action::Call, &Target::Anything);
+        subscribe::accept(request, service, subscription, Box::new(is_allowed))
     }
 
     /// Handles a request.

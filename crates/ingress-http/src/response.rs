@@ -239,12 +239,11 @@ pub(crate) fn completed() -> Response {
 }
 
 /// The response to a health check: the registered services.
-pub(crate) fn health(schema: &Schema) -> Response {
+pub(crate) fn health<'a>(services: impl Iterator<Item = &'a str>) -> Response {
     #[derive(Serialize)]
     struct Body<'a> {
         services: Vec<&'a str>,
     }
-    let services = schema.services().map(|service| service.name.as_str());
     json(
         StatusCode::OK,
         &Body {

@@ -35,11 +35,15 @@ const RECEIVED_MAX: usize = 4096;
 /// Longer messages are sent in several frames, so that only one of them is in the buffer of the connection.
 const FRAME_MAX: usize = 64 << 10;
 
+/// Whether the token of a client is still valid.
+type IsAllowed = Box<dyn Fn() -> bool + Send + Sync>;
+
 /// Accepts a WebSocket, and sends it the instances of a service until one side closes it.
 pub(crate) fn accept(
     request: &Parts,
     service: String,
     subscription: Subscription,
+    is_allowed: IsAllowed,
 ) -> Result<Response, IngressError> {
     let key = key_of(&request.headers).ok_or(IngressError::NotWebSocket)?;
     let (Some(upgrade), Some(slot)) = (
@@ -53,6 +57,7 @@ pub(crate) fn accept(
     let client = Client {
         service,
         subscription,
+        is_allowed,
         slot,
     };
     tokio::spawn(async move {
@@ -83,6 +88,7 @@ fn key_of(headers: &HeaderMap) -> Option<&HeaderValue> {
 struct Client {
     service: String,
     subscription: Subscription,
+    is_allowed: IsAllowed,
     slot: Arc<Slot>,
 }
 
@@ -100,10 +106,10 @@ impl Client {
         let mut pings = interval(PING_INTERVAL);
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_alive = true;
-        loop {
+        let (code, reason) = loop {
             let text = tokio::select! {
                 biased;
-                () = self.slot.closing() => break,
+                () = self.slot.closing() => break (CloseCode::Away, "the node stops"),
                 received = socket.next() => match received {
                     Some(received) => {
                         received?;
@@ -115,6 +121,9 @@ impl Client {
                 event = self.subscription.next() => Some(text_of(&self.service, &event)),
                 _ = pings.tick() => None,
             };
+            if !(self.is_allowed)() {
+                break (CloseCode::Policy, "the token is not valid");
+            }
             if text.is_none() && !std::mem::take(&mut is_alive) {
                 return Ok(());
             }
@@ -129,10 +138,10 @@ impl Client {
                 // Also if the client does not read for too long.
                 () = self.slot.closing() => return Ok(()),
             }
-        }
+        };
         let goodbye = CloseFrame {
-            code: CloseCode::Away,
-            reason: "the node stops".into(),
+            code,
+            reason: reason.into(),
         };
         let closing = socket.close(Some(goodbye));
         timeout(CLOSE_TIMEOUT, closing).await.unwrap_or(Ok(()))

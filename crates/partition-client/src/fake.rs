@@ -24,7 +24,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::{Notify, watch};
 
-use crate::api::{Accepted, Finished, IngestOutcome, Outcome};
+use crate::api::{Accepted, Finished, IngestOutcome, InvocationInfo, InvocationStatus, Outcome};
 use crate::protocol::{Request, Response};
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 use crate::{Leader, Leaders, LocalPartitions, PartitionClient, Responder};
@@ -355,13 +355,36 @@ impl LocalPartitions for FakePartitions {
                 Some(finished) => Response::Finished(finished.clone()),
                 None => Response::NotFound,
             },
-            Request::Get(_) => Response::NotFound,
+            Request::Get(id) => match self.state().results.get(&id) {
+                Some(finished) => Response::Infos(vec![completed(partition, id, finished)]),
+                None => Response::NotFound,
+            },
             Request::ChangeInstance(request) => {
                 return self.change_instance(partition, request, responder);
             }
             other => panic!("the fake does not answer {other:?}"),
         };
         responder.answer(response);
+    }
+}
+
+fn completed(partition: PartitionId, id: InvocationId, finished: &Finished) -> InvocationInfo {
+    InvocationInfo {
+        id,
+        partition,
+        target: finished.target.clone(),
+        status: InvocationStatus::Completed,
+        idempotency_key: None,
+        invoked_by: None,
+        created_at: Timestamp(0),
+        modified_at: Timestamp(0),
+        execute_at: None,
+        deployment: None,
+        journal_length: 0,
+        retry_count: 0,
+        next_retry_at: None,
+        last_failure: None,
+        outcome: Some(finished.outcome.clone()),
     }
 }
 

@@ -1,6 +1,5 @@
 //! Deployments: service endpoints that are registered with their services.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -370,22 +369,17 @@ async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) 
     let deployments: Vec<_> = deployments
         .filter_map(|deployment| visible_part(deployment, &visible))
         .collect();
-    let deployments: Vec<_> = deployments
-        .iter()
-        .map(|deployment| bodies::deployment_summary(deployment))
-        .collect();
+    let deployments: Vec<_> = deployments.iter().map(bodies::deployment_summary).collect();
     Json(ListDeploymentsResponse { deployments }).into_response()
 }
 
 /// A deployment with the services that the sender may read. `None` if it has none of them.
-fn visible_part<'a>(deployment: &'a Deployment, visible: &Visible) -> Option<Cow<'a, Deployment>> {
-    if !visible.is_limited() {
-        return Some(Cow::Borrowed(deployment));
-    }
+fn visible_part(deployment: &Deployment, visible: &Visible) -> Option<Deployment> {
     let mut deployment = deployment.clone();
+    visible.mask_credentials(&mut deployment.uri, &mut deployment.additional_headers);
     let services = &mut deployment.services;
     services.retain(|service, _| visible.covers_service(service));
-    (!services.is_empty()).then_some(Cow::Owned(deployment))
+    (!visible.is_limited() || !services.is_empty()).then_some(deployment)
 }
 
 /// Get a deployment

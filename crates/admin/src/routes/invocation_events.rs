@@ -4,10 +4,10 @@ use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use abide_access::Visible;
+use abide_access::{Action, Sender, Target, Visible};
 use abide_partition_client::api::InvocationInfo;
 use abide_types::InvocationId;
-use axum::extract::{RawQuery, State};
+use axum::extract::{Extension, RawQuery, State};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::routing::get;
 use futures::{Stream, stream};
@@ -56,10 +56,11 @@ pub(crate) fn router() -> RouteTable {
 async fn watch(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
+    Extension(sender): Extension<Sender>,
     RawQuery(query): RawQuery,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, AdminError> {
     let ids = parse_ids(&query.unwrap_or_default())?;
-    let watcher = Watcher::new(context, visible, ids).ok_or(AdminError::TooManyRequests)?;
+    let watcher = Watcher::new(context, sender, visible, ids).ok_or(AdminError::TooManyRequests)?;
     let events = stream::unfold(watcher, |mut watcher| async move {
         let change = watcher.next().await?;
         // A body without maps always becomes JSON.
@@ -107,6 +108,7 @@ impl StateBody {
 /// A client that watches invocations.
 struct Watcher {
     context: Arc<Context>,
+    sender: Sender,
     visible: Visible,
     ids: Vec<InvocationId>,
     sent: HashMap<InvocationId, StateBody>,
@@ -114,9 +116,15 @@ struct Watcher {
 }
 
 impl Watcher {
-    fn new(context: Arc<Context>, visible: Visible, ids: Vec<InvocationId>) -> Option<Self> {
+    fn new(
+        context: Arc<Context>,
+        sender: Sender,
+        visible: Visible,
+        ids: Vec<InvocationId>,
+    ) -> Option<Self> {
         context.watches.add(&ids).then(|| Self {
             context,
+            sender,
             visible,
             ids,
             sent: HashMap::new(),
@@ -124,9 +132,13 @@ impl Watcher {
         })
     }
 
-    /// Waits for the next change. `None` if the node stops.
+    /// Waits for the next change. `None` if the node stops, or the token is no longer valid.
     async fn next(&mut self) -> Option<StateBody> {
         loop {
+            let access = &self.context.access;
+            if !access.would_allow(&self.sender, Action::View, &Target::Anything) {
+                return None;
+            }
             if let Some(change) = self.changes.pop_front() {
                 return Some(change);
             }

@@ -50,12 +50,12 @@ fn plan(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Strin
                     .unwrap_or_default();
                 format!("{mode:?} {:?}{key}{flow}{at}", new.target.to_string())
             }
-            Operation::Get { read_mode, id } => format!("{read_mode:?} {id}"),
+            Operation::Get { read_mode, id, .. } => format!("{read_mode:?} {id}"),
             Operation::GetByBody(read_mode) => {
-                format!("{read_mode:?} {}", invocation_in_body(body.as_bytes())?)
+                format!("{read_mode:?} {}", invocation_in_body(body.as_bytes())?.0)
             }
             Operation::LookUp => {
-                format!("LookUp {}", invocation_in_body(body.as_bytes())?)
+                format!("LookUp {}", invocation_in_body(body.as_bytes())?.0)
             }
             Operation::Awakeable { id: None, .. } => "nothing".to_owned(),
             Operation::Awakeable {

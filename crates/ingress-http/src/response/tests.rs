@@ -206,7 +206,7 @@ fn other_responses_have_the_documented_shape() {
         "#]],
     );
     check(
-        health(&schema()),
+        health(schema().services().map(|service| service.name.as_str())),
         expect![[r#"
             200
             content-type: application/json

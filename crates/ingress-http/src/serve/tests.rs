@@ -28,6 +28,7 @@ use crate::status::{Refreshed, Stats};
 /// Longer than a successful test takes.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+mod grants;
 mod ingestion;
 mod registry;
 

@@ -212,6 +212,87 @@ async fn lists_contain_only_what_the_grant_covers() {
     .assert_eq(&table);
 }
 
+/// An API that requires tokens, its tokens, and the header `authorization` for each grant.
+fn with_grants<const N: usize>(grants: [&str; N]) -> (Api, Tokens, [String; N]) {
+    let mut tokens = Tokens::default();
+    let secrets = grants.map(|text| {
+        let grant: Grant = text.parse().unwrap();
+        format!("Bearer {}", tokens.create(text, [grant], 0, None).unwrap())
+    });
+    let access = AccessControl::new(Mode::Required);
+    access.set_tokens(&tokens);
+    let api = with_ports(Ports {
+        access: Some(access),
+        ..Ports::default()
+    });
+    (api, tokens, secrets)
+}
+
+#[tokio::test]
+async fn only_clients_that_register_deployments_read_their_credentials() {
+    let (api, _, [developer, others @ ..]) = with_grants([
+        "developer",
+        "viewer",
+        "operator",
+        "viewer on greeter",
+        "developer on greeter",
+    ]);
+    let ask = async |authorization: &str, method: &str, path: &str, body: String| {
+        let headers = [
+            ("authorization", authorization),
+            ("content-type", "application/json"),
+        ];
+        let (_, _, body) = api.raw(method, path, &headers, body).await;
+        serde_json::from_str::<Value>(&body).unwrap()
+    };
+    let uri = "http://user:secret@a/b?code=secret";
+    let headers = json!({"authorization": "Bearer secret", "x-other": "secret"});
+    let body = json!({"uri": uri, "additional_headers": headers}).to_string();
+    let registered = ask(&developer, "POST", "/deployments", body).await;
+    let path = format!("/deployments/{}", registered["id"].as_str().unwrap());
+    let whole = ask(&developer, "GET", &path, String::new()).await;
+    assert_eq!(whole["uri"], uri);
+    assert_eq!(whole["additional_headers"], headers);
+    for token in &others {
+        let list = ask(token, "GET", "/deployments", String::new()).await;
+        let one = ask(token, "GET", &path, String::new()).await;
+        for masked in [&list["deployments"][0], &one] {
+            assert_eq!(masked["uri"], "http://***@a/b?***");
+            assert_eq!(masked["additional_headers"]["authorization"], "***");
+            assert!(!masked.to_string().contains("secret"), "{masked}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_does_not_reveal_whether_an_invocation_exists() {
+    let (api, _, [token]) = with_grants(["operator on other"]);
+    let headers = [("authorization", token.as_str())];
+    let mut answers = Vec::new();
+    for id in [known_id(), InvocationId::new(PartitionKey(9), [0; 16])] {
+        let path = format!("/invocations/{id}/kill");
+        let (status, _, body) = api.raw("PATCH", &path, &headers, String::new()).await;
+        assert_eq!(status, 403);
+        answers.push(body);
+    }
+    assert_eq!(answers[0], answers[1]);
+}
+
+#[tokio::test]
+async fn a_stream_of_events_ends_when_its_token_is_revoked() {
+    use futures::StreamExt as _;
+    let (api, mut tokens, [token]) = with_grants(["viewer"]);
+    let request = http::Request::get(format!("/api/v1/watch?id={}", known_id()));
+    let request = request.header("authorization", token).body(Body::empty());
+    let response = api.router.clone().oneshot(request.unwrap()).await.unwrap();
+    assert_eq!(response.status(), 200);
+    let mut events = response.into_body().into_data_stream();
+    assert!(events.next().await.is_some());
+    tokens.revoke("viewer").unwrap();
+    api.context.access.set_tokens(&tokens);
+    assert!(events.next().await.is_none());
+}
+
 #[tokio::test]
 async fn changes_and_refusals_are_recorded() {
     let mut tokens = Tokens::default();

@@ -125,6 +125,38 @@ async fn subscribers_receive_a_snapshot_and_then_the_changes() {
 }
 
 #[tokio::test]
+async fn a_subscription_ends_when_its_token_is_revoked() {
+    let mut tokens = Tokens::default();
+    let secret = tokens.create("shop", [Role::Caller], 0, None).unwrap();
+    let access = Arc::new(AccessControl::new(Mode::Required));
+    access.set_tokens(&tokens);
+    let options = IngressOptions {
+        access: Arc::clone(&access),
+        ..IngressOptions::default()
+    };
+    let fake = FakePartitions::new(4);
+    let running = start(&fake, options).await;
+    let header = format!("authorization: Bearer {secret}");
+    let mut socket = subscribe(&running, &header).await.unwrap();
+    received(&mut socket).await;
+    tokens.revoke("shop").unwrap();
+    access.set_tokens(&tokens);
+    let other_node = start(&fake, IngressOptions::default()).await;
+    let (method, path, body) = REQUESTS[0];
+    request(&other_node, method, path, body).await;
+    loop {
+        let next = tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap();
+        match next.unwrap().unwrap() {
+            Message::Ping(_) => {}
+            Message::Close(Some(frame)) => {
+                break assert_eq!(frame.reason, "the token is not valid");
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_long_snapshot_arrives_as_one_message() {
     let running = start(&FakePartitions::new(4), IngressOptions::default()).await;
     let (method, path, _) = REQUESTS[0];
