@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::path::Path as ObjectPath;
@@ -20,7 +20,7 @@ use object_store::{
 use tokio::io::AsyncReadExt as _;
 
 use crate::error::RepositoryError;
-use crate::{blocking, directory};
+use crate::{blocking, directory, s3};
 
 /// How failed requests are retried.
 #[derive(Debug, Clone, PartialEq)]
@@ -275,16 +275,19 @@ impl Destination {
                     Some(Version::Content(_)) => return Ok(false),
                     None => PutMode::Create,
                 };
-                let options = PutOptions::from(mode);
-                match store
-                    .put_opts(&below(prefix, path), bytes.into(), options)
-                    .await
-                {
-                    Ok(_) => Ok(true),
-                    Err(StoreError::Precondition { .. } | StoreError::AlreadyExists { .. }) => {
-                        Ok(false)
+                let (at, bytes) = (below(prefix, path), Bytes::from(bytes));
+                let put = store.put_opts(&at, bytes.clone().into(), PutOptions::from(mode));
+                let Err(error) = put.await else {
+                    return Ok(true);
+                };
+                // A store can keep the document and still answer with an error. The retry then
+                // fails its condition.
+                match (self.document(path).await, error) {
+                    (Ok(Some(stored)), _) if stored.bytes == bytes => Ok(true),
+                    (read, StoreError::Precondition { .. } | StoreError::AlreadyExists { .. }) => {
+                        read.map(|_| false)
                     }
-                    Err(source) => Err(self.store_error("write", path, source)),
+                    (_, source) => Err(self.store_error("write", path, source)),
                 }
             }
         }
@@ -475,31 +478,13 @@ fn bucket_of(
                 .with_config(AzureConfigKey::Client(key), within)
                 .build()?,
         ),
-        _ => {
-            let mut builder = AmazonS3Builder::from_env()
-                .with_config(AmazonS3ConfigKey::Client(key), within)
+        _ => Arc::new(
+            s3::builder(settings, std::env::vars_os())
                 .with_bucket_name(bucket)
-                .with_retry(retry);
-            if settings.aws_allow_http {
-                builder = builder.with_allow_http(true);
-            }
-            if let Some(region) = &settings.aws_region {
-                builder = builder.with_region(region);
-            }
-            if let Some(endpoint) = &settings.aws_endpoint_url {
-                builder = builder.with_endpoint(endpoint);
-            }
-            if let Some(key) = &settings.aws_access_key_id {
-                builder = builder.with_access_key_id(key);
-            }
-            if let Some(secret) = &settings.aws_secret_access_key {
-                builder = builder.with_secret_access_key(secret);
-            }
-            if let Some(token) = &settings.aws_session_token {
-                builder = builder.with_token(token);
-            }
-            Arc::new(builder.build()?)
-        }
+                .with_retry(retry)
+                .with_config(AmazonS3ConfigKey::Client(key), within)
+                .build()?,
+        ),
     })
 }
 

@@ -7,7 +7,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 /// The age at which a lock is considered to be left by a process that crashed.
 const LOCK_AGE_MAX: Duration = Duration::from_secs(60);
@@ -104,16 +104,22 @@ impl Lock {
         fs::create_dir_all(dir)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let lock = dir.join(format!("{UNFINISHED}{name}.lock"));
+        let mut seen = (None, Instant::now());
         loop {
             match OpenOptions::new().write(true).create_new(true).open(&lock) {
                 Ok(_) => return Ok(Self(lock)),
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(error),
             }
-            let made = fs::metadata(&lock).and_then(|meta| meta.modified());
-            let age = made.map(|made| SystemTime::now().duration_since(made).unwrap_or_default());
-            match age {
-                Ok(age) if LOCK_AGE_MAX < age => drop(fs::remove_file(&lock)),
+            let made = fs::metadata(&lock).and_then(|meta| meta.modified()).ok();
+            if seen.0 != made {
+                seen = (made, Instant::now());
+            }
+            // The time of the file comes from this machine or from a file server. Either clock can be wrong.
+            let now = SystemTime::now().min(abide_clock::time_of_day());
+            let age = made.map(|made| now.duration_since(made).unwrap_or_default());
+            match age.map(|age| age.max(seen.1.elapsed())) {
+                Some(age) if LOCK_AGE_MAX < age => drop(fs::remove_file(&lock)),
                 _ => std::thread::sleep(LOCK_PAUSE),
             }
         }

@@ -19,6 +19,7 @@ mod documents;
 mod error;
 mod files;
 mod partition_snapshots;
+mod s3;
 
 pub use backup::{Backups, DELETED_WITHIN, MADE_WITHIN};
 pub use destination::{Destination, RetryPolicy, StoreSettings};

@@ -2,5 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod lost_replies;
 mod partition_snapshots;
 mod stores;

@@ -1,0 +1,101 @@
+//! Combines the options for S3 with the environment variables of AWS. Start at [`builder`].
+
+use std::ffi::OsString;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+
+use crate::destination::StoreSettings;
+
+/// The settings of a client. Options override variables, and empty variables count as unset.
+pub(crate) fn builder(
+    settings: &StoreSettings,
+    variables: impl IntoIterator<Item = (OsString, OsString)>,
+) -> AmazonS3Builder {
+    let mut variables: Vec<_> = variables.into_iter().filter_map(parse).collect();
+    if has_own_credentials(settings, &variables) {
+        variables.retain(|(key, _)| !matches!(key, Key::SecretAccessKey | Key::Token));
+    }
+    let options = [
+        (Key::Region, &settings.aws_region),
+        // It has priority over `Key::Endpoint`.
+        (Key::S3Endpoint, &settings.aws_endpoint_url),
+        (Key::AccessKeyId, &settings.aws_access_key_id),
+        (Key::SecretAccessKey, &settings.aws_secret_access_key),
+        (Key::Token, &settings.aws_session_token),
+    ];
+    let options = options
+        .into_iter()
+        .filter_map(|(key, value)| Some((key, value.clone()?)));
+    let mut builder = AmazonS3Builder::new();
+    for (key, value) in variables.into_iter().chain(options) {
+        builder = builder.with_config(key, value);
+    }
+    match settings.aws_allow_http {
+        true => builder.with_allow_http(true),
+        false => builder,
+    }
+}
+
+fn parse((name, value): (OsString, OsString)) -> Option<(Key, String)> {
+    let name = name.to_str().filter(|name| name.starts_with("AWS_"))?;
+    let value = value.into_string().ok().filter(|value| !value.is_empty())?;
+    Some((name.to_ascii_lowercase().parse().ok()?, value))
+}
+
+/// Whether the secret and the session token of the environment belong to another access key than that of the options.
+fn has_own_credentials(settings: &StoreSettings, variables: &[(Key, String)]) -> bool {
+    let Some(own) = &settings.aws_access_key_id else {
+        return false;
+    };
+    let is_other = |(key, value): &(Key, String)| *key == Key::AccessKeyId && value != own;
+    settings.aws_secret_access_key.is_some() || variables.iter().any(is_other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VARIABLES: [(&str, &str); 4] = [
+        ("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:1"),
+        ("AWS_ACCESS_KEY_ID", "their-key"),
+        ("AWS_SECRET_ACCESS_KEY", "their-secret"),
+        ("AWS_SESSION_TOKEN", "their-token"),
+    ];
+
+    /// The endpoint and the credentials. No client is created.
+    fn chosen(settings: &StoreSettings, variables: &[(&str, &str)]) -> String {
+        let variables = variables
+            .iter()
+            .map(|(name, value)| (name.into(), value.into()));
+        let builder = builder(settings, variables);
+        let keys = [
+            Key::S3Endpoint,
+            Key::AccessKeyId,
+            Key::SecretAccessKey,
+            Key::Token,
+        ];
+        let values = keys.map(|key| builder.get_config_value(&key).unwrap_or_else(|| "-".into()));
+        values.join(" ")
+    }
+
+    #[test]
+    fn options_override_variables_and_credentials_are_not_mixed() {
+        let mut settings = StoreSettings::default();
+        let theirs = "http://127.0.0.1:1 their-key their-secret their-token";
+        assert_eq!(chosen(&settings, &VARIABLES), theirs);
+        settings.aws_endpoint_url = Some("http://127.0.0.1:2".to_owned());
+        settings.aws_access_key_id = Some("key".to_owned());
+        assert_eq!(chosen(&settings, &VARIABLES), "http://127.0.0.1:2 key - -");
+        // Only the secret is kept out of the file.
+        let variables = [("AWS_SECRET_ACCESS_KEY", "kept"), ("AWS_SESSION_TOKEN", "")];
+        assert_eq!(
+            chosen(&settings, &variables),
+            "http://127.0.0.1:2 key kept -"
+        );
+        settings.aws_secret_access_key = Some("secret".to_owned());
+        assert_eq!(
+            chosen(&settings, &VARIABLES),
+            "http://127.0.0.1:2 key secret -"
+        );
+    }
+}
