@@ -144,6 +144,11 @@ fn create(
 ) -> Result<(), Failure> {
     let mut params = valid_for(names, days)?;
     params.distinguished_name.push(DnType::CommonName, name);
+    // RFC 5280 requires the identifiers of both keys, and strict clients such as Python 3.13 check them. rcgen writes
+    // that of the subject only together with the basic constraints.
+    params.use_authority_key_identifier_extension = true;
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
@@ -211,6 +216,29 @@ mod tests {
             Certificates::load(files).await.unwrap();
         }
         fs::remove_dir_all(&folder).unwrap();
+    }
+
+    #[test]
+    fn certificates_pass_the_strict_checks_of_openssl() {
+        let path = std::env::temp_dir().join(format!("abidectl-strict-{}", std::process::id()));
+        init_with_nodes("prod", &["node1".to_owned()], false, &path).unwrap();
+        for purpose in ["sslserver", "sslclient"] {
+            let output = std::process::Command::new("openssl")
+                .args([
+                    "verify",
+                    "-x509_strict",
+                    "-purpose",
+                    purpose,
+                    "-CAfile",
+                    "ca.pem",
+                ])
+                .args(["node1.pem", "operator.pem"])
+                .current_dir(&path)
+                .output()
+                .expect("openssl is installed");
+            assert!(output.status.success(), "{output:?}");
+        }
+        fs::remove_dir_all(&path).unwrap();
     }
 
     #[test]
