@@ -39,6 +39,8 @@ pub struct Endpoint {
     pub(crate) protocol: Protocol,
     /// With the scheme `http` or `https`, and a port. For gRPC, the path is the prefix of methods.
     pub(crate) uri: Uri,
+    /// The same with the port of collectors, if the endpoint names no port.
+    pub(crate) collector_uri: Option<Uri>,
 }
 
 impl FromStr for Endpoint {
@@ -59,17 +61,25 @@ impl FromStr for Endpoint {
         let given: Uri = format!("http://{rest}").parse().map_err(|_| bad())?;
         let host = given.host().filter(|host| !host.is_empty());
         let host = host.ok_or_else(bad)?;
-        let (default_port, path) = match protocol {
+        let (collector_port, path) = match protocol {
             Protocol::Grpc => (4317, given.path().trim_end_matches('/')),
             Protocol::HttpProtobuf | Protocol::HttpJson => {
                 (4318, given.path_and_query().map_or("", |it| it.as_str()))
             }
         };
-        let port = given.port_u16().unwrap_or(default_port);
-        let uri = format!("{scheme}://{host}:{port}{path}");
+        let at = |port: u16| {
+            let uri = format!("{scheme}://{host}:{port}{path}");
+            uri.parse::<Uri>().map_err(|_| bad())
+        };
+        let (uri, collector_uri) = match (given.port_u16(), scheme) {
+            (Some(port), _) => (at(port)?, None),
+            (None, "https") => (at(443)?, Some(at(collector_port)?)),
+            (None, _) => (at(80)?, Some(at(collector_port)?)),
+        };
         Ok(Self {
             protocol,
-            uri: uri.parse().map_err(|_| bad())?,
+            uri,
+            collector_uri,
         })
     }
 }
@@ -110,12 +120,24 @@ mod tests {
         ] {
             let endpoint: Endpoint = text.parse().unwrap();
             assert_eq!(endpoint.protocol, protocol, "{text}");
-            assert_eq!(endpoint.uri.to_string(), uri, "{text}");
+            let first = endpoint.collector_uri.unwrap_or(endpoint.uri);
+            assert_eq!(first.to_string(), uri, "{text}");
         }
         assert_eq!(
             "otlp+http://[::1]:9/".parse::<Endpoint>().unwrap().host(),
             "::1"
         );
+    }
+
+    #[test]
+    fn an_endpoint_without_a_port_has_that_of_its_scheme() {
+        for (text, uri) in [
+            ("https://h", "https://h:443/"),
+            ("otlp+https://h/v1/traces", "https://h:443/v1/traces"),
+            ("otlp+http://h/v1/traces", "http://h:80/v1/traces"),
+        ] {
+            assert_eq!(text.parse::<Endpoint>().unwrap().uri.to_string(), uri);
+        }
     }
 
     #[test]

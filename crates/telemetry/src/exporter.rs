@@ -9,18 +9,18 @@ use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use crate::otlp::Client;
+use crate::receiver::Receiver;
 
 #[derive(Debug)]
 pub(crate) struct Exporter {
-    pub(crate) client: Arc<Client>,
+    pub(crate) receiver: Arc<Receiver>,
     /// The SDK exports on a thread of its own, but the client needs the sockets and timers of Tokio.
     pub(crate) runtime: Handle,
     /// The free places in the queue, which a batch has left when it arrives here.
     pub(crate) room: Arc<Semaphore>,
     pub(crate) sent: Counter,
     pub(crate) dropped: Counter,
-    /// The last batch could not be sent, and this was logged.
+    /// The last batch was not accepted completely, and this was logged.
     pub(crate) is_failing: AtomicBool,
 }
 
@@ -28,25 +28,34 @@ impl SpanExporter for Exporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let count = batch.len();
         self.room.add_permits(count);
-        let client = self.client.clone();
-        let task = self.runtime.spawn(async move { client.send(batch).await });
-        let result = task.await.unwrap_or_else(|error| Err(error.into()));
-        let was_failing = self.is_failing.swap(result.is_err(), Ordering::Relaxed);
-        match result {
-            Ok(()) => {
-                self.sent.increment(count as u64);
-                if was_failing {
-                    tracing::info!("sending spans works again");
-                }
-                Ok(())
+        let receiver = self.receiver.clone();
+        let task = self
+            .runtime
+            .spawn(async move { receiver.send(batch).await });
+        let count = count as u64;
+        let (dropped, error) = match task.await.unwrap_or_else(|error| Err(error.into())) {
+            Ok(rejected) => {
+                let error = format!("the receiver rejected them: {}", rejected.reason);
+                (rejected.spans.min(count), error)
             }
-            Err(error) => {
-                self.dropped.increment(count as u64);
-                if !was_failing {
-                    tracing::warn!(%error, spans = count, "cannot send spans; dropping them");
-                }
-                Err(OTelSdkError::InternalFailure(error.to_string()))
+            Err(error) => (count, error.to_string()),
+        };
+        self.sent.increment(count - dropped);
+        self.dropped.increment(dropped);
+        let is_failing = dropped > 0;
+        match (
+            self.is_failing.swap(is_failing, Ordering::Relaxed),
+            is_failing,
+        ) {
+            (false, true) => {
+                tracing::warn!(%error, spans = dropped, "cannot send spans; dropping them")
             }
+            (true, false) => tracing::info!("sending spans works again"),
+            _ => {}
+        }
+        match is_failing && dropped == count {
+            true => Err(OTelSdkError::InternalFailure(error)),
+            false => Ok(()),
         }
     }
 }

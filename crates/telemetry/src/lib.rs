@@ -10,6 +10,8 @@
 mod endpoint;
 mod exporter;
 mod otlp;
+mod receiver;
+mod rejected;
 mod span;
 mod tracer;
 

@@ -8,9 +8,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, Request, Response, header};
 use opentelemetry_http::{Bytes, HttpClient, HttpError};
-use opentelemetry_otlp::{
-    RetryPolicy, SpanExporter, WithExportConfig as _, WithHttpConfig as _, WithTonicConfig as _,
-};
+use opentelemetry_otlp::{RetryPolicy, SpanExporter, WithExportConfig as _, WithHttpConfig as _};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
@@ -18,11 +16,14 @@ use opentelemetry_proto::transform::trace::tonic::group_spans_by_resource_and_sc
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
 use rustls::{ClientConfig, RootCertStore};
+use tokio::sync::Mutex;
 use tonic::Code;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, ClientTlsConfig};
+use tonic_types::StatusExt as _;
 
 use crate::endpoint::{Endpoint, Protocol};
+use crate::rejected::Rejected;
 
 /// The timeout for one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,13 +33,17 @@ const BATCH_TIMEOUT: Duration = Duration::from_secs(45);
 const RETRIES: usize = 3;
 const FIRST_DELAY: Duration = Duration::from_millis(250);
 
-type Error = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Sends batches of spans, with retries.
+/// Sends batches of spans, one at a time and with retries.
 #[derive(Debug)]
 pub(crate) enum Client {
-    Standard(SpanExporter),
-    Prefixed(PrefixedGrpc),
+    Grpc(Box<Grpc>),
+    Http {
+        exporter: Box<SpanExporter>,
+        /// Of the last response. The exporter does not return it.
+        rejected: Arc<Mutex<Rejected>>,
+    },
 }
 
 impl Client {
@@ -48,49 +53,36 @@ impl Client {
         headers: HeaderMap,
         resource: &Resource,
     ) -> Result<Self, Error> {
-        let mut exporter = match endpoint.protocol {
-            Protocol::Grpc if !matches!(endpoint.uri.path(), "" | "/") => {
-                return Ok(Self::Prefixed(PrefixedGrpc {
-                    client: TraceServiceClient::with_origin(
-                        channel(endpoint)?,
-                        endpoint.uri.clone(),
-                    ),
+        let protocol = match endpoint.protocol {
+            Protocol::Grpc => {
+                let origin = endpoint.uri.clone();
+                return Ok(Self::Grpc(Box::new(Grpc {
+                    client: TraceServiceClient::with_origin(channel(endpoint)?, origin),
                     metadata: MetadataMap::from_headers(headers),
                     resource: resource.into(),
-                }));
+                })));
             }
-            Protocol::Grpc => grpc(endpoint, MetadataMap::from_headers(headers))?,
-            Protocol::HttpProtobuf => {
-                http(endpoint, opentelemetry_otlp::Protocol::HttpBinary, headers)?
-            }
-            Protocol::HttpJson => http(endpoint, opentelemetry_otlp::Protocol::HttpJson, headers)?,
+            Protocol::HttpProtobuf => opentelemetry_otlp::Protocol::HttpBinary,
+            Protocol::HttpJson => opentelemetry_otlp::Protocol::HttpJson,
         };
+        let rejected = Arc::default();
+        let mut exporter = Box::new(http(endpoint, protocol, headers, Arc::clone(&rejected))?);
         exporter.set_resource(resource);
-        Ok(Self::Standard(exporter))
+        Ok(Self::Http { exporter, rejected })
     }
 
-    pub(crate) async fn send(&self, batch: Vec<SpanData>) -> Result<(), Error> {
+    pub(crate) async fn send(&self, batch: Vec<SpanData>) -> Result<Rejected, Error> {
         let send = async {
             match self {
-                Self::Standard(exporter) => Ok(exporter.export(batch).await?),
-                Self::Prefixed(client) => Ok(client.export(batch).await?),
+                Self::Grpc(client) => Ok(client.export(batch).await?),
+                Self::Http { exporter, rejected } => {
+                    exporter.export(batch).await?;
+                    Ok(std::mem::take(&mut *rejected.lock().await))
+                }
             }
         };
         tokio::time::timeout(BATCH_TIMEOUT, send).await?
     }
-}
-
-fn grpc(endpoint: &Endpoint, metadata: MetadataMap) -> Result<SpanExporter, Error> {
-    let builder = SpanExporter::builder()
-        .with_tonic()
-        .with_channel(channel(endpoint)?)
-        .with_interceptor(move |mut request: tonic::Request<()>| {
-            *request.metadata_mut() = metadata.clone();
-            Ok(request)
-        })
-        .with_timeout(BATCH_TIMEOUT)
-        .with_retry_policy(retry_policy());
-    Ok(builder.build()?)
 }
 
 fn channel(endpoint: &Endpoint) -> Result<Channel, Error> {
@@ -114,6 +106,7 @@ fn http(
     endpoint: &Endpoint,
     protocol: opentelemetry_otlp::Protocol,
     headers: HeaderMap,
+    rejected: Arc<Mutex<Rejected>>,
 ) -> Result<SpanExporter, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let tls = ClientConfig::builder_with_provider(provider)
@@ -130,7 +123,11 @@ fn http(
         .with_http()
         .with_protocol(protocol)
         .with_endpoint(endpoint.uri.to_string())
-        .with_http_client(ClientWithHeaders { client, headers })
+        .with_http_client(ClientWithHeaders {
+            client,
+            headers,
+            rejected,
+        })
         .with_timeout(BATCH_TIMEOUT)
         .with_retry_policy(retry_policy());
     Ok(builder.build()?)
@@ -156,6 +153,7 @@ fn retry_policy() -> RetryPolicy {
 struct ClientWithHeaders {
     client: reqwest::Client,
     headers: HeaderMap,
+    rejected: Arc<Mutex<Rejected>>,
 }
 
 #[tonic::async_trait]
@@ -167,21 +165,24 @@ impl HttpClient for ClientWithHeaders {
         }
         *request.headers_mut() = headers;
         let response = self.client.send_bytes(request).await;
+        if let Ok(response) = &response {
+            *self.rejected.lock().await = Rejected::in_body(response.body());
+        }
         // The exporter reports only "network error".
         response.inspect_err(|error| tracing::debug!(?error, "cannot reach the receiver of spans"))
     }
 }
 
-/// A gRPC client for a receiver below a path, which `opentelemetry-otlp` cannot address.
+/// A gRPC client. That of `opentelemetry-otlp` cannot address a receiver below a path, and hides rejected spans.
 #[derive(Debug)]
-pub(crate) struct PrefixedGrpc {
+pub(crate) struct Grpc {
     client: TraceServiceClient<Channel>,
     metadata: MetadataMap,
     resource: ResourceAttributesWithSchema,
 }
 
-impl PrefixedGrpc {
-    async fn export(&self, batch: Vec<SpanData>) -> Result<(), tonic::Status> {
+impl Grpc {
+    async fn export(&self, batch: Vec<SpanData>) -> Result<Rejected, tonic::Status> {
         let message = ExportTraceServiceRequest {
             resource_spans: group_spans_by_resource_and_scope(batch, &self.resource),
         };
@@ -189,22 +190,30 @@ impl PrefixedGrpc {
         loop {
             let mut request = tonic::Request::new(message.clone());
             *request.metadata_mut() = self.metadata.clone();
-            match self.client.clone().export(request).await {
-                Err(status) if retries < RETRIES && is_retryable(status.code()) => {
-                    tokio::time::sleep(FIRST_DELAY * (1 << retries)).await;
-                    retries += 1;
-                }
-                result => return result.map(drop),
-            }
+            let status = match self.client.clone().export(request).await {
+                Ok(response) => return Ok(response.into_inner().into()),
+                Err(status) => status,
+            };
+            tokio::time::sleep(retry_delay(&status, retries).ok_or(status)?).await;
+            retries += 1;
         }
     }
 }
 
-/// As the OTLP specification defines it.
-fn is_retryable(code: Code) -> bool {
+/// The delay before a retry, as the OTLP specification defines it. `None` if the request must not be retried.
+fn retry_delay(status: &tonic::Status, retries: usize) -> Option<Duration> {
     use Code::{Aborted, Cancelled, DataLoss, DeadlineExceeded, OutOfRange, Unavailable};
-    matches!(
-        code,
-        Cancelled | DeadlineExceeded | Aborted | OutOfRange | Unavailable | DataLoss
-    )
+    let backoff = FIRST_DELAY * (1 << retries);
+    let wanted = status
+        .get_details_retry_info()
+        .and_then(|it| it.retry_delay);
+    let wanted = wanted.map(|wanted| wanted.clamp(backoff, BATCH_TIMEOUT));
+    match status.code() {
+        _ if RETRIES <= retries => None,
+        Cancelled | DeadlineExceeded | Aborted | OutOfRange | Unavailable | DataLoss => {
+            Some(wanted.unwrap_or(backoff))
+        }
+        Code::ResourceExhausted => wanted,
+        _ => None,
+    }
 }

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 
 use crate::endpoint::{Endpoint, EndpointError};
 use crate::exporter::Exporter;
-use crate::otlp::Client;
+use crate::receiver::Receiver;
 use crate::span::Span;
 
 /// The maximum number of spans that wait to be sent. Further spans are dropped.
@@ -123,12 +123,12 @@ pub fn start(options: TelemetryOptions) -> Result<(Tracer, Exporting), EndpointE
             HeaderValue::from_str(value).map_err(|_| bad())?,
         );
     }
-    let client = Client::new(&options.endpoint, headers, &resource(&options))
+    let receiver = Receiver::new(&options.endpoint, &headers, &resource(&options))
         .map_err(|error| EndpointError::Client(error.to_string()))?;
     let room = Arc::new(Semaphore::new(QUEUE_MAX));
     let dropped = metrics::counter!("abide_telemetry_spans_dropped_total");
     let exporter = Exporter {
-        client: Arc::new(client),
+        receiver: Arc::new(receiver),
         runtime: Handle::current(),
         room: room.clone(),
         sent: metrics::counter!("abide_telemetry_spans_sent_total"),

@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
 use opentelemetry_proto::tonic::collector::trace::v1::{
-    ExportTraceServiceRequest, ExportTraceServiceResponse,
+    ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
 };
 use opentelemetry_proto::tonic::common::v1::any_value;
 use opentelemetry_proto::tonic::trace::v1::Span as Received;
@@ -295,6 +295,64 @@ async fn spans_are_exported_over_http_as_protobuf_or_json() {
     let span = &message["resourceSpans"][0]["scopeSpans"][0]["spans"][0];
     assert_eq!(span["traceId"], "0af7651916cd43dd8448eb211c80319c");
     assert_eq!(span["parentSpanId"], "b7ad6b7169203331");
+}
+
+/// Rejects one span of each batch.
+struct Rejecting;
+
+impl Rejecting {
+    fn response() -> ExportTraceServiceResponse {
+        let partial_success = Some(ExportTracePartialSuccess {
+            rejected_spans: 1,
+            error_message: "too old".to_owned(),
+        });
+        ExportTraceServiceResponse { partial_success }
+    }
+}
+
+#[tonic::async_trait]
+impl TraceService for Rejecting {
+    async fn export(
+        &self,
+        _request: Request<ExportTraceServiceRequest>,
+    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        Ok(Response::new(Self::response()))
+    }
+}
+
+#[tokio::test]
+async fn rejected_spans_are_counted_as_dropped() {
+    let protobuf = prost::Message::encode_to_vec(&Rejecting::response());
+    let grpc = axum::Router::new().fallback_service(TraceServiceServer::new(Rejecting));
+    let mut endpoints = vec![format!("grpc://{}", serve(grpc).await)];
+    for (scheme, body) in [
+        ("otlp+http", protobuf),
+        (
+            "otlp+http+json",
+            br#"{"partialSuccess":{"rejectedSpans":"1"}}"#.to_vec(),
+        ),
+        (
+            "otlp+http+json",
+            br#"{"partialSuccess":{"rejectedSpans":1}}"#.to_vec(),
+        ),
+    ] {
+        let answer = async move |_request: axum::body::Bytes| body;
+        let address = serve(axum::Router::new().fallback(answer)).await;
+        endpoints.push(format!("{scheme}://{address}"));
+    }
+    for endpoint in endpoints {
+        let (tracer, exporting, metrics) = counting_tracer(&endpoint);
+        for _ in 0..3 {
+            tracer.record(span());
+        }
+        exporting.finish(PATIENCE).await;
+        // The spans can be in two batches.
+        let counted = counted(&metrics);
+        assert!(
+            matches!(counted, [2, 1] | [1, 2]),
+            "{endpoint}: {counted:?}"
+        );
+    }
 }
 
 /// Runs a test of this module in a new process, because a test cannot set variables safely.
