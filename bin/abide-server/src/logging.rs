@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal as _};
 
 use abide_config::{Config, LogFormat};
 use abide_node::LogFilter;
+use abide_terminal::escape;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::writer::MakeWriterExt as _;
@@ -21,6 +22,12 @@ const FILTER_VARIABLE: &str = "RUST_LOG";
 /// The raft library. Its messages below ERROR are hidden by default.
 const RAFT: &str = "openraft";
 
+/// What follows ESC in the styles of the log. None of them hides or moves text.
+const STYLES: [&str; 14] = [
+    "[0m", "[1m", "[2m", "[3m", "[31m", "[32m", "[33m", "[34m", "[35m", "[1;31m", "[1;32m",
+    "[1;33m", "[1;34m", "[1;35m",
+];
+
 /// Starts logging. The result changes the filter at runtime.
 pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
     let from_environment = std::env::var(FILTER_VARIABLE)
@@ -35,7 +42,15 @@ pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
     let colours = !config.log_disable_ansi_codes
         && io::stdout().is_terminal()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let writer = io::stderr.with_max_level(Level::WARN).or_else(io::stdout);
+    let stderr = move || Escaping {
+        stream: io::stderr(),
+        colours,
+    };
+    let stdout = move || Escaping {
+        stream: io::stdout(),
+        colours,
+    };
+    let writer = stderr.with_max_level(Level::WARN).or_else(stdout);
     let layer = tracing_subscriber::fmt::layer::<Registry>()
         .with_writer(writer)
         .with_ansi(colours);
@@ -80,6 +95,32 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
             let quiet = format!("{RAFT}=error").parse();
             Ok(filter.add_directive(quiet.map_err(|error| wrong(&error))?))
         }
+    }
+}
+
+/// Escapes control characters, because fields contain the keys and errors of users. Each write is a whole message.
+struct Escaping<W> {
+    stream: W,
+    /// Whether the [`STYLES`] are kept.
+    colours: bool,
+}
+
+impl<W: io::Write> io::Write for Escaping<W> {
+    fn write(&mut self, message: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(message);
+        let mut parts = text.split('\x1b');
+        let mut escaped = escape(parts.next().unwrap_or_default()).into_owned();
+        for part in parts {
+            let is_style = self.colours && STYLES.iter().any(|style| part.starts_with(style));
+            escaped.push_str(if is_style { "\x1b" } else { r"\u001b" });
+            escaped.push_str(&escape(part));
+        }
+        self.stream.write_all(escaped.as_bytes())?;
+        Ok(message.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.flush()
     }
 }
 
@@ -135,6 +176,32 @@ mod tests {
                 error.starts_with(&format!("invalid log filter '{wrong}'")),
                 "{error}"
             );
+        }
+    }
+
+    #[test]
+    fn only_the_styles_of_the_log_reach_the_terminal() {
+        for (colours, key, expected) in [
+            (true, "k", None),
+            (true, "\x1b]0;\r\u{202e}", Some(r"\u001b]0;\u000d\u202e")),
+            (false, "\x1b[31m", Some(r"\u001b[31m")),
+        ] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let stream = file.reopen().unwrap();
+            let writer = std::sync::Mutex::new(Escaping { stream, colours });
+            let log = tracing_subscriber::fmt()
+                .with_writer(writer)
+                .with_ansi(colours);
+            tracing::subscriber::with_default(log.pretty().finish(), || {
+                let _span = tracing::info_span!("attempt", number = 1).entered();
+                tracing::warn!(%key, "failed");
+            });
+            let text = std::fs::read_to_string(file.path()).unwrap();
+            assert_eq!(text.contains('\x1b'), colours, "{text:?}");
+            match expected {
+                Some(escaped) => assert!(text.contains(escaped), "{text:?}"),
+                None => assert!(!text.contains(r"\u"), "{text:?}"),
+            }
         }
     }
 

@@ -12,7 +12,7 @@ mod sentence;
 mod show;
 mod waiting;
 
-use abide_terminal::json_lines;
+use abide_terminal::{json_lines, note};
 use serde_json::Value;
 
 pub(crate) use self::details::first_line;
@@ -59,7 +59,7 @@ async fn why(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
         return Ok(json_lines(links));
     }
     if let Some(advice) = advice {
-        eprintln!("hint: {advice}");
+        note!("hint: {advice}");
     }
     Ok(format!("{}\n", sentence::sentence(&chain)))
 }

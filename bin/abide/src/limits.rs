@@ -1,6 +1,6 @@
 //! `abide limits`: shows and changes the rules that limit when attempts start. Start at [`run`].
 
-use abide_terminal::{Answer, confirm, json_lines, or_dash, since, table};
+use abide_terminal::{Answer, confirm, json_lines, note, or_dash, since, table};
 use jiff::Timestamp;
 use reqwest::Method;
 use serde::Deserialize;
@@ -149,7 +149,7 @@ struct Rule {
 
 fn list(rules: &[Rule]) -> String {
     if rules.is_empty() {
-        eprintln!("there are no rules yet; create one with `abide limits set`");
+        note!("there are no rules yet; create one with `abide limits set`");
         return String::new();
     }
     let now = Timestamp::now();

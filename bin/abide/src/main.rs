@@ -3,6 +3,9 @@
 //! Start at [`commands::output`]. [`cli`] has the commands and their help, [`server`] the HTTP client, [`failure`] the
 //! errors and exit codes.
 
+// Output goes through `abide_terminal`, which escapes control characters.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod call;
 mod cli;
 mod commands;
@@ -22,7 +25,7 @@ use std::process::ExitCode;
 
 use clap::FromArgMatches as _;
 
-use crate::cli::{Cli, Command};
+use crate::cli::{Cli, Command, State};
 use crate::failure::Failure;
 use crate::server::Server;
 
@@ -58,7 +61,13 @@ async fn run(cli: &Cli) -> Result<u8, Failure> {
         Ok(text) | Err(Failure::Partial { done: text, .. }) => text,
         Err(_) => "",
     };
+    let print = match &cli.command {
+        Command::Call(_) | Command::State(State::Get { name: Some(_), .. }) => {
+            abide_terminal::payload
+        }
+        _ => abide_terminal::piece,
+    };
     // A closed pipe, as with `head`, is not an error.
-    abide_terminal::piece(text).map_err(Failure::Output)?;
+    print(text).map_err(Failure::Output)?;
     result.map(|_| 0)
 }

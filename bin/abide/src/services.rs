@@ -1,6 +1,6 @@
 //! `abide services`: lists, shows and registers services.
 
-use abide_terminal::{json_lines, or_dash, table};
+use abide_terminal::{json_lines, note, or_dash, table};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ async fn list(server: &Server, json: bool) -> Result<String, Failure> {
         return Ok(json_lines(services));
     }
     if services.is_empty() {
-        eprintln!(
+        note!(
             "there are no services yet; register one with `abide services register URL` or `abide dev`"
         );
         return Ok(String::new());
@@ -95,7 +95,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     let is_known = response.status() == StatusCode::OK && !options.force;
     let registered: Value = decode(response).await?;
     if is_known {
-        eprintln!("the URL is registered already; use `--force` to discover its services again");
+        note!("the URL is registered already; use `--force` to discover its services again");
     }
     if json {
         return Ok(json_lines([registered]));

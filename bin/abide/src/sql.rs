@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use abide_terminal::{Rows, count};
+use abide_terminal::{Rows, count, note};
 
 use crate::failure::Failure;
 use crate::server::Server;
@@ -26,6 +26,6 @@ pub(crate) async fn run(server: &Server, query: &str, json: bool) -> Result<Stri
     }
     // stdout is for rows only.
     let took = begun.elapsed().as_millis();
-    eprintln!("{}, {took} ms", count(rows.rows.len(), "row"));
+    note!("{}, {took} ms", count(rows.rows.len(), "row"));
     Ok(rows.to_table())
 }

@@ -5,7 +5,7 @@
 mod change;
 mod values;
 
-use abide_terminal::{Answer, confirm, json_lines, size, table};
+use abide_terminal::{Answer, confirm, json_lines, note, size, table};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -68,7 +68,7 @@ async fn keys(server: &Server, service: &str, json: bool) -> Result<String, Fail
     );
     let rows: Vec<Row> = server.rows(&query).await?;
     if rows.len() == MAX_KEYS {
-        eprintln!("only the first {MAX_KEYS} keys are shown; use `abide sql` to find others");
+        note!("only the first {MAX_KEYS} keys are shown; use `abide sql` to find others");
     }
     if json {
         return Ok(json_lines(rows.iter().map(
@@ -76,7 +76,7 @@ async fn keys(server: &Server, service: &str, json: bool) -> Result<String, Fail
         )));
     }
     if rows.is_empty() {
-        eprintln!("no key of {service} has a state");
+        note!("no key of {service} has a state");
         return Ok(String::new());
     }
     let rows = rows
@@ -114,7 +114,7 @@ fn entries(object: Object<'_>, values: &Values, json: bool) -> String {
         return json_lines(values.iter().map(|(name, value)| to_json(name, value)));
     }
     if values.is_empty() {
-        eprintln!("{object} has no state");
+        note!("{object} has no state");
         return String::new();
     }
     let rows = values.iter().map(|(name, value)| {
@@ -155,7 +155,7 @@ async fn clear(
             )
         }
         _ => {
-            eprintln!("there is nothing to delete");
+            note!("there is nothing to delete");
             return Ok(String::new());
         }
     };

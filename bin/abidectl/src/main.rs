@@ -2,6 +2,9 @@
 //!
 //! Start at [`commands::run`]. [`cli`] has the commands and their help, [`failure`] the errors and exit codes.
 
+// Output goes through `abide_terminal`, which escapes control characters.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod cli;
 mod client;
 mod commands;

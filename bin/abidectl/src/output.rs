@@ -18,6 +18,13 @@ pub(crate) fn piece(text: &str) -> Result<bool, Failure> {
     abide_terminal::piece(text).map_err(Failure::Output)
 }
 
+/// Replaces the content of the terminal.
+pub(crate) fn redraw(text: &str) -> Result<(), Failure> {
+    abide_terminal::redraw(text)
+        .map(drop)
+        .map_err(Failure::Output)
+}
+
 /// Prints an error and its hint to stderr. Returns the exit code of the program.
 pub(crate) fn report(failure: &Failure) -> ExitCode {
     let exit_code = ExitCode::from(failure.exit_code());

@@ -5,6 +5,8 @@
 
 use std::io::{self, BufRead, Write};
 
+use crate::escape::escape;
+
 /// The answer that confirms a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
@@ -30,14 +32,18 @@ fn ask(
 ) -> bool {
     // Errors on stderr cannot be reported anywhere.
     for line in plan {
-        let _ = writeln!(output, "{line}");
+        let _ = writeln!(output, "{}", escape(line));
     }
     if yes {
         return true;
     }
     let _ = match answer {
         Answer::Yes => write!(output, "Continue? [y/N] "),
-        Answer::Word(word) => write!(output, "This cannot be undone. Type {word} to confirm: "),
+        Answer::Word(word) => write!(
+            output,
+            "This cannot be undone. Type {} to confirm: ",
+            escape(word)
+        ),
     };
     let _ = output.flush();
     let mut typed = String::new();

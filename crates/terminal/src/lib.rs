@@ -1,9 +1,11 @@
 //! Output and prompts of the command-line tools `abide` and `abidectl`, so that both look the same.
 //!
 //! Data goes to stdout, everything else to stderr. Start at [`table`] and [`json_lines`]. [`Rows`] shows the result of
-//! an SQL query, [`confirm`] asks before a change.
+//! an SQL query, [`confirm`] asks before a change. All output passes [`escape`], because it contains the keys, errors
+//! and payloads of users.
 
 mod confirm;
+mod escape;
 mod format;
 mod rows;
 mod streams;
@@ -11,8 +13,9 @@ mod style;
 mod table;
 
 pub use confirm::{Answer, confirm};
+pub use escape::escape;
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};
 pub use rows::{Row, Rows};
-pub use streams::{piece, report, root_cause};
+pub use streams::{note_line, payload, piece, redraw, report, root_cause};
 pub use style::{Style, TableStyle, TimeFormat, use_style};
 pub use table::{json_lines, table};

@@ -1,14 +1,67 @@
 //! Writes to stdout and stderr.
 
+use std::borrow::Cow;
 use std::error::Error;
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
+
+use serde::de::IgnoredAny;
+
+use crate::escape::escape;
+
+/// Clears the screen and moves the cursor to the top left.
+const CLEAR: &str = "\x1b[2J\x1b[H";
+
+/// Prints a line to stderr. Takes the arguments of `eprintln!`.
+#[macro_export]
+macro_rules! note {
+    ($($arguments:tt)*) => {
+        $crate::note_line(&format!($($arguments)*))
+    };
+}
+
+/// Prints a line to stderr. Use it through [`note!`].
+pub fn note_line(line: &str) {
+    // Errors on stderr cannot be reported anywhere.
+    let _ = writeln!(io::stderr().lock(), "{}", escape(line));
+}
 
 /// Writes a part of the output to stdout. Returns false if the pipe is closed, as with `head`.
 ///
 /// # Errors
 /// Fails if stdout cannot be written for another reason.
 pub fn piece(text: &str) -> io::Result<bool> {
+    write(&escape(text))
+}
+
+/// Like [`piece`], but replaces the content of the terminal.
+///
+/// # Errors
+/// As for [`piece`].
+pub fn redraw(text: &str) -> io::Result<bool> {
+    write(&format!("{CLEAR}{}", escape(text)))
+}
+
+/// Like [`piece`], for the result of a handler or a value of its state. Files and pipes receive an equivalent value.
+///
+/// # Errors
+/// As for [`piece`].
+pub fn payload(text: &str) -> io::Result<bool> {
+    write(&payload_text(text, io::stdout().is_terminal()))
+}
+
+fn payload_text(text: &str, is_terminal: bool) -> Cow<'_, str> {
+    if serde_json::from_str::<IgnoredAny>(text).is_ok() {
+        // A carriage return can only be white space here, where an escape would be invalid.
+        return Cow::Owned(escape(&text.replace('\r', "")).into_owned());
+    }
+    match is_terminal {
+        true => escape(text),
+        false => Cow::Borrowed(text),
+    }
+}
+
+fn write(text: &str) -> io::Result<bool> {
     let mut stdout = io::stdout().lock();
     let written = stdout
         .write_all(text.as_bytes())
@@ -40,8 +93,54 @@ pub fn report(error: &dyn Display, hint: Option<&str>) {
         ("", "")
     };
     // Errors on stderr cannot be reported anywhere.
-    let _ = writeln!(stderr, "{red}error:{plain} {error}");
+    let _ = writeln!(stderr, "{red}error:{plain} {}", escape(&error.to_string()));
     if let Some(hint) = hint {
-        let _ = writeln!(stderr, "hint: {hint}");
+        let _ = writeln!(stderr, "hint: {}", escape(hint));
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn payloads_keep_their_meaning_outside_a_terminal() {
+        assert_eq!(payload_text("a,b\r\n", false), "a,b\r\n");
+        assert_eq!(payload_text("a,b\r\n", true), "a,b\\u000d\n");
+        for is_terminal in [false, true] {
+            let json = payload_text("[\r\n\"\u{202e}\"]", is_terminal);
+            assert_eq!(json, "[\n\"\\u202e\"]");
+        }
+    }
+
+    /// Runs itself in a second process, whose streams it reads.
+    #[test]
+    fn no_stream_receives_control_characters() {
+        const MARKER: &str = "TEST_WRITES";
+        if std::env::var_os(MARKER).is_some() {
+            let text = "key\u{1b}]0;";
+            piece(text).unwrap();
+            note!("{text}");
+            report(&text, Some(text));
+            crate::confirm(
+                &[text.to_owned()],
+                &crate::Answer::Word(text.to_owned()),
+                false,
+            );
+            return;
+        }
+        let output = Command::new(std::env::current_exe().unwrap())
+            .args([
+                "--exact",
+                "streams::tests::no_stream_receives_control_characters",
+            ])
+            .env(MARKER, "1")
+            .output()
+            .unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(text.matches(r"key\u001b]0;").count(), 6, "{text:?}");
     }
 }

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use comfy_table::{Table, presets};
 use serde_json::Value;
 
+use crate::escape::escape;
 use crate::style;
 
 /// A table. The compact style separates columns by two spaces.
@@ -15,9 +16,11 @@ pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> St
         true => presets::UTF8_FULL_CONDENSED,
         false => presets::NOTHING,
     });
-    table.set_header(header.to_vec());
+    // Before the widths of the columns are computed.
+    let cell = |text: &str| escape(text).into_owned();
+    table.set_header(header.iter().map(|name| cell(name)));
     for row in rows {
-        table.add_row(row);
+        table.add_row(row.iter().map(|text| cell(text)));
     }
     if !borders {
         for column in table.column_iter_mut() {
@@ -50,5 +53,11 @@ mod tests {
     fn tables_have_no_trailing_spaces() {
         let text = table(&["A", "LONG"], [vec!["value".to_owned(), "x".to_owned()]]);
         assert_eq!(text, "A      LONG\nvalue  x\n");
+    }
+
+    #[test]
+    fn columns_are_as_wide_as_their_escapes() {
+        let text = table(&["A", "B"], [vec!["\r".to_owned(), "x".to_owned()]]);
+        assert_eq!(text, "A       B\n\\u000d  x\n");
     }
 }

@@ -1,6 +1,6 @@
 //! `abide invocations list`.
 
-use abide_terminal::{json_lines, since, table};
+use abide_terminal::{json_lines, note, since, table};
 use jiff::Timestamp;
 
 use super::details::first_line;
@@ -20,7 +20,7 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
     let limit = options.limit.unwrap_or(LIMIT);
     let (found, complete) = latest(server, &filter, limit).await?;
     if !complete {
-        eprintln!("the list is incomplete: the server has just started, or a partition is down");
+        note!("the list is incomplete: the server has just started, or a partition is down");
     }
     if json {
         let rows = found
@@ -29,7 +29,7 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
         return Ok(json_lines(rows));
     }
     if found.is_empty() {
-        eprintln!("there are no invocations; call a handler with `abide call`");
+        note!("there are no invocations; call a handler with `abide call`");
         return Ok(String::new());
     }
     let rows = found.iter().map(|row| {

@@ -1,6 +1,6 @@
 //! `abide invocations show`: an invocation and its steps.
 
-use abide_terminal::{json_lines, or_dash, short_duration, since, table};
+use abide_terminal::{json_lines, note, or_dash, short_duration, since, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
     let invocation = Invocation::load(server, id).await?;
     let Journal { steps, is_cut } = journal::load(server, id, End::First).await?;
     if is_cut {
-        eprintln!("only the steps in the first {MAX_ENTRIES} journal entries are shown");
+        note!("only the steps in the first {MAX_ENTRIES} journal entries are shown");
     }
     if json {
         let steps: Vec<Value> = steps.iter().map(to_json).collect();

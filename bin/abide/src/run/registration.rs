@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use abide_terminal::note;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -43,7 +44,7 @@ pub(super) async fn keep_registered(server: &Server, registration: &Registration
                 if !is_registered || !reported.is_empty() {
                     let Registration { service, .. } = registration;
                     let address = SocketAddr::new(registration.ip, registration.port);
-                    eprintln!("registered {service} at {address}");
+                    note!("registered {service} at {address}");
                 }
                 if !is_registered && !std::mem::replace(&mut is_advised, true) {
                     advise(server, &registration.service).await;
@@ -60,7 +61,7 @@ pub(super) async fn keep_registered(server: &Server, registration: &Registration
             Err(failure) => {
                 let problem = failure.to_string();
                 if problem != reported {
-                    eprintln!("cannot register the service: {problem}");
+                    note!("cannot register the service: {problem}");
                     reported = problem;
                 }
                 RETRY
@@ -92,7 +93,7 @@ async fn advise(server: &Server, service: &str) {
         path.is_some_and(|path| path.is_empty() || path.starts_with('/'))
     });
     if !is_deployed {
-        eprintln!("run `abide services register {uri}` once, so that it receives invocations");
+        note!("run `abide services register {uri}` once, so that it receives invocations");
     }
 }
 
@@ -118,9 +119,9 @@ impl Registration {
     /// Removes the instance. Its lease would end soon anyway.
     pub(super) async fn remove(&self, server: &Server) {
         match self.send(server, Method::DELETE).await {
-            Ok(()) => eprintln!("deregistered {}", self.service),
+            Ok(()) => note!("deregistered {}", self.service),
             Err(failure) if failure.has_status(404) => {}
-            Err(failure) => eprintln!("cannot deregister the service: {failure}"),
+            Err(failure) => note!("cannot deregister the service: {failure}"),
         }
     }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use abide_terminal::{Answer, confirm, count, json_lines, report};
+use abide_terminal::{Answer, confirm, count, json_lines, note, report};
 use serde_json::{Value, json};
 
 use super::requests::{all, delete, get, put};
@@ -76,7 +76,7 @@ pub(super) async fn apply(server: &Server, options: &Apply, cli: &Cli) -> Result
         }
     }
     if same > 0 {
-        eprintln!("{} already up to date", count(same, "schedule"));
+        note!("{} already up to date", count(same, "schedule"));
     }
     if !options.dry_run {
         return carry_out(server, &changes, cli).await;

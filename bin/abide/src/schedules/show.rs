@@ -1,6 +1,6 @@
 //! Schedules as text. Start at [`list`] and [`details`].
 
-use abide_terminal::{json_lines, or_dash, since, table, until};
+use abide_terminal::{json_lines, note, or_dash, since, table, until};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::Value;
@@ -11,7 +11,7 @@ pub(super) fn list(schedules: Vec<Value>, json: bool) -> String {
         return json_lines(schedules);
     }
     if schedules.is_empty() {
-        eprintln!("there are no schedules yet; create one with `abide schedules set`");
+        note!("there are no schedules yet; create one with `abide schedules set`");
         return String::new();
     }
     let rows = schedules.iter().map(|schedule| {

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use abide_terminal::note;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -118,7 +119,7 @@ async fn until_changed(server: &Server, object: Object<'_>, version: &str) -> Re
         if waited > NOTICE_AFTER && !noticed {
             noticed = true;
             if let Some(holder) = holder(server, object).await? {
-                eprintln!(
+                note!(
                     "waiting for {holder}, which holds the key; run `abide invocations why {holder}` to see what it does"
                 );
             }

@@ -4,6 +4,7 @@ use abide_rpc::proto::snapshots::{
     Backup, BackupProgress, CreateBackupRequest, DeleteBackupRequest, ListBackupsRequest,
     VerifyBackupRequest, backup_progress::Step,
 };
+use abide_terminal::note;
 use serde_json::{Value, json};
 use tonic::Streaming;
 
@@ -136,14 +137,14 @@ async fn follow(
         .map_err(|status| node.failure(&status))?
     {
         match step.step {
-            Some(Step::Doing(what)) => eprintln!("{what}"),
+            Some(Step::Doing(what)) => note!("{what}"),
             Some(Step::HeldMicros(micros)) => {
                 held = Some(micros);
-                eprintln!("paused all partitions for {} ms", micros / 1000);
+                note!("paused all partitions for {} ms", micros / 1000);
             }
             Some(Step::Partition(partition)) => {
                 partitions += 1;
-                eprintln!("{done} partition {partition} ({partitions} so far)");
+                note!("{done} partition {partition} ({partitions} so far)");
             }
             Some(Step::Done(backup)) => return Ok((backup, held)),
             Some(Step::Failed(reason)) => return Err(node.refused(reason)),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use abide_rpc::proto::cluster::{Compact, DatabaseState};
 use abide_rpc::proto::observe::{CompactReply, CompactRequest, NodeCompaction};
+use abide_terminal::note;
 use clap::ValueEnum as _;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -37,7 +38,7 @@ pub(crate) async fn run(
             });
         }
         if reported != Some(running) {
-            eprintln!("compacting {}", count(running, "database"));
+            note!("compacting {}", count(running, "database"));
             reported = Some(running);
         }
         sleep(POLL_INTERVAL).await;

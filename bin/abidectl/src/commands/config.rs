@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use abide_rpc::proto::operations::{ClusterConfig, GetConfig, SetConfig, SetConfigReply};
+use abide_terminal::note;
 use abide_types::ReplicationSpec;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -40,12 +41,12 @@ pub(crate) async fn set(
     };
     let checked = send(node, request).await?;
     if before == after {
-        eprintln!("already up to date");
+        note!("already up to date");
     } else {
         let plan = difference(before, after, &checked);
         if wanted.dry_run {
             for line in plan {
-                eprintln!("{line}");
+                note!("{line}");
             }
             return Ok(checked
                 .after
@@ -93,7 +94,7 @@ async fn follow(node: &Node, limit: Duration) -> Result<ClusterConfig, Failure> 
             });
         }
         if reported != Some(left) {
-            eprintln!(
+            note!(
                 "{left} of {} partitions do not match the configuration",
                 config.partitions
             );

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use abide_rpc::proto::observe::{LogRecord, ReadLog};
+use abide_terminal::note;
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -43,7 +44,7 @@ pub(crate) async fn dump(node: &Node, wanted: &Dump, json: bool) -> Result<Strin
             return Ok(String::new());
         }
         if left == 0 {
-            eprintln!("to continue, use `--from {}`", page.next);
+            note!("to continue, use `--from {}`", page.next);
             return Ok(String::new());
         }
         request.from = page.next;

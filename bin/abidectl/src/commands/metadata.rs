@@ -4,6 +4,7 @@ use std::io::Read as _;
 
 use abide_rpc::proto::cluster::StoredDocument;
 use abide_rpc::proto::operations::PutDocument;
+use abide_terminal::note;
 use json_patch::Patch;
 use serde_json::{Value, json};
 
@@ -88,7 +89,7 @@ async fn write(
     plan.push("All nodes apply this immediately. It is not checked further.".to_owned());
     if target.dry_run {
         for line in plan {
-            eprintln!("{line}");
+            note!("{line}");
         }
         return Ok(written(&target.key, seen, new, cli.json));
     }

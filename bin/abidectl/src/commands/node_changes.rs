@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use abide_rpc::proto::operations::change_node::Change;
 use abide_rpc::proto::operations::{ChangeNode, ChangeNodeReply, GetHoldings, Holdings, Obstacle};
+use abide_terminal::note;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -54,7 +55,7 @@ pub(crate) async fn run(
         let plan = reply.plan.clone().unwrap_or_default();
         if plan.nothing_to_do {
             for line in &plan.lines {
-                eprintln!("{line}");
+                note!("{line}");
             }
         } else {
             due.push((reply, plan.lines));
@@ -144,7 +145,7 @@ async fn follow(asked: &Node, name: &str, limit: Duration) -> Result<Holdings, F
             *before != sentence || REPORT_INTERVAL <= now.duration_since(*at)
         });
         if is_news {
-            eprintln!("{sentence}{}", waits(&held));
+            note!("{sentence}{}", waits(&held));
             reported = Some((sentence, now));
         }
         sleep(POLL_INTERVAL.min(deadline - now)).await;

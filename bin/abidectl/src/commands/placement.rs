@@ -3,6 +3,7 @@
 use abide_rpc::proto::cluster::{ClusterStatus, PartitionEntry};
 use abide_rpc::proto::operations::change_rules::{Change, Unset};
 use abide_rpc::proto::operations::{ChangeRules, GetRules, Reassign, Reassigned, Rule};
+use abide_terminal::note;
 use serde_json::{Value, json};
 
 use crate::cli::{self, Cli};
@@ -174,7 +175,7 @@ async fn change_rules(asked: &Node, partitions: &[u32], change: Change) -> Resul
         .map_err(|status| asked.failure(&status))?
         .into_inner();
     if answer.changed.is_empty() {
-        eprintln!("already up to date");
+        note!("already up to date");
     }
     Ok(())
 }

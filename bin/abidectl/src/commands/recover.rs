@@ -10,6 +10,7 @@ use abide_rpc::proto::recovery::log_voter::State;
 use abide_rpc::proto::recovery::{
     LogPosition, LogSurvey, LogVoter, MetadataHolding, MetadataSurvey, RecoverLog, RecoverMetadata,
 };
+use abide_terminal::note;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -48,7 +49,7 @@ pub(crate) async fn metadata(asked: &Node, json: bool) -> Result<String, Failure
         last: best.last,
     };
     let fingerprint = asked.recover_metadata(order).await?;
-    eprintln!("{} stops now; waiting for its restart", best.name);
+    note!("{} stops now; waiting for its restart", best.name);
     wait_for_metadata(asked, best, fingerprint).await?;
     if json {
         return Ok(json_lines([json!({

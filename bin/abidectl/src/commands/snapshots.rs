@@ -3,6 +3,7 @@
 use abide_rpc::proto::snapshots::{
     CreateSnapshots, ListSnapshots, ListSnapshotsReply, SnapshotOutcome, snapshot_outcome::Outcome,
 };
+use abide_terminal::note;
 use serde_json::json;
 
 use crate::client::Node;
@@ -82,7 +83,7 @@ pub(crate) async fn create(
         .map_err(|status| node.failure(&status))?
     {
         if let (Some(Outcome::Failed(reason)), false) = (&outcome.outcome, json) {
-            eprintln!("partition {}: {reason}", outcome.partition);
+            note!("partition {}: {reason}", outcome.partition);
         }
         outcomes.push(outcome);
     }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use abide_terminal::Rows;
+use abide_terminal::{Rows, note};
 
 use crate::client::Node;
 use crate::failure::Failure;
@@ -19,6 +19,6 @@ pub(crate) async fn query(asked: &Node, text: &str, json: bool) -> Result<String
     }
     let took = begun.elapsed().as_millis();
     // stdout is for rows only.
-    eprintln!("{}, {took} ms", output::count(rows.rows.len(), "row"));
+    note!("{}, {took} ms", output::count(rows.rows.len(), "row"));
     Ok(rows.to_table())
 }

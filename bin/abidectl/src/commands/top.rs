@@ -16,9 +16,6 @@ use crate::commands::partitions;
 use crate::failure::Failure;
 use crate::output::{self, json_lines, node, or_dash, table};
 
-/// Clears the screen and moves the cursor to the top left.
-const CLEAR: &str = "\x1b[2J\x1b[H";
-
 /// Prints the activity once, or until interrupted.
 pub(crate) async fn run(asked: &Node, options: &cli::Top, json: bool) -> Result<String, Failure> {
     let interval = Duration::from_millis(options.interval);
@@ -31,10 +28,10 @@ pub(crate) async fn run(asked: &Node, options: &cli::Top, json: bool) -> Result<
         if options.once {
             return Ok(text);
         }
-        output::print(&match redraws {
-            true => format!("{CLEAR}{text}"),
-            false => format!("{text}\n"),
-        })?;
+        match redraws {
+            true => output::redraw(&text)?,
+            false => output::print(&format!("{text}\n"))?,
+        }
         before = now;
     }
 }

@@ -1,6 +1,7 @@
 //! `abidectl logs trim`.
 
 use abide_rpc::proto::operations::{TrimPartition, TrimReply};
+use abide_terminal::note;
 use serde_json::json;
 
 use crate::cli::Cli;
@@ -31,7 +32,7 @@ pub(crate) async fn trim(
         let wanted = reply.plan.clone().unwrap_or_default();
         if wanted.nothing_to_do {
             for line in &wanted.lines {
-                eprintln!("{line}");
+                note!("{line}");
             }
         } else {
             plan.extend(wanted.lines);
