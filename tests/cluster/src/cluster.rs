@@ -241,6 +241,11 @@ impl Cluster {
         format!("{}:{}", self.host(node), self.nodes[node].node_port)
     }
 
+    /// The port for traffic between nodes.
+    pub fn node_port(&self, node: usize) -> u16 {
+        self.nodes[node].node_port
+    }
+
     /// A node's data folder.
     pub fn data(&self, node: usize) -> PathBuf {
         self.folder.path().join("data").join(&self.nodes[node].name)

@@ -2,7 +2,7 @@
 //!
 //! Each operation has an idempotency key, and the client retries with that key until it gets a result. The audit then
 //! checks that a counter returned 1, 2, 3 and so on, each once; that the results of a handler come from steps that ran
-//! for it; and that a request with a known key returns the same result. Start at [`Clients`].
+//! for it, and never change once they are recorded; and that a request with a known key returns the same result. Start at [`Clients`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -31,6 +31,8 @@ const STEPS: [&str; 3] = ["one", "two", "three"];
 #[derive(Clone, Default)]
 pub struct Ledger {
     tokens: Arc<Mutex<BTreeMap<String, Vec<u64>>>>,
+    /// The results that the cluster has confirmed to the handler, in any attempt.
+    confirmed: Arc<Mutex<BTreeMap<String, BTreeSet<u64>>>>,
     next: Arc<AtomicU64>,
 }
 
@@ -43,6 +45,19 @@ impl Ledger {
             .or_default()
             .push(token);
         token
+    }
+
+    fn confirm(&self, order: &str, step: &str, token: u64) {
+        let mut confirmed = lock(&self.confirmed);
+        let results = confirmed.entry(format!("{order}/{step}")).or_default();
+        results.insert(token);
+    }
+
+    /// Panics if a recorded step ran again and got another result.
+    fn audit(&self) {
+        for (step, results) in lock(&self.confirmed).iter() {
+            assert_eq!(results.len(), 1, "{step} was recorded as {results:?}");
+        }
     }
 
     fn runs(&self, order: &str, step: &str) -> Vec<u64> {
@@ -75,11 +90,12 @@ mod services {
         async fn process(&self, ctx: Context<'_>, order: String) -> HandlerResult<Json<Vec<u64>>> {
             let mut tokens = Vec::new();
             for step in STEPS {
-                let (ledger, order) = (self.ledger.clone(), order.clone());
+                let (ledger, name) = (self.ledger.clone(), order.clone());
                 let token = ctx
-                    .run(move || async move { Ok(ledger.record(&order, step)) })
+                    .run(move || async move { Ok(ledger.record(&name, step)) })
                     .name(step)
                     .await?;
+                self.ledger.confirm(&order, step, token);
                 tokens.push(token);
             }
             Ok(Json(tokens))
@@ -239,6 +255,7 @@ impl Clients {
             violations.is_empty(),
             "clients of surviving nodes saw errors:\n{violations}"
         );
+        ledger.audit();
         self.audit_counters().await;
         let repeated = self.audit_orders(ledger).await;
         println!(
@@ -307,6 +324,12 @@ impl Clients {
             })
             .await;
         repeated
+    }
+}
+
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
 

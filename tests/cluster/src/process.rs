@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use crate::cleanup::Cleanup;
 
 /// A child process in its own process group. The group is killed when this is dropped, or when the test dies.
+#[derive(Debug)]
 pub struct Process {
     name: String,
     child: Child,

@@ -115,8 +115,8 @@ mod services {
 }
 
 /// Serves the interpreter in this process on a free port.
-pub async fn serve(ledger: Ledger) -> std::io::Result<String> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
+pub async fn serve(ledger: Ledger, host: &str) -> std::io::Result<String> {
+    let listener = TcpListener::bind((host, 0)).await?;
     let uri = format!("http://{}", listener.local_addr()?);
     let endpoint = Endpoint::builder()
         .bind(DiffService(ledger.clone()))

@@ -1,15 +1,13 @@
 //! Breaks networks, clocks and disks under steady load.
 //!
-//! The tests need root privileges, network namespaces, loop devices and libfaketime.
+//! The tests need root privileges, network namespaces, nftables, loop devices and libfaketime.
 
-use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use abide_test_cluster::disk::SmallDisk;
 use abide_test_cluster::under_load::{LONGER_THAN_THE_FAILURE_TIMEOUT, UnderLoad};
-use abide_test_cluster::{Cluster, Network, Options};
+use abide_test_cluster::{Clock, Cluster, Network, Options};
 use http::Method;
 
 const WITHIN: Duration = Duration::from_secs(120);
@@ -102,52 +100,14 @@ async fn a_leader_that_can_only_send_or_only_receive_is_replaced() {
     load.finish().await;
 }
 
-/// Two nodes are connected to the third but not to each other. Each has a majority on its side, so leaders do not move.
-/// Only clients of the third node reach all leaders.
-#[tokio::test(flavor = "multi_thread")]
-async fn two_nodes_connected_only_through_a_third_stay_consistent() {
-    let network = network();
-    let mut load = start(&network).await;
-    let controller = load.cluster.metadata_leader().await;
-    for middle in [controller, (controller + 1) % 3] {
-        let what = if middle == controller {
-            "two nodes connected only through the metadata leader"
-        } else {
-            "two nodes connected only through a metadata follower"
-        };
-        let sides = others(middle);
-        cut_and_restore(&mut load, &network, what, &[middle], |network| {
-            network.cut_both_ways(sides[0], sides[1]);
-        })
-        .await;
-    }
-    load.finish().await;
-}
-
-/// A library that changes the time of day for a process, but not its monotonic clock.
-fn libfaketime() -> Option<PathBuf> {
-    let lib = fs::read_dir("/usr/lib").ok()?;
-    lib.filter_map(Result::ok)
-        .map(|entry| entry.path().join("faketime/libfaketimeMT.so.1"))
-        .find(|path| path.exists())
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn timers_fire_once_despite_wrong_clocks() {
-    let library = libfaketime().expect("libfaketime is missing; run `scripts/bootstrap faults`");
-    let shifted_clock = |by: &str| {
-        vec![
-            ("LD_PRELOAD".to_owned(), library.display().to_string()),
-            ("FAKETIME".to_owned(), by.to_owned()),
-            ("FAKETIME_DONT_FAKE_MONOTONIC".to_owned(), "1".to_owned()),
-            ("DONT_FAKE_MONOTONIC".to_owned(), "1".to_owned()),
-        ]
-    };
-    let options = Options {
-        environment: [(0, shifted_clock("+12s")), (2, shifted_clock("-12s"))].into(),
-        ..Options::default()
-    };
-    let mut load = UnderLoad::start(options).await;
+    // No two clocks agree, so no majority can correct one.
+    let mut cluster = Cluster::prepare(3, Options::default());
+    let clocks = Clock::install(&mut cluster);
+    clocks[0].set_offset(12);
+    clocks[2].set_offset(-12);
+    let mut load = UnderLoad::of(cluster).await;
     let mut timers = 0;
     for node in [0, 1, 2] {
         for _ in 0..20 {

@@ -114,7 +114,7 @@ impl Comparison {
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let ledger = Ledger::default();
-    let uri = interpreter::serve(ledger.clone())
+    let uri = interpreter::serve(ledger.clone(), "127.0.0.1")
         .await
         .expect("serve the interpreter");
     let options = Options {

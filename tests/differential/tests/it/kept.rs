@@ -43,7 +43,9 @@ fn stored() -> Vec<(String, Program, Value)> {
 
 async fn world(nodes: usize, config: &str) -> (Cluster, World) {
     let ledger = Ledger::default();
-    let uri = interpreter::serve(ledger.clone()).await.unwrap();
+    let uri = interpreter::serve(ledger.clone(), "127.0.0.1")
+        .await
+        .unwrap();
     let options = Options {
         config: config.to_owned(),
         ..Options::small()

@@ -1,32 +1,36 @@
-//! Runs programs while nodes are killed, paused and stopped.
+//! Runs programs while nodes, links, clocks and disks fail.
 //!
 //! Clients run programs and retry requests until they succeed. A program has only one possible outcome, so the model
 //! detects lost and repeated steps. At the end, every request is repeated with its idempotency key and must return the same
-//! result. Start at [`run`].
+//! result. Other clients count, run steps and set timers, and have their own audits. Start at [`run`].
+
+mod rig;
+mod schedule;
+mod usage;
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::{Cluster, Timers, observe};
 use futures::future::join_all;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use tokio::sync::Mutex;
 
+use self::rig::Rig;
+use self::schedule::Schedule;
+use self::usage::Usage;
 use crate::ledger::Ledger;
 use crate::model;
 use crate::world::{Outcome, RunTimeout, World};
 use crate::{generate, interpreter};
 
-const NODES: usize = 3;
 /// The timeout of a program while nodes restart.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(300);
 /// The timeout after which a request is retried at another node.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(20);
-/// Longer than the time after which a silent node counts as dead.
-const PAUSED_FOR: Duration = Duration::from_secs(6);
+/// The length of a drill from which memory and descriptors must be level at the end.
+const LEVEL_AFTER: Duration = Duration::from_secs(120);
 
 /// The parameters of a drill.
 #[derive(Debug, Clone, Copy)]
@@ -37,6 +41,10 @@ pub struct Plan {
     pub duration: Duration,
     /// The number of concurrent programs.
     pub at_a_time: usize,
+    /// The number of nodes, at least three.
+    pub nodes: usize,
+    /// Only kills, stops and freezes nodes. The other faults need root privileges.
+    pub only_signals: bool,
 }
 
 /// The result of a drill.
@@ -46,11 +54,11 @@ pub struct Report {
     pub programs: usize,
     /// Programs whose requests were repeated at the end.
     pub repeated: usize,
-    /// The number of kills, pauses and stops.
-    pub broken: [u64; 3],
+    /// The number of faults.
+    pub faults: usize,
     /// The longest program.
     pub longest: Duration,
-    /// The longest time until a node served again.
+    /// The longest time from the end of a fault until the cluster had recovered.
     pub longest_return: Duration,
     /// Descriptions of all violations.
     pub violations: Vec<String>,
@@ -58,14 +66,13 @@ pub struct Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [killed, paused, stopped] = self.broken;
         writeln!(
             f,
-            "{} programs had the expected outcome, {} were repeated; nodes killed {killed} times, \
-             paused {paused}, stopped {stopped}; the longest program took {:?}, \
-             the longest restart of a node {:?}; {} violations",
+            "{} programs had the expected outcome, {} were repeated; {} faults; \
+             the longest program took {:?}, the longest recovery {:?}; {} violations",
             self.programs,
             self.repeated,
+            self.faults,
             self.longest,
             self.longest_return,
             self.violations.len()
@@ -76,23 +83,11 @@ impl fmt::Display for Report {
     }
 }
 
-/// Runs the drill.
+/// Runs the drill. Panics if the cluster stops serving or does not recover, or if a counter, a step or a timer is wrong.
 pub async fn run(plan: Plan) -> Report {
-    let ledger = Ledger::default();
-    let uri = interpreter::serve(ledger.clone())
-        .await
-        .expect("serve the interpreter");
-    let mut cluster = Cluster::start(NODES, Options::default()).await;
-    let mut world = World::new(
-        "abide",
-        (0..NODES).map(|node| cluster.ingress(node)).collect(),
-        (0..NODES).map(|node| cluster.admin(node)).collect(),
-        ledger,
-        REQUEST_DEADLINE,
-    );
-    world.retries = true;
-    world.register(&uri).await;
-
+    let mut rig = Rig::start(plan).await;
+    let world = register_interpreter(&rig.load.cluster).await;
+    let timers = Timers::start(&rig.load.cluster).await;
     let shared = Arc::new(Shared {
         world,
         stop: AtomicBool::new(false),
@@ -103,7 +98,8 @@ pub async fn run(plan: Plan) -> Report {
         .map(|_| tokio::spawn(client(Arc::clone(&shared))))
         .collect();
     let mut report = Report::default();
-    breakage(&mut cluster, plan, &mut report).await;
+    breakage(&mut rig, plan, &mut report).await;
+    observe::healthy(&rig.load.cluster).await;
     shared.stop.store(true, Ordering::SeqCst);
     for client in clients {
         if let Err(error) = client.await {
@@ -111,13 +107,12 @@ pub async fn run(plan: Plan) -> Report {
         }
     }
     audit(&shared, &mut report).await;
-    for node in 0..NODES {
-        if cluster.output(node).contains("panicked at") {
-            report.violations.push(format!("node {node} panicked"));
-        }
-    }
+    timers.stop_and_audit().await;
+    rig.load.clients.stop_and_audit(&rig.load.ledger).await;
+    let cluster = &mut rig.load.cluster;
+    cluster.assert_healthy();
     if !report.violations.is_empty() {
-        for node in 0..NODES {
+        for node in 0..plan.nodes {
             println!("--- last lines of node {node}");
             let output = cluster.output(node);
             let lines: Vec<&str> = output.lines().collect();
@@ -125,6 +120,24 @@ pub async fn run(plan: Plan) -> Report {
         }
     }
     report
+}
+
+async fn register_interpreter(cluster: &Cluster) -> World {
+    let ledger = Ledger::default();
+    let uri = interpreter::serve(ledger.clone(), &cluster.test_host())
+        .await
+        .expect("serve the interpreter");
+    let nodes = || 0..cluster.len();
+    let mut world = World::new(
+        "abide",
+        nodes().map(|node| cluster.ingress(node)).collect(),
+        nodes().map(|node| cluster.admin(node)).collect(),
+        ledger,
+        REQUEST_DEADLINE,
+    );
+    world.retries = true;
+    world.register(&uri).await;
+    world
 }
 
 struct Shared {
@@ -158,44 +171,24 @@ async fn client(shared: Arc<Shared>) {
     }
 }
 
-/// Breaks a node every few seconds, one at a time, until the time is over.
-async fn breakage(cluster: &mut Cluster, plan: Plan, report: &mut Report) {
-    let mut random = StdRng::seed_from_u64(plan.seed);
-    let until = Instant::now() + plan.duration;
-    while Instant::now() < until {
-        let victim = random.random_range(0..NODES);
-        let rest = Duration::from_millis(random.random_range(200..2_000));
-        match random.random_range(0..4) {
-            0 | 1 => {
-                cluster.kill(victim);
-                tokio::time::sleep(rest).await;
-                cluster.start_node(victim);
-                report.broken[0] += 1;
-            }
-            2 => {
-                cluster.pause(victim);
-                // Some pauses are too short to be detected.
-                let pause = if random.random_bool(0.5) {
-                    PAUSED_FOR
-                } else {
-                    rest
-                };
-                tokio::time::sleep(pause).await;
-                cluster.resume(victim);
-                report.broken[1] += 1;
-            }
-            _ => {
-                cluster.terminate(victim).await;
-                cluster.start_node(victim);
-                report.broken[2] += 1;
-            }
-        }
-        let from = Instant::now();
-        cluster
-            .wait_until_node_serves_within(victim, PROGRAM_TIMEOUT)
-            .await;
-        report.longest_return = report.longest_return.max(from.elapsed());
-        tokio::time::sleep(rest).await;
+/// Plays rounds of faults until the time is over.
+async fn breakage(rig: &mut Rig, plan: Plan, report: &mut Report) {
+    let mut schedule = Schedule::new(plan);
+    let mut usage = Usage::default();
+    let from = Instant::now();
+    while from.elapsed() < plan.duration {
+        let round = schedule.next_round();
+        println!("{} s: {round:?}", from.elapsed().as_secs());
+        let recovery = rig.play(&round).await;
+        report.faults += round.faults.len();
+        report.longest_return = report.longest_return.max(recovery);
+        tokio::time::sleep(round.rest).await;
+        usage.sample(&rig.load.cluster);
+    }
+    // In a shorter drill, the caches are still filling.
+    let growth = usage.audit();
+    if LEVEL_AFTER <= plan.duration {
+        report.violations.extend(growth);
     }
 }
 
