@@ -1,4 +1,4 @@
-# Runs the long suites of scripts/test, each on a machine of its own.
+# Runs the long suites of scripts/test, each on a machine of its own, and an hour of mixed faults.
 name: suites
 
 on:
@@ -48,9 +48,25 @@ jobs:
         run: |
           case $SUITE in
             # These create namespaces or mount disks. Git rejects a repository of another user unless it is marked as safe.
-            faults | peer | fuzz)
+            faults | surroundings | peer | fuzz)
               git config --global --add safe.directory '*'
               sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/test "$SUITE"
               ;;
             *) scripts/test "$SUITE" ;;
           esac
+
+  kill-drill:
+    strategy:
+      fail-fast: false
+      matrix:
+        nodes: [3, 5]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v6
+      - name: Mix faults for an hour
+        env:
+          NODES: ${{ matrix.nodes }}
+        run: >-
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME"
+          scripts/kill-drill --minutes 60 --nodes "$NODES" --seed "$GITHUB_RUN_NUMBER"

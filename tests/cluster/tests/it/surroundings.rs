@@ -1,1 +1,0 @@
-//! Wrong clocks, broken links, long round trips and old disks.

@@ -1,0 +1,133 @@
+//! One wrong clock destroys nothing, and a corrected clock leaves no trace.
+
+use std::time::Duration;
+
+use abide_test_cluster::observe::{self, KEYS, eventually, require};
+use abide_test_cluster::{Clock, Cluster, Options, Timers};
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::counters::{self, add_later, count_to, values};
+
+/// Long enough for several searches for expired data.
+const SEVERAL_CLEANUPS: Duration = Duration::from_secs(4);
+
+/// Starts a cluster whose counters are 2, and expire after 90 days.
+async fn start(nodes: usize) -> (Cluster, Vec<Clock>) {
+    let options = Options {
+        config: "worker.cleanup-interval = \"1s\"".to_owned(),
+        ..Options::small()
+    };
+    let mut cluster = Cluster::prepare(nodes, options);
+    let clocks = Clock::install(&mut cluster);
+    counters::start(&mut cluster).await;
+    let retention = json!({ "state_retention": "90 days" });
+    counters::configure(&cluster, "/services/DrillCounter", &retention).await;
+    count_to(&cluster, 0, 1).await;
+    count_to(&cluster, 0, 2).await;
+    (cluster, clocks)
+}
+
+/// Checks that no state has expired, no delayed call has run, and a repeated request does not run again.
+async fn assert_unchanged(cluster: &Cluster, node: usize) {
+    sleep(SEVERAL_CLEANUPS).await;
+    assert_eq!(values(cluster, node).await, [2; KEYS]);
+    count_to(cluster, node, 1).await;
+}
+
+async fn assert_outvoted(cluster: &Cluster, wrong: usize) {
+    let observer = (wrong + 1) % 3;
+    let problem = observe::problem(cluster, observer, "clock-wrong").await;
+    assert_eq!(problem["severity"], "warning");
+    let message = problem["message"].as_str().unwrap();
+    println!("  {message}");
+    assert!(message.contains(cluster.name(wrong)), "{message}");
+    observe::leaders_leave(cluster, observer, &[wrong]).await;
+    eventually("the node is ready", async || {
+        require(observe::is_ready(cluster, wrong).await, "not ready")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_is_wrong_by_a_year_deletes_nothing_and_fires_nothing_early() {
+    let (mut cluster, clocks) = start(3).await;
+    add_later(&cluster, 0, "30m").await;
+    let timers = Timers::start(&cluster).await;
+    for (offset, distance) in [(Clock::YEAR, 0), (Clock::YEAR, 1), (-Clock::YEAR, 1)] {
+        let wrong = (cluster.metadata_leader().await + distance) % 3;
+        println!("the clock of node {wrong} jumps by {offset} s");
+        clocks[wrong].set_offset(offset);
+        add_later(&cluster, wrong, "30m").await;
+        assert_unchanged(&cluster, wrong).await;
+        assert_outvoted(&cluster, wrong).await;
+        clocks[wrong].set_offset(0);
+        observe::healthy(&cluster).await;
+    }
+    assert_unchanged(&cluster, 0).await;
+    timers.stop_and_audit().await;
+    cluster.assert_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_starts_a_year_ahead_deletes_nothing() {
+    let (mut cluster, clocks) = start(3).await;
+    add_later(&cluster, 0, "30m").await;
+    // All nodes restart, so that none remembers the time of another.
+    (0..3).for_each(|node| cluster.kill(node));
+    clocks[0].set_offset(Clock::YEAR);
+    (0..3).for_each(|node| cluster.start_node(node));
+    cluster.wait_until_serving().await;
+    assert_unchanged(&cluster, 0).await;
+    assert_outvoted(&cluster, 0).await;
+    clocks[0].set_offset(0);
+    observe::healthy(&cluster).await;
+    assert_unchanged(&cluster, 0).await;
+    cluster.assert_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delays_are_kept_after_a_clock_was_an_hour_ahead() {
+    let (mut cluster, clocks) = start(3).await;
+    let wrong = cluster.leader_of(0).await.node;
+    clocks[wrong].set_offset(Clock::HOUR);
+    // The leaders on that node write records during the fault.
+    assert_unchanged(&cluster, wrong).await;
+    clocks[wrong].set_offset(0);
+    for node in 0..3 {
+        add_later(&cluster, node, "30m").await;
+    }
+    let timers = Timers::start(&cluster).await;
+    observe::healthy(&cluster).await;
+    assert_unchanged(&cluster, wrong).await;
+    timers.stop_and_audit().await;
+    cluster.assert_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_postpones_deletions_after_its_clock_jumps() {
+    let (mut cluster, clocks) = start(1).await;
+    clocks[0].set_offset(Clock::YEAR);
+    assert_unchanged(&cluster, 0).await;
+    observe::problem(&cluster, 0, "clock-jumped").await;
+
+    clocks[0].set_offset(0);
+    observe::healthy(&cluster).await;
+    let timers = Timers::start(&cluster).await;
+    add_later(&cluster, 0, "30m").await;
+    assert_unchanged(&cluster, 0).await;
+    timers.stop_and_audit().await;
+    cluster.assert_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_postpones_deletions_if_it_starts_a_year_later() {
+    let (mut cluster, clocks) = start(1).await;
+    cluster.kill(0);
+    clocks[0].set_offset(Clock::YEAR);
+    cluster.start_node(0);
+    cluster.wait_until_serving().await;
+    assert_unchanged(&cluster, 0).await;
+    observe::problem(&cluster, 0, "clock-jumped").await;
+    cluster.assert_healthy();
+}
