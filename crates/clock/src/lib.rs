@@ -4,8 +4,11 @@
 //! follow the simulated clock on threads that have one (see [`simulated`]) and tokio's clock on all
 //! others. Tokio's own paused clock would have to be compiled into the server.
 //!
+//! [`time_of_day`] is the time that the nodes of the cluster agree on (see [`agreement`]).
+//!
 //! [`Backoff`] spaces retries, and [`Bucket`] limits rates. A [`probe`] counts the rare paths that a simulation reaches.
 
+pub mod agreement;
 mod backoff;
 mod bucket;
 pub mod probe;
@@ -54,8 +57,18 @@ pub fn now() -> Instant {
     simulated::now().unwrap_or_else(Instant::now)
 }
 
-/// The time of day, which can jump.
+/// The time of day, which can jump. On a node whose clock is wrong, it is that of the other nodes.
 pub fn time_of_day() -> SystemTime {
+    agreement::times().current
+}
+
+/// The time of day, and the time by which things expire. That one is earlier while the clock is in doubt.
+pub fn times() -> agreement::Times {
+    agreement::times()
+}
+
+/// The clock of this machine.
+pub fn system_time() -> SystemTime {
     simulated::time_of_day().unwrap_or_else(SystemTime::now)
 }
 

@@ -5,11 +5,14 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
+
+use crate::agreement::Slot;
 
 /// Whether any thread has ever had a simulated clock. Keeps the cost for the server at one load.
 static EXISTS: AtomicBool = AtomicBool::new(false);
@@ -27,13 +30,21 @@ const BEGINNING: Duration = Duration::from_secs(1_800_000_000);
 struct Clock {
     begun: Instant,
     now: Instant,
-    /// How far the time of day is ahead.
-    skew: Duration,
+    host: HostClock,
     /// How often a time in the past was waited for since the clock moved.
     passed: u32,
     last_timer: u64,
     /// Timers with the same deadline fire in the order in which they were set.
     timers: BTreeMap<Key, Waker>,
+}
+
+/// The time of day of one host.
+#[derive(Debug, Clone, Default)]
+pub struct HostClock {
+    /// How many milliseconds its clock is ahead.
+    pub skew_ms: i64,
+    /// What its process has agreed on with others.
+    pub agreement: Arc<Slot>,
 }
 
 type Key = (Instant, u64);
@@ -53,7 +64,7 @@ impl Simulated {
         let clock = Clock {
             begun,
             now: begun,
-            skew: Duration::ZERO,
+            host: HostClock::default(),
             passed: 0,
             last_timer: 0,
             timers: BTreeMap::new(),
@@ -88,9 +99,9 @@ pub fn advance() -> bool {
     found
 }
 
-/// Sets how far the time of day of this thread is ahead. Hosts that take turns on a thread each set their own.
-pub fn set_skew(skew: Duration) {
-    change(|clock| clock.skew = skew);
+/// Sets the time of day of this thread. Hosts that take turns on a thread each set their own.
+pub fn set_host(host: HostClock) {
+    change(|clock| clock.host = host);
 }
 
 /// When the next timer of this thread fires. `None` if there is no timer.
@@ -117,7 +128,22 @@ pub(crate) fn time_of_day() -> Option<SystemTime> {
     if !EXISTS.load(Ordering::Relaxed) {
         return None;
     }
-    change(|clock| SystemTime::UNIX_EPOCH + BEGINNING + (clock.now - clock.begun) + clock.skew)
+    change(|clock| {
+        let time = SystemTime::UNIX_EPOCH + BEGINNING + (clock.now - clock.begun);
+        let skew = Duration::from_millis(clock.host.skew_ms.unsigned_abs());
+        match clock.host.skew_ms {
+            ..0 => time - skew,
+            0.. => time + skew,
+        }
+    })
+}
+
+/// The agreement of the current host; `None` if this thread has no simulated clock.
+pub(crate) fn agreement() -> Option<Arc<Slot>> {
+    if !EXISTS.load(Ordering::Relaxed) {
+        return None;
+    }
+    change(|clock| Arc::clone(&clock.host.agreement))
 }
 
 fn change<T>(change: impl FnOnce(&mut Clock) -> T) -> Option<T> {
@@ -237,7 +263,10 @@ mod tests {
     fn a_skew_changes_only_the_time_of_day() {
         let _clock = Simulated::begin();
         let (before, day) = (now(), crate::time_of_day());
-        set_skew(Duration::from_secs(3));
+        set_host(HostClock {
+            skew_ms: 3000,
+            ..HostClock::default()
+        });
         assert_eq!(now(), before);
         assert_eq!(crate::time_of_day(), day + Duration::from_secs(3));
     }

@@ -210,8 +210,8 @@ impl ControlPlane {
         self.hosts.freeze(host, duration);
     }
 
-    /// Sets how far the time of day of a node is ahead.
-    pub fn set_skew(&mut self, host: HostId, skew: Duration) {
+    /// Sets how many milliseconds the time of day of a node is ahead.
+    pub fn set_skew(&mut self, host: HostId, skew: i64) {
         self.hosts.set_skew(host, skew);
     }
 

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use abide_clock::agreement::Slot;
+use abide_clock::simulated::HostClock;
 use abide_clock::{Instant, Sleep, now, simulated, sleep_until};
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, RngSeed, Runtime, UnhandledPanic};
@@ -31,15 +33,18 @@ const POLLS_MAX: u32 = 20_000;
 pub struct Hosts {
     random: Random,
     processes: Vec<Option<Process>>,
-    /// How far the time of day of each host is ahead.
-    skews: Vec<Duration>,
+    /// How many milliseconds the time of day of each host is ahead.
+    skews: Vec<i64>,
     /// How far the time of day of all of them has jumped.
-    skipped: Duration,
+    skipped: i64,
+    /// The clock of code that runs in no process.
+    outside: HostClock,
 }
 
 struct Process {
     runtime: Runtime,
     idle: Idle,
+    agreement: Arc<Slot>,
     program: JoinHandle<()>,
     frozen_until: Instant,
     /// Stops the clock at the end of a freeze, also if no other process has a timer.
@@ -52,8 +57,9 @@ impl Hosts {
         Self {
             random: Random::new(seed, "hosts"),
             processes: (0..count).map(|_| None).collect(),
-            skews: vec![Duration::ZERO; count],
-            skipped: Duration::ZERO,
+            skews: vec![0; count],
+            skipped: 0,
+            outside: HostClock::default(),
         }
     }
 
@@ -94,6 +100,7 @@ impl Hosts {
             program: runtime.spawn(program),
             runtime,
             idle,
+            agreement: Arc::default(),
             frozen_until: now(),
             thaw: None,
         });
@@ -116,15 +123,16 @@ impl Hosts {
         }
     }
 
-    /// Sets how far the time of day of a host is ahead.
-    pub fn set_skew(&mut self, host: HostId, skew: Duration) {
+    /// Sets how many milliseconds the time of day of a host is ahead.
+    pub fn set_skew(&mut self, host: HostId, skew: i64) {
         self.skews[host] = skew;
     }
 
     /// Advances the time of day of all hosts. Their monotonic clocks do not change.
     pub fn skip(&mut self, duration: Duration) {
-        self.skipped += duration;
-        simulated::set_skew(self.skipped);
+        self.skipped += duration.as_millis() as i64;
+        self.outside.skew_ms = self.skipped;
+        simulated::set_host(self.outside.clone());
     }
 
     /// Starts a task in a process.
@@ -144,9 +152,12 @@ impl Hosts {
             // Timers and other processes put the tasks that they wake into this queue.
             let is_woken = 0 < process.runtime.metrics().global_queue_depth();
             if is_woken && process.frozen_until <= now() {
-                simulated::set_skew(self.skipped + *skew);
+                simulated::set_host(HostClock {
+                    skew_ms: self.skipped + *skew,
+                    agreement: Arc::clone(&process.agreement),
+                });
                 process.runtime.block_on(process.idle.wait());
-                simulated::set_skew(self.skipped);
+                simulated::set_host(self.outside.clone());
             }
         }
         simulated::advance();

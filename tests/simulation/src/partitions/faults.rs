@@ -181,7 +181,8 @@ impl Faults {
             Fault::FullLogDisk => disk.set_faults(|faults| faults.is_full = true),
             Fault::ClockJump => {
                 let share = random.one_of([0.0, 0.5, 1.0]);
-                cluster.set_skew(host, parts.settings().skew_max.mul_f64(share));
+                let skew = parts.settings().skew_max.mul_f64(share);
+                cluster.set_skew(host, skew.as_millis() as i64);
             }
             Fault::Command => operate_amid_faults(cluster, parts),
         }

@@ -1,0 +1,199 @@
+//! Times are in seconds from the true time.
+
+use super::*;
+
+const YEAR: i64 = 365 * 24 * 3600;
+
+/// A node whose clock, and those of the others, can be set.
+struct Node {
+    agreement: Agreement,
+    begun: Instant,
+    elapsed: u64,
+    own: i64,
+}
+
+impl Node {
+    fn start(own: i64, last_run: Option<i64>) -> Self {
+        let (begun, bound) = (Instant::now(), Duration::from_millis(500));
+        Self {
+            agreement: Agreement::new(bound, last_run.map(time), begun, time(own)),
+            begun,
+            elapsed: 0,
+            own,
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.begun + Duration::from_secs(self.elapsed)
+    }
+
+    fn clock(&self, offset: i64) -> SystemTime {
+        time(offset) + Duration::from_secs(self.elapsed)
+    }
+
+    fn reading(&self, offset: i64) -> Reading {
+        Reading {
+            at: self.now(),
+            round_trip: Duration::from_millis(1),
+            clock: Some(self.clock(offset)),
+            agreed: None,
+        }
+    }
+
+    fn compare(&mut self, members: usize, others: &[i64]) {
+        let others: Vec<Reading> = others.iter().map(|it| self.reading(*it)).collect();
+        self.receive(members, &others);
+    }
+
+    fn receive(&mut self, members: usize, others: &[Reading]) {
+        (self.agreement).compare(self.now(), self.clock(self.own), members, others);
+        self.elapsed += 1;
+    }
+
+    /// The current time, and the one for deletions.
+    fn times(&self) -> (i64, i64) {
+        let times = self.agreement.read(self.now(), self.clock(self.own));
+        let offset = |time| (since_epoch(time) - since_epoch(self.clock(0))) / 1_000_000;
+        (offset(times.current), offset(times.expiry))
+    }
+
+    fn fault(&self) -> Option<ClockFault> {
+        self.agreement.fault(self.now(), self.clock(self.own))
+    }
+}
+
+fn time(offset: i64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs((1_800_000_000 + offset).unsigned_abs())
+}
+
+#[test]
+fn a_node_with_a_wrong_clock_uses_the_time_of_the_majority() {
+    for offset in [YEAR, -YEAR, 2] {
+        let mut node = Node::start(offset, None);
+        node.compare(3, &[0, 0]);
+        assert_eq!(node.times(), (0, 0));
+        let offset_ms = offset * 1000;
+        assert_eq!(node.fault(), Some(ClockFault::Wrong { offset_ms }));
+    }
+}
+
+#[test]
+fn the_wrong_clock_of_another_node_changes_nothing() {
+    let mut node = Node::start(0, None);
+    node.compare(3, &[YEAR, 0]);
+    assert_eq!((node.times(), node.fault()), ((0, 0), None));
+}
+
+#[test]
+fn a_jump_has_no_effect_before_the_next_comparison_and_leaves_no_trace() {
+    let mut node = Node::start(0, None);
+    node.compare(3, &[0, 0]);
+    node.own = 3600;
+    assert_eq!(node.times(), (0, 0));
+    node.compare(3, &[0, 0]);
+    node.own = 0;
+    assert_eq!((node.times(), node.fault()), ((0, 0), None));
+}
+
+#[test]
+fn the_agreed_time_lasts_while_no_majority_answers() {
+    let mut node = Node::start(0, None);
+    node.compare(3, &[0, 0]);
+    node.own = YEAR;
+    node.compare(3, &[0]);
+    node.elapsed += 100_000;
+    node.compare(3, &[]);
+    assert_eq!(node.times(), (0, 0));
+}
+
+#[test]
+fn a_jump_of_the_majority_applies_at_once() {
+    let mut node = Node::start(0, None);
+    node.compare(3, &[0, 0]);
+    node.own = 3600;
+    node.compare(3, &[3600, 0]);
+    assert_eq!((node.times(), node.fault()), ((3600, 3600), None));
+}
+
+#[test]
+fn a_node_that_starts_without_a_majority_adopts_the_agreed_time_of_another() {
+    let mut node = Node::start(-YEAR, None);
+    let other = Reading {
+        agreed: Some(node.clock(0)),
+        ..node.reading(0)
+    };
+    node.receive(3, &[other]);
+    assert_eq!(node.times(), (0, 0));
+}
+
+#[test]
+fn in_a_dispute_nothing_expires_and_the_earliest_possible_clock_applies() {
+    for (own, other) in [(0, YEAR), (YEAR, 0), (0, -YEAR), (-YEAR, 0)] {
+        let mut node = Node::start(own, Some(-60));
+        node.compare(3, &[other]);
+        let (current, expiry) = node.times();
+        assert_eq!(current, 0, "{own} {other}");
+        assert!(expiry < -50 * YEAR && node.fault().is_some());
+    }
+}
+
+#[test]
+fn a_slow_answer_is_not_a_wrong_clock() {
+    let mut node = Node::start(0, None);
+    let slow = Reading {
+        round_trip: Duration::from_secs(4),
+        ..node.reading(2)
+    };
+    node.receive(3, &[slow, slow]);
+    assert_eq!((node.times(), node.fault()), ((0, 0), None));
+}
+
+#[test]
+fn nodes_of_earlier_versions_do_not_vote() {
+    let mut node = Node::start(YEAR, None);
+    let silent = Reading {
+        clock: None,
+        ..node.reading(0)
+    };
+    node.receive(4, &[silent, node.reading(0), node.reading(0)]);
+    assert_eq!(node.times(), (0, 0));
+}
+
+#[test]
+fn a_single_node_postpones_deletions_after_a_jump() {
+    let mut node = Node::start(0, Some(-60));
+    node.compare(1, &[]);
+    assert_eq!(node.fault(), None);
+    node.own = YEAR;
+    assert_eq!(node.times(), (YEAR, 0));
+    node.compare(1, &[]);
+    node.elapsed += POSTPONED_FOR.as_secs() - 2;
+    node.compare(1, &[]);
+    assert_eq!(node.times(), (YEAR, 0));
+    assert!(matches!(node.fault(), Some(ClockFault::Jumped { .. })));
+    node.compare(1, &[]);
+    assert_eq!((node.times(), node.fault()), ((YEAR, YEAR), None));
+}
+
+#[test]
+fn a_single_node_keeps_what_it_wrote_while_its_clock_was_behind() {
+    for (offset, expiry) in [(YEAR, 0), (-YEAR, -YEAR)] {
+        let mut node = Node::start(0, None);
+        for own in [0, offset, 0] {
+            node.own = own;
+            node.compare(1, &[]);
+        }
+        assert_eq!(node.times(), (0, expiry));
+        assert_eq!(node.fault().is_some(), expiry != 0);
+    }
+}
+
+#[test]
+fn a_single_node_doubts_a_clock_that_is_far_from_its_last_run() {
+    let mut node = Node::start(YEAR, Some(0));
+    node.compare(1, &[]);
+    assert_eq!(node.times(), (YEAR, 0));
+    let mut node = Node::start(YEAR, Some(0));
+    node.compare(3, &[YEAR]);
+    assert_eq!((node.times(), node.fault()), ((YEAR, YEAR), None));
+}
