@@ -6,10 +6,11 @@ mod arguments;
 mod logging;
 
 use std::error::Error;
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, ExitCode};
 
 use abide_config::Config;
-use abide_node::LogFilter;
+use abide_node::{LogFilter, NodeError};
 use abide_types::error_chain;
 use clap::Parser as _;
 
@@ -71,6 +72,12 @@ fn run(config: Config, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {
     let reason = runtime.block_on(abide_node::Node::run(config, log_filter));
     // Do not wait for blocked threads. The node has already finished its work.
     runtime.shutdown_background();
+    if let Err(error @ NodeError::Outdated(_)) = &reason {
+        tracing::warn!("{error}");
+        // Not every node has a service manager.
+        let mut again = Command::new(std::env::current_exe()?);
+        return Err(again.args(std::env::args_os().skip(1)).exec().into());
+    }
     let reason = reason?;
     tracing::info!(%reason, "node stopped");
     Ok(())

@@ -2,6 +2,8 @@
 //!
 //! Start at [`Node::connect`], which uses the first address that responds. All other requests go through the same node.
 
+use std::time::{Duration, Instant};
+
 use std::future::poll_fn;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,6 +31,9 @@ use crate::failure::Failure;
 
 /// Maximum size of a response.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// How long `provision` waits for nodes that do not answer, and the pause between two attempts.
+const PROVISION_WAIT_MAX: Duration = Duration::from_secs(300);
+const PROVISION_RETRY_AFTER: Duration = Duration::from_millis(250);
 
 /// A connected node.
 pub(crate) struct Node {
@@ -177,11 +182,34 @@ impl Node {
     pub(crate) async fn provision(&self, spec: ProvisionSpec) -> Result<u64, Failure> {
         let mut client = MetadataClient::new(self.channel.clone());
         let request = ProvisionRequest { spec: Some(spec) };
-        let answer = client
-            .provision(request)
-            .await
-            .map_err(|status| self.failure(&status))?;
-        match answer.into_inner().outcome {
+        let until = Instant::now() + PROVISION_WAIT_MAX;
+        let mut has_waited = false;
+        let outcome = loop {
+            let answer = client.provision(request.clone()).await;
+            match answer
+                .map_err(|status| self.failure(&status))?
+                .into_inner()
+                .outcome
+            {
+                Some(provision_reply::Outcome::Waiting(detail)) if Instant::now() < until => {
+                    if !std::mem::replace(&mut has_waited, true) {
+                        abide_terminal::note!(
+                            "waiting for all nodes in `metadata-client.addresses`: {}",
+                            detail
+                        );
+                    }
+                    tokio::time::sleep(PROVISION_RETRY_AFTER).await;
+                }
+                outcome => break outcome,
+            }
+        };
+        match outcome {
+            Some(provision_reply::Outcome::Waiting(detail)) => Err(Failure::Operation {
+                detail: format!("cannot create a cluster, because a node may have one: {detail}"),
+                hint: "start all nodes in `metadata-client.addresses`, or remove their addresses"
+                    .to_owned(),
+                misused: false,
+            }),
             Some(provision_reply::Outcome::Provisioned(fingerprint)) => Ok(fingerprint),
             Some(provision_reply::Outcome::AlreadyProvisioned(fingerprint)) => {
                 Err(Failure::AlreadyProvisioned { fingerprint })

@@ -41,8 +41,9 @@ pub struct MetadataServerConfig {
     /// shorter election timeouts.
     #[serde(with = "duration")]
     pub heartbeat_interval: Duration,
-    /// Minimum time without a heartbeat after which a follower starts an election. Higher values
-    /// tolerate a slow leader. Lower values replace a lost leader sooner.
+    /// Minimum time without a heartbeat after which a follower starts an election. It must exceed two
+    /// round trips between metadata servers. Higher values tolerate a slow leader. A dead leader is
+    /// replaced after `networking.failure-timeout` at the latest.
     #[serde(with = "duration")]
     pub min_election_timeout: Duration,
     /// Maximum time without a heartbeat after which a follower starts an election. Each follower
@@ -65,8 +66,8 @@ impl Default for MetadataServerConfig {
     fn default() -> Self {
         Self {
             heartbeat_interval: Duration::from_millis(100),
-            min_election_timeout: Duration::from_millis(250),
-            max_election_timeout: Duration::from_millis(500),
+            min_election_timeout: Duration::from_millis(700),
+            max_election_timeout: Duration::from_millis(1000),
             max_voters: 5,
             log_trim_threshold: 5_000,
             rocksdb_memory_ratio: 0.02,

@@ -29,6 +29,11 @@ pub struct NetworkingConfig {
     /// Lower values reconnect sooner to a node that has restarted.
     #[serde(with = "duration")]
     pub max_reconnect_interval: Duration,
+    /// Maximum distance between the clocks of nodes. A node beyond it uses the time of the majority
+    /// and gives up its leaders. Higher values tolerate less exact clocks, and let timers fire
+    /// earlier by this time.
+    #[serde(with = "duration")]
+    pub max_clock_offset: Duration,
     /// Maximum size of a request, a response or a message of a service. Use the same value on all
     /// nodes. Higher values allow larger payloads, each of which needs a multiple of its size in
     /// memory.
@@ -46,6 +51,7 @@ impl Default for NetworkingConfig {
             connect_timeout: Duration::from_secs(1),
             handshake_timeout: Duration::from_secs(1),
             max_reconnect_interval: Duration::from_millis(200),
+            max_clock_offset: Duration::from_millis(500),
             message_size_limit: ByteCount::mib(32),
             send_queue_size: ByteCount::mib(64),
         }

@@ -30,6 +30,8 @@ pub struct Cluster {
     pub caught_up: BTreeSet<(PartitionId, NodeId)>,
     /// Leaders that did not take over the log in time. They lead only if no other replica can.
     pub overdue: BTreeSet<(PartitionId, NodeIncarnation)>,
+    /// Nodes that run, and should not lead.
+    pub unfit: BTreeMap<NodeId, Unfit>,
     /// When the leader of each partition last moved to another node, as far as this is known.
     /// Balancing prefers other partitions.
     pub moved_at: BTreeMap<PartitionId, Instant>,
@@ -37,6 +39,17 @@ pub struct Cluster {
     pub rules: BTreeMap<PartitionId, Rule>,
     /// The number of moves allowed for balancing.
     pub budget: Budget,
+}
+
+/// Why a node that runs should not lead. Later variants are worse.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unfit {
+    /// Its time depends on other nodes.
+    WrongClock,
+    /// A node that could serve clients otherwise cannot reach it.
+    PartlyReachable,
+    /// Other leaders cannot reach it.
+    CutOff,
 }
 
 /// The minimum number of locations for the replicas of a partition.

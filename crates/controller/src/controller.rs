@@ -1,9 +1,10 @@
 //! The controller of a node: starts the driver, and passes the reports of other nodes to it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use abide_metadata::{NodeState, View};
+use abide_rpc::proto::cluster::Heard;
 use abide_types::{NodeId, NodeIncarnation, Role};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -11,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::Health;
 use crate::driver::Driver;
+use crate::monitor::{Connectivity, Monitor};
 use crate::observed::{ReplicaReport, Reports};
 use crate::options::{ControllerOptions, ControllerParts};
 
@@ -19,6 +21,7 @@ pub struct Controller {
     own: NodeId,
     reports: watch::Sender<Reports>,
     health: watch::Receiver<Arc<BTreeMap<NodeId, Health>>>,
+    connectivity: watch::Receiver<Connectivity>,
     stop: CancellationToken,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -27,15 +30,17 @@ impl Controller {
     /// Starts monitoring. Makes changes while the local metadata server is the leader.
     pub fn start(parts: ControllerParts, options: ControllerOptions) -> Self {
         let (reports, heard) = watch::channel(Reports::default());
-        let (health_out, health) = watch::channel(Arc::default());
+        let monitor = Monitor::new(Arc::clone(&parts.peers), options.liveness);
+        let (health, connectivity) = monitor.subscribe();
         let stop = CancellationToken::new();
         let own = parts.peers.own().node;
-        let driver = Driver::new(parts, options, health_out);
+        let driver = Driver::new(parts, options, monitor);
         let task = abide_supervisor::spawn("controller", &stop, driver.run(heard, stop.clone()));
         Self {
             own,
             reports,
             health,
+            connectivity,
             stop,
             task: Mutex::new(Some(task)),
         }
@@ -60,13 +65,13 @@ impl Controller {
         });
     }
 
-    /// Reports which nodes another node receives data from.
-    pub fn heard(&self, witness: NodeIncarnation, nodes: BTreeSet<NodeId>) {
+    /// Reports the state of another node's connections and clock.
+    pub fn heard(&self, witness: NodeIncarnation, report: Heard) {
         let now = abide_clock::now();
         self.reports.send_if_modified(|reports| {
             reports.forget_others(witness);
-            let before = reports.heard.insert(witness, (now, nodes.clone()));
-            before.is_none_or(|(_, before)| before != nodes)
+            let before = reports.heard.insert(witness, (now, report.clone()));
+            before.is_none_or(|(_, before)| before != report)
         });
     }
 
@@ -84,6 +89,11 @@ impl Controller {
     /// Subscribes to the health of all nodes.
     pub fn health(&self) -> watch::Receiver<Arc<BTreeMap<NodeId, Health>>> {
         self.health.clone()
+    }
+
+    /// The broken links of the cluster, and whether this node can serve in spite of them.
+    pub fn connectivity(&self) -> Connectivity {
+        self.connectivity.borrow().clone()
     }
 
     /// Stops the controller and waits for its task.

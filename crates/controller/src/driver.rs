@@ -5,23 +5,21 @@
 //! what it observes. It sleeps until an event or a timeout, and changes are committed beside the event
 //! loop ([`Job`]), so that it notices further failures meanwhile. Start at [`Driver::run`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_metadata::{Metadata, MetadataServer, View};
-use abide_rpc::proto::cluster::{Heard, Notice, notice};
-use abide_types::{NodeId, NodeIncarnation, Role};
-use bytes::Bytes;
-use prost::Message as _;
+use abide_types::{NodeId, NodeIncarnation};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{Cluster, Health};
+use crate::elections::Elections;
 use crate::features;
 use crate::job::{Change, Job, finished};
-use crate::liveness::Detector;
+use crate::monitor::Monitor;
 use crate::moves::Moves;
 use crate::observed::{self, Reports};
 use crate::options::{ControllerOptions, ControllerParts};
@@ -31,6 +29,8 @@ use crate::takeovers::{LogEpochs, Takeovers};
 
 /// Delay after a change that failed.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// The round trips between nodes that a takeover needs at most.
+const TAKEOVER_ROUND_TRIPS: u32 = 10;
 
 pub(crate) struct Driver {
     own: NodeIncarnation,
@@ -39,14 +39,10 @@ pub(crate) struct Driver {
     metadata: Metadata,
     server: Option<MetadataServer>,
     peers: Arc<dyn Peers>,
-    detector: Detector,
-    health: watch::Sender<Arc<BTreeMap<NodeId, Health>>>,
+    monitor: Monitor,
     moves: Moves,
     log_epochs: LogEpochs,
-    /// The last report about connections, and when it was sent.
-    reported: Option<(Instant, BTreeSet<NodeId>)>,
-    /// The metadata leader that this node has already tried to replace.
-    deposed: Option<NodeIncarnation>,
+    elections: Elections,
     /// Set while this node is the leader of the metadata plane.
     term: Option<Term>,
 }
@@ -66,7 +62,7 @@ impl Driver {
     pub(crate) fn new(
         parts: ControllerParts,
         options: ControllerOptions,
-        health: watch::Sender<Arc<BTreeMap<NodeId, Health>>>,
+        monitor: Monitor,
     ) -> Self {
         let now = abide_clock::now();
         Self {
@@ -76,12 +72,10 @@ impl Driver {
             metadata: parts.metadata,
             server: parts.server,
             peers: parts.peers,
-            detector: Detector::new(options.liveness, now),
-            health,
+            monitor,
             moves: Moves::default(),
             log_epochs: LogEpochs::default(),
-            reported: None,
-            deposed: None,
+            elections: Elections::default(),
             term: None,
         }
     }
@@ -104,13 +98,15 @@ impl Driver {
             let heard = reports.borrow_and_update().clone();
             let leading = *leader.borrow_and_update();
             self.moves.observe(now, &view.partition_table);
-            let mut due = self.update_health(now, &view, &heard);
-            due = earliest(due, self.report_contacts(now, &view));
+            let mut due = self.monitor.update(now, &view, &heard);
+            if let Some(server) = &self.server {
+                let elections = &mut self.elections;
+                due = earliest(due, elections.update(now, server, leading, &self.monitor));
+            }
             if leading == Some(self.own.node) {
                 due = earliest(due, self.decide(now, &view, &heard));
             } else {
                 self.term = None;
-                self.replace_metadata_leader(leading, &view);
             }
             let job = self.term.as_mut().and_then(|term| term.job.as_mut());
             tokio::select! {
@@ -126,62 +122,6 @@ impl Driver {
         }
     }
 
-    /// Updates the health of all nodes. Returns when to check again.
-    fn update_health(&mut self, now: Instant, view: &View, reports: &Reports) -> Option<Instant> {
-        let timeout = self.options.liveness.failure_timeout;
-        let contacts = observed::contacts(&*self.peers, now, view, reports, timeout);
-        let (health, due) = self.detector.assess(now, &contacts);
-        self.health.send_if_modified(|known| {
-            for (node, state) in &health {
-                if known.get(node).map(|known| known.name()) != Some(state.name()) {
-                    tracing::info!(%node, state = state.name(), "node health changed");
-                }
-            }
-            let news = **known != health;
-            if news {
-                *known = Arc::new(health);
-            }
-            news
-        });
-        due
-    }
-
-    /// Tells the metadata servers which nodes this one receives data from. They use it if they do not
-    /// hear from a node themselves. Returns when to report again.
-    fn report_contacts(&mut self, now: Instant, view: &View) -> Option<Instant> {
-        let servers = view.nodes.with_role(Role::MetadataServer);
-        let recipients: Vec<NodeId> = servers
-            .map(|(node, _)| node)
-            .filter(|node| *node != self.own.node)
-            .collect();
-        if recipients.is_empty() {
-            return None;
-        }
-        let health = Arc::clone(&self.health.borrow());
-        let answering = health.iter().filter(|(_, health)| health.answers());
-        let nodes: BTreeSet<NodeId> = answering.map(|(node, _)| *node).collect();
-        let interval = self.options.liveness.failure_timeout;
-        if let Some((at, reported)) = &self.reported
-            && *reported == nodes
-            && now < *at + interval
-        {
-            return Some(*at + interval);
-        }
-        let body = notice::Body::Heard(Heard {
-            nodes: nodes.iter().map(|node| node.0).collect(),
-        });
-        let notice = Notice {
-            generation: self.own.generation.0,
-            body: Some(body),
-        };
-        let notice = Bytes::from(notice.encode_to_vec());
-        for node in recipients {
-            self.peers.notify(node, notice.clone());
-        }
-        self.reported = Some((now, nodes));
-        Some(now + interval)
-    }
-
     /// Starts the next change. Returns when to decide again without an event.
     fn decide(&mut self, now: Instant, view: &View, reports: &Reports) -> Option<Instant> {
         let term = self.term.get_or_insert_with(|| Term::new(now));
@@ -189,8 +129,13 @@ impl Driver {
             term.retry_at = Some(at);
             return Some(at);
         }
-        let health = Arc::clone(&self.health.borrow());
+        // The next leader of the metadata plane reaches more nodes, so it can plan better.
+        if let Some(until) = self.elections.hands_over_until(now) {
+            return Some(until);
+        }
+        let health = self.monitor.health();
         let mut cluster = observed::cluster(view, &health, reports)?;
+        cluster.unfit = self.monitor.unfit(view);
         cluster.moved_at = self.moves.latest().clone();
         let document = view.cluster.as_ref()?;
         if let Some(document) = features::due(document, &view.nodes) {
@@ -202,7 +147,8 @@ impl Driver {
         }
         let term = self.term.as_mut()?;
         let leaders = self.log_epochs.leaders(view);
-        let timeout = self.options.takeover_timeout;
+        let timeout =
+            self.options.takeover_timeout + self.peers.longest_round_trip() * TAKEOVER_ROUND_TRIPS;
         let (overdue, due) = term.takeovers.overdue(now, &leaders, timeout);
         cluster.overdue = overdue;
         let needed = plan(&cluster);
@@ -226,7 +172,8 @@ impl Driver {
     ) -> Option<Instant> {
         let term = self.term.as_mut()?;
         let unsettled = |health: &Health| matches!(health, Health::Alive | Health::Suspect);
-        if term.job.is_some() || health.values().any(unsettled) || has_leaving_node(&cluster) {
+        let is_calm = !health.values().any(unsettled) && !self.monitor.had_broken_link(now);
+        if term.job.is_some() || !is_calm || has_leaving_node(&cluster) {
             return None;
         }
         cluster.budget = self.options.balance_step;
@@ -322,41 +269,6 @@ impl Driver {
         let until = self.born + self.options.liveness.boot_grace;
         let unsure = health.values().any(|health| *health == Health::Suspect);
         (unsure && now < until).then_some(until)
-    }
-
-    /// Starts an election if the process of the metadata leader has ended and this is the first
-    /// available server. Waiting for the election timeout would make the partitions of that node
-    /// unavailable for another 300 ms.
-    fn replace_metadata_leader(&mut self, leader: Option<NodeId>, view: &View) {
-        let (Some(server), Some(leader)) = (&self.server, leader) else {
-            return;
-        };
-        let Some(entry) = view.nodes.get(leader) else {
-            return;
-        };
-        let peers = Arc::clone(&self.peers.states().borrow());
-        let gone = peers
-            .get(&leader)
-            .is_some_and(|peer| peer.refused && !peer.connected);
-        let incarnation = entry.incarnation(leader);
-        if !gone || self.deposed == Some(incarnation) {
-            return;
-        }
-        let voters = server.status().voters;
-        let health = Arc::clone(&self.health.borrow());
-        let first = view
-            .nodes
-            .with_role(Role::MetadataServer)
-            .map(|(node, _)| node)
-            .find(|node| {
-                voters.contains(node) && health.get(node).is_some_and(|health| health.answers())
-            });
-        if first == Some(self.own.node) {
-            tracing::info!(leader = %incarnation, "the metadata leader has failed; starting an election");
-            self.deposed = Some(incarnation);
-            let server = server.clone();
-            tokio::spawn(async move { server.trigger_election().await });
-        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use abide_types::{NodeId, NodeIncarnation, PartitionId};
 
-use crate::cluster::{Cluster, Health};
+use crate::cluster::{Cluster, Health, Unfit};
 
 /// The leaders selected so far.
 pub(crate) struct Leadership<'a> {
@@ -65,8 +65,27 @@ impl<'a> Leadership<'a> {
         let leader = self.cluster.table.get(&partition)?.leader?;
         let stays = self.cluster.leads(leader)
             && self.replicas[&partition].contains(&leader.node)
-            && !self.cluster.overdue.contains(&(partition, leader));
+            && !self.cluster.overdue.contains(&(partition, leader))
+            && !self.has_fitter_replica(partition, leader.node);
         stays.then_some(leader)
+    }
+
+    /// Whether another replica should lead because of the links or the clock of `leader`.
+    fn has_fitter_replica(&self, partition: PartitionId, leader: NodeId) -> bool {
+        let Some(unfit) = self.unfit(leader) else {
+            return false;
+        };
+        self.replicas[&partition].iter().any(|node| {
+            self.unfit(*node) < Some(unfit)
+                && self.cluster.takes_replicas(*node)
+                && !self.is_fresh(partition, *node)
+                && !self.is_overdue(partition, *node)
+                && (unfit == Unfit::CutOff || self.cluster.is_settled(partition, *node))
+        })
+    }
+
+    fn unfit(&self, node: NodeId) -> Option<Unfit> {
+        self.cluster.unfit.get(&node).copied()
     }
 
     /// Whether `node` did not take over the log in time.
@@ -102,8 +121,10 @@ impl<'a> Leadership<'a> {
                 (
                     self.is_fresh(partition, *node),
                     overdue(*node),
+                    self.unfit(*node) == Some(Unfit::CutOff),
                     self.cluster.behind.contains(&(partition, *node)),
                     !self.cluster.is_settled(partition, *node),
+                    self.unfit(*node),
                     self.has_failed_to_lead(*node),
                     Some(*node) != pinned,
                     self.load[node],
@@ -244,6 +265,7 @@ impl<'a> Leadership<'a> {
     fn takes_over(&self, partition: PartitionId, node: NodeId) -> bool {
         self.cluster.takes_replicas(node)
             && self.cluster.nodes[&node].health == Health::Stable
+            && self.unfit(node).is_none()
             && !self.is_fresh(partition, node)
             && !self.is_overdue(partition, node)
             && !self.is_departing(partition, node)

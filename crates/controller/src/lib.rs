@@ -8,10 +8,13 @@
 mod cluster;
 mod controller;
 mod driver;
+mod elections;
 mod features;
 mod job;
 mod leadership;
+mod links;
 mod liveness;
+mod monitor;
 mod moves;
 mod observed;
 mod options;
@@ -24,7 +27,9 @@ mod takeovers;
 
 pub use cluster::{Budget, Cluster, Health, Member, Placement, Rule, Spread};
 pub use controller::Controller;
+pub use links::Link;
 pub use liveness::{Contact, Detector, LivenessOptions};
+pub use monitor::Connectivity;
 pub use observed::ReplicaReport;
 pub use options::{ControllerOptions, ControllerParts};
 pub use peers::Peers;

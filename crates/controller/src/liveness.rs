@@ -62,6 +62,7 @@ struct Track {
     /// How long the detector has looked in vain.
     unheard: Option<Duration>,
     answers_since: Option<Instant>,
+    refused_since: Option<Instant>,
     /// When it failed, and in which generation.
     dead: Option<(Instant, Generation)>,
     /// The number of failures since the node was last reliable.
@@ -121,7 +122,13 @@ impl Detector {
         for (node, contact) in contacts {
             let mut verdict = verdicts[node];
             let answers = |witness| verdicts.get(witness) == Some(&Verdict::Answers);
-            if verdict == Verdict::Silent && contact.heard_by.iter().any(answers) {
+            let is_heard = contact.heard_by.iter().any(answers);
+            let is_disproved = match verdict {
+                Verdict::Silent => is_heard,
+                Verdict::Ended => is_heard && self.has_long_refused(*node, now),
+                _ => false,
+            };
+            if is_disproved {
                 verdict = Verdict::HeardByOthers;
             }
             let (state, again) = self.judge(now, *node, verdict);
@@ -129,6 +136,12 @@ impl Detector {
             next = [next, again].into_iter().flatten().min();
         }
         (health, next)
+    }
+
+    /// Whether the witnesses would have reported by now that a process has ended. A firewall refuses connections, too.
+    fn has_long_refused(&self, node: NodeId, now: Instant) -> bool {
+        let since = self.nodes.get(&node).and_then(|track| track.refused_since);
+        since.is_some_and(|since| since + self.options.failure_timeout * 2 <= now)
     }
 
     /// Checks whether a node has sent anything since the last look.
@@ -148,6 +161,7 @@ impl Detector {
             looked_at: now,
             unheard: None,
             answers_since: None,
+            refused_since: None,
             dead: None,
             failures: 0,
             stalled: false,
@@ -168,8 +182,10 @@ impl Detector {
         let silent =
             (track.unheard).is_some_and(|unheard| timeout - timeout / LOOK_AFTER <= unheard);
         track.met |= contact.connected && !silent;
+        let refuses = contact.refused && !contact.connected;
+        track.refused_since = refuses.then(|| track.refused_since.unwrap_or(now));
         self.nodes.insert(node, track);
-        if contact.refused && !contact.connected {
+        if refuses {
             let ended_at = self.born + self.options.boot_grace;
             return match track.met || ended_at <= now {
                 true => (Verdict::Ended, None),
@@ -362,6 +378,17 @@ mod tests {
         // The reports of a silent node do not count.
         peer.contact.heard_by.insert(NodeId(2));
         assert_eq!(peer.health(5002), Health::Dead);
+    }
+
+    #[test]
+    fn a_node_that_refuses_only_this_one_is_not_dead_for_long() {
+        let mut peer = TestPeer::new();
+        peer.receive(10);
+        peer.health(10);
+        peer.contact.heard_by.insert(NodeId(3));
+        (peer.contact.connected, peer.contact.refused) = (false, true);
+        assert_eq!(peer.health(20), Health::Dead);
+        assert_eq!(peer.health(2020), Health::Suspect);
     }
 
     #[test]

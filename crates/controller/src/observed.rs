@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_metadata::{NodeState, PartitionEntry, PartitionRule, PartitionTable, View};
+use abide_rpc::proto::cluster::Heard;
 use abide_types::{NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::cluster::{Budget, Cluster, Health, Member, Placement, Rule, Spread};
@@ -14,14 +15,14 @@ use crate::liveness::Contact;
 use crate::peers::Peers;
 
 /// Reports received from the nodes.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Reports {
     /// Nodes that are about to stop.
     pub(crate) leaving: BTreeSet<NodeIncarnation>,
     /// The state of their replicas.
     pub(crate) replicas: BTreeMap<NodeIncarnation, ReplicaReport>,
-    /// The nodes that they receive data from, and when they reported it.
-    pub(crate) heard: BTreeMap<NodeIncarnation, (Instant, BTreeSet<NodeId>)>,
+    /// The state of their connections and clocks, and when they reported it.
+    pub(crate) heard: BTreeMap<NodeIncarnation, (Instant, Heard)>,
 }
 
 /// The state of the replicas of one node.
@@ -46,10 +47,20 @@ impl Reports {
 
     /// The nodes that have reported within `validity` that they receive data from `node`.
     fn heard_by(&self, node: NodeId, now: Instant, validity: Duration) -> BTreeSet<NodeId> {
-        let heard = self.heard.iter().filter(|(_, (at, nodes))| {
-            nodes.contains(&node) && now.saturating_duration_since(*at) < validity
-        });
-        heard.map(|(witness, _)| witness.node).collect()
+        let reports = self.heard_within(validity, now);
+        let heard = reports.filter(|(_, report)| report.nodes.contains(&node.0));
+        heard.map(|(witness, _)| witness).collect()
+    }
+
+    /// The reports about connections that are not older than `validity`.
+    pub(crate) fn heard_within(
+        &self,
+        validity: Duration,
+        now: Instant,
+    ) -> impl Iterator<Item = (NodeId, &Heard)> {
+        let reports = self.heard.iter();
+        let recent = reports.filter(move |(_, (at, _))| now < *at + validity);
+        recent.map(|(witness, (_, report))| (witness.node, report))
     }
 }
 
@@ -139,6 +150,7 @@ pub(crate) fn cluster(
         behind,
         caught_up,
         overdue: BTreeSet::new(),
+        unfit: BTreeMap::new(),
         moved_at: BTreeMap::new(),
         budget: Budget::NONE,
     })

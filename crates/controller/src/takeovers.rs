@@ -49,7 +49,19 @@ impl Takeovers {
             let leader = leaders.get(partition);
             leader.is_some_and(|leader| leader.node == *node && !leader.has_taken_over)
         };
+        let has_finished = |(partition, node): &&(PartitionId, NodeIncarnation)| {
+            let leader = leaders.get(partition);
+            leader.is_some_and(|leader| leader.node == *node && leader.has_taken_over)
+        };
+        let finished = self.begun.keys().filter(has_finished);
+        let busy: BTreeSet<NodeIncarnation> = finished.map(|(_, node)| *node).collect();
         self.begun.retain(|takeover, _| takes_over(takeover));
+        // A node that finishes other takeovers is slow, not stuck. Another leader would only begin again.
+        for ((_, node), begun) in &mut self.begun {
+            if busy.contains(node) && now < begun.at + timeout {
+                begun.at = now;
+            }
+        }
         let mut next: Option<Instant> = None;
         for (partition, leader) in leaders {
             let takeover = (*partition, leader.node);
@@ -168,6 +180,19 @@ mod tests {
         // An operator returns the partition to the first node.
         check(8, led_by(1, false), &[], Some(13));
         check(9, led_by(1, true), &[], None);
+    }
+
+    #[test]
+    fn a_node_that_finishes_other_takeovers_is_not_overdue() {
+        let start = abide_clock::now();
+        let mut takeovers = Takeovers::default();
+        for finished in 0..10 {
+            let leader = |partition| led_by(1, partition < finished)[&PartitionId(0)];
+            let leaders = (0..10).map(|partition| (PartitionId(partition), leader(partition)));
+            let now = start + TIMEOUT / 2 * u32::from(finished);
+            let (overdue, _) = takeovers.overdue(now, &leaders.collect(), TIMEOUT);
+            assert!(overdue.is_empty(), "after {finished} takeovers");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::mem;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,6 +96,11 @@ pub trait LocalLog: Send + Sync + 'static {
 
     /// The state of a log.
     fn tail(&self, partition: PartitionId) -> TailReply;
+
+    /// The approximate size of records that are stored here; 0 if it is unknown.
+    fn stored_bytes(&self, _partition: PartitionId, _records: Range<Lsn>) -> u64 {
+        0
+    }
 
     /// Durably stores a copy of the log's chain unless a newer one is stored, then replies.
     fn store_chain(&self, partition: PartitionId, chain: PublishedChain, reply: Answer<StorageId>);

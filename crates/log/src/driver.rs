@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::probe::{self, Probe};
-use abide_clock::{Instant, now, simulated, sleep, sleep_until, timeout, timeout_at};
+use abide_clock::{Backoff, Instant, now, simulated, sleep, sleep_until, timeout, timeout_at};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -138,8 +139,8 @@ pub enum TakeOverError {
     },
 }
 
-/// Delay before an unanswered request is repeated.
-const RETRY_AFTER: Duration = Duration::from_millis(20);
+/// The pauses before an unanswered request is repeated. They grow, so that many takeovers do not overload a slow machine.
+const RETRY_AFTER: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(400));
 /// Interval of checks for lost appends.
 const TICK: Duration = Duration::from_millis(50);
 /// How long a new segment waits for replicas without a recorded storage, so that they start as
@@ -168,6 +169,7 @@ pub async fn take_over(
         store,
         request: &request,
         wanted: &mut wanted,
+        pauses: Mutex::new(RETRY_AFTER),
     };
     match timeout_at(until, drive.run()).await {
         Ok(outcome) => outcome,
@@ -187,6 +189,7 @@ struct Drive<'a> {
     store: &'a dyn ChainStore,
     request: &'a TakeOverRequest,
     wanted: &'a mut &'static str,
+    pauses: Mutex<Backoff>,
 }
 
 impl Drive<'_> {
@@ -237,7 +240,7 @@ impl Drive<'_> {
                     if !self.read(&mut takeover, read, &sources).await? {
                         self.fence_silent(&mut takeover, segment, silent).await?;
                         takeover.on_unreadable()?;
-                        sleep(RETRY_AFTER).await;
+                        sleep(self.next_pause()).await;
                     }
                 }
                 Wants::Write => {
@@ -262,13 +265,17 @@ impl Drive<'_> {
         }
     }
 
+    fn next_pause(&self) -> Duration {
+        self.pauses.lock().next_pause()
+    }
+
     async fn load(&self) -> (u64, LogChain) {
         loop {
             match self.store.load(self.request.partition).await {
                 Ok(loaded) => return loaded,
                 Err(error) => {
                     tracing::debug!(partition = %self.request.partition, %error, "cannot load the log chain");
-                    sleep(RETRY_AFTER).await;
+                    sleep(self.next_pause()).await;
                 }
             }
         }
@@ -338,7 +345,7 @@ impl Drive<'_> {
             if let Err(ChainStoreError::Unavailable(_)) =
                 self.store.publish(partition, version, &lost.chain).await
             {
-                sleep(RETRY_AFTER).await;
+                sleep(self.next_pause()).await;
             }
             (version, chain) = self.load().await;
         }
@@ -379,14 +386,14 @@ impl Drive<'_> {
                     nodes,
                 } if same == segment => {
                     if nodes.contains(&node) {
-                        ask(&mut calls, node, RETRY_AFTER);
+                        ask(&mut calls, node, self.next_pause());
                     }
                 }
                 _ => return Ok(()),
             }
         }
         // All replicas answered without forming a quorum. Retry until the deadline.
-        sleep(RETRY_AFTER).await;
+        sleep(self.next_pause()).await;
         Ok(())
     }
 
@@ -510,7 +517,7 @@ impl Drive<'_> {
                         break version;
                     }
                     if let ChainStoreError::Unavailable(_) = error {
-                        sleep(RETRY_AFTER).await;
+                        sleep(self.next_pause()).await;
                     }
                 }
             }
@@ -524,7 +531,7 @@ impl Drive<'_> {
         };
         let copy = Arc::new(PublishedChain { version, chain });
         while !published::store(self.client, partition, &copy, self.request.call_timeout).await {
-            sleep(RETRY_AFTER).await;
+            sleep(self.next_pause()).await;
         }
         let suffix = takeover
             .sequencer()

@@ -7,6 +7,24 @@ use abide_types::NodeId;
 /// A permanent failure of a metadata server. The node must stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ServerFailure {
+    /// The directory is an older copy. The node must start again with empty stores, and name this directory as its
+    /// [former one](crate::MetadataOptions::former_directory).
+    #[error("the data directory is older than the state that {witness} has seen of it")]
+    Outdated {
+        /// The random number of the directory.
+        directory: u64,
+        /// A node that knows a later state.
+        witness: NodeId,
+    },
+    /// The cluster has forgotten changes that this directory has, so both cannot be combined.
+    #[error(
+        "{node} has continued from an older state of the cluster, and this node has acknowledged data that may exist nowhere \
+         else; nothing was deleted, see \"A disk went back in time\" in docs/recovery.md"
+    )]
+    Diverged {
+        /// A node that has forgotten them.
+        node: NodeId,
+    },
     /// A disk write failed, or raft detected an inconsistency.
     #[error("{0}")]
     Raft(String),
@@ -193,6 +211,9 @@ pub enum ProvisionError {
     /// The settings are invalid.
     #[error("{0}")]
     Invalid(String),
+    /// Not provisioned: a configured address may have the data of an existing cluster.
+    #[error("not all nodes in `metadata-client.addresses` have answered: {0}")]
+    Waiting(String),
     /// Outcome unknown: the server did not respond, or the new cluster did not start in time.
     /// Retrying is safe and never creates a second cluster.
     #[error("the cluster may not have been provisioned: {detail}")]

@@ -23,9 +23,13 @@ pub(crate) async fn identify_at(
             .identify(request(message, fingerprint, timeout))
             .await
             .map(tonic::Response::into_inner)
-            .map_err(|status| {
+            .or_else(|status| {
+                // A node without a metadata server.
+                if status.code() == tonic::Code::Unimplemented && fingerprint == 0 {
+                    return Ok(pb::IdentifyReply::default());
+                }
                 channels.forget_if_broken(target, &status);
-                format!("{address}: {}", status.message())
+                Err(format!("{address}: {}", status.message()))
             })
     };
     abide_clock::timeout(timeout, asked)

@@ -12,7 +12,9 @@ use crate::errors::{
     CommitError, JoinError, ProvisionError, RecoveryError, ServerFailure, StartError,
 };
 use crate::options::{MetadataOptions, NodeDescription, ProvisionSettings};
-use crate::server::{Core, Holdings, LogPosition, ServerStatus, recovery, service, transaction};
+use crate::server::{
+    Conflicts, Core, Holdings, LogPosition, ServerStatus, recovery, service, transaction,
+};
 use crate::txn::Txn;
 
 /// A metadata server. Cheap to clone.
@@ -44,6 +46,7 @@ impl MetadataServer {
     pub async fn join(&self) -> Result<(Metadata, Joined), JoinError> {
         let core = &self.core;
         if core.node().is_none()
+            && core.options.former_directory.is_none()
             && let Some(settings) = core.options.auto_provision
         {
             match core.provision(settings, Vec::new()).await {
@@ -51,7 +54,7 @@ impl MetadataServer {
                 Err(ProvisionError::Start(error)) => return Err(error.into()),
                 Err(ProvisionError::Invalid(detail)) => return Err(JoinError::Invalid(detail)),
                 // The provisioning that has started is completed below.
-                Err(error @ ProvisionError::Unavailable { .. }) => {
+                Err(error @ (ProvisionError::Unavailable { .. } | ProvisionError::Waiting(_))) => {
                     tracing::warn!(%error, "provisioning is not complete; retrying");
                 }
             }
@@ -63,6 +66,7 @@ impl MetadataServer {
         identity.generation = identity.generation.max(joined.generation.0);
         core.become_member(identity).await?;
         core.start_raft().await?;
+        core.begin_to_serve(version).await?;
         core.registered.send_replace(true);
         let metadata = Metadata::local(Arc::clone(core), joined.fingerprint);
         metadata.wait_for_registration(version).await;
@@ -111,6 +115,20 @@ impl MetadataServer {
     /// server without a vote.
     pub async fn trigger_election(&self) {
         self.core.trigger_election().await;
+    }
+
+    /// Asks another voter to lead. Has no effect unless this server is the leader.
+    pub async fn transfer_leadership(&self, to: NodeId) {
+        if let Some(raft) = self.core.raft()
+            && let Err(error) = raft.trigger().transfer_leader(to.0.into()).await
+        {
+            tracing::warn!(%error, "cannot transfer the leadership of the metadata plane");
+        }
+    }
+
+    /// What this server has found wrong with its own data and with its configured addresses.
+    pub fn conflicts(&self) -> Conflicts {
+        self.core.conflicts()
     }
 
     /// Creates a snapshot and then purges old log entries.

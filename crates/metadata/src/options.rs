@@ -24,10 +24,14 @@ pub struct MetadataOptions {
     pub auto_provision: Option<ProvisionSettings>,
     /// The default settings for an operator who creates a cluster with this server.
     pub provision_defaults: ProvisionSettings,
+    /// The random number of an outdated directory of this node. The server takes its place in the cluster.
+    pub former_directory: Option<u64>,
+    /// Clocks agree if they differ by at most this time.
+    pub clock_offset_max: Duration,
     /// Interval of the leader's heartbeats.
     pub heartbeat_interval: Duration,
     /// Minimum time without a heartbeat after which a follower starts an election. The maximum is
-    /// `election_timeout_max`.
+    /// `election_timeout_max`. Both must exceed two round trips between servers.
     pub election_timeout_min: Duration,
     /// See `election_timeout_min`. A voter also rejects other candidates for this time after a
     /// heartbeat.
@@ -66,9 +70,11 @@ impl Default for MetadataOptions {
             addresses: Vec::new(),
             auto_provision: None,
             provision_defaults: ProvisionSettings::default(),
+            former_directory: None,
+            clock_offset_max: Duration::from_millis(500),
             heartbeat_interval: Duration::from_millis(100),
-            election_timeout_min: Duration::from_millis(250),
-            election_timeout_max: Duration::from_millis(500),
+            election_timeout_min: Duration::from_millis(700),
+            election_timeout_max: Duration::from_millis(1000),
             voters_max: 5,
             snapshot_every: 5_000,
             entries_kept: 1_000,

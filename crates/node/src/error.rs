@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use abide_log_server::StoreError as LogServerError;
-use abide_metadata::{JoinError, StartError};
+use abide_metadata::{JoinError, ServerFailure, StartError};
 use abide_partition_store::OpenError as PartitionStoreError;
 use abide_types::NodeId;
 use tokio::sync::mpsc;
@@ -122,6 +122,15 @@ pub enum NodeError {
     /// The data on disk was prepared for the next start. The service manager restarts the process.
     #[error("restart required: {0}")]
     RestartRequired(String),
+    /// The data directory is an older copy. The program starts again, which replaces the stores with empty ones.
+    #[error("{0}; starting again with empty stores")]
+    Outdated(ServerFailure),
+    /// The outdated stores cannot be moved.
+    #[error("cannot move the outdated stores in the data directory aside")]
+    MoveAside(#[source] std::io::Error),
+    /// The other nodes have forgotten data that this one has.
+    #[error(transparent)]
+    Diverged(ServerFailure),
     /// The operating system rejected the signal handlers.
     #[error("cannot install signal handlers")]
     Signals(#[source] std::io::Error),

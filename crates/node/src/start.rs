@@ -98,6 +98,8 @@ pub(crate) async fn start(
     // All handlers are registered, so other nodes may connect now.
     fabric_slot.send_replace(Some(Arc::clone(&member.fabric)));
     start_background(&running, member, fatal, prometheus);
+    // The ingress computes when delayed calls are due.
+    abide_clock::agreement::compared().await;
     let servers = ClientServers {
         running: &running,
         member,

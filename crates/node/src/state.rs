@@ -66,6 +66,8 @@ pub(crate) enum JoinBlocker {
     Cluster,
     /// The node belongs to a cluster, but most of its metadata servers are missing.
     Majority,
+    /// Its directory is an older copy, and the other servers are no majority.
+    Outdated,
     /// The node runs no metadata server and found no other one.
     Server,
 }
@@ -77,6 +79,7 @@ impl std::fmt::Display for JoinBlocker {
                 "waiting for a cluster to be provisioned or found at the metadata addresses"
             }
             Self::Majority => "waiting for a majority of the cluster's metadata servers",
+            Self::Outdated => "the data directory is older than the state that another node has seen; waiting for a majority without it",
             Self::Server => "waiting for a metadata server at the metadata addresses",
         })
     }
@@ -87,7 +90,9 @@ impl From<JoinBlocker> for Status {
     fn from(blocker: JoinBlocker) -> Self {
         match blocker {
             JoinBlocker::Cluster => Self::failed_precondition(blocker.to_string()),
-            JoinBlocker::Majority | JoinBlocker::Server => Self::unavailable(blocker.to_string()),
+            JoinBlocker::Majority | JoinBlocker::Outdated | JoinBlocker::Server => {
+                Self::unavailable(blocker.to_string())
+            }
         }
     }
 }
@@ -189,7 +194,11 @@ impl NodeState {
 
     /// Why the node has not joined. Meaningless once it has.
     pub(crate) fn join_blocker(&self) -> JoinBlocker {
-        match self.server.get().map(|server| server.status().node) {
+        let server = self.server.get();
+        if server.is_some_and(|server| server.conflicts().outdated_by.is_some()) {
+            return JoinBlocker::Outdated;
+        }
+        match server.map(|server| server.status().node) {
             Some(Some(_)) => JoinBlocker::Majority,
             Some(None) => JoinBlocker::Cluster,
             None => JoinBlocker::Server,

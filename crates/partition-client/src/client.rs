@@ -37,6 +37,8 @@ use crate::source::Batch;
 /// Timeout of one attempt. Longer than a leader holds a waiting request:
 /// [`WAIT_MAX`](crate::protocol::WAIT_MAX).
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
+/// A leader that is replaced answers its requests within this time, if it knows of it.
+const LAST_ANSWERS_WITHIN: Duration = Duration::from_millis(500);
 /// The pauses between two attempts.
 const RETRY_AFTER: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
 /// The pauses before a batch of messages is sent again.
@@ -481,7 +483,12 @@ impl PartitionClient {
                 Some(node) if node == self.inner.fabric.identity().node => {
                     self.ask_local(partition, request.clone()).await
                 }
-                Some(node) => self.ask_remote(node, partition, request.clone()).await,
+                Some(node) => tokio::select! {
+                    biased;
+                    response = self.ask_remote(node, partition, request.clone()) => response,
+                    // A leader that is cut off from the others may not learn that it was replaced.
+                    () = replaced(&mut leaders, partition, node) => continue,
+                },
                 None => None,
             };
             let how = AttemptResult::of(response.as_ref());
@@ -538,6 +545,16 @@ impl PartitionClient {
                 None
             }
         }
+    }
+}
+
+/// Waits until `partition` has another leader than `node`, and that had time to send its last answers.
+async fn replaced(leaders: &mut watch::Receiver<Leaders>, partition: PartitionId, node: NodeId) {
+    let other = leaders.wait_for(|leaders| leaders.node_of(partition) != Some(node));
+    let is_replaced = other.await.is_ok();
+    match is_replaced {
+        true => sleep(LAST_ANSWERS_WITHIN).await,
+        false => std::future::pending().await,
     }
 }
 

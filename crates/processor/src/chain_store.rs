@@ -1,20 +1,26 @@
 //! Stores the chains of all logs as documents of the metadata plane.
 //!
-//! [`Chains`] implements [`ChainStore`]: takeovers replace a chain by compare-and-set, and readers subscribe to it.
+//! [`Chains`] implements [`ChainStore`]: takeovers replace a chain by compare-and-set, and readers subscribe to it. The requests of
+//! all partitions are combined, because a node takes many of them over at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_log::{BoxFuture, ChainStore, ChainStoreError, LogChain};
 use abide_metadata::{CommitError, Metadata, Txn, View, keys};
 use abide_types::PartitionId;
+use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// Reads and replaces chains, and updates subscribers from the node's cache.
 pub struct Chains {
     metadata: Metadata,
     followed: Mutex<BTreeMap<PartitionId, Followed>>,
+    loads: mpsc::Sender<Load>,
+    publications: mpsc::Sender<Publication>,
+    /// Taken by [`Self::follow`].
+    requests: Mutex<Option<(mpsc::Receiver<Load>, mpsc::Receiver<Publication>)>>,
 }
 
 struct Followed {
@@ -23,16 +29,33 @@ struct Followed {
 }
 
 impl Chains {
-    /// Creates a store over `metadata`. Subscriptions are updated while [`Self::follow`] runs.
+    /// Creates a store over `metadata`. It works while [`Self::follow`] runs.
     pub fn new(metadata: Metadata) -> Arc<Self> {
+        let (loads, to_load) = mpsc::channel(COMBINED_MAX);
+        let (publications, to_publish) = mpsc::channel(COMBINED_MAX);
         Arc::new(Self {
             metadata,
+            loads,
+            publications,
+            requests: Mutex::new(Some((to_load, to_publish))),
             followed: Mutex::default(),
         })
     }
 
-    /// Updates subscribers when the cache changes. Returns when the cache ends.
+    /// Sends the requests, and updates subscribers when the cache changes. Returns when the cache ends.
     pub async fn follow(self: Arc<Self>) {
+        let Some((loads, publications)) = self.requests.lock().take() else {
+            return;
+        };
+        tokio::select! {
+            biased;
+            () = self.follow_cache() => {}
+            () = load_all(&self.metadata, loads) => {}
+            () = publish_all(&self.metadata, publications) => {}
+        }
+    }
+
+    async fn follow_cache(&self) {
         let mut views = self.metadata.watch();
         loop {
             let view = views.borrow_and_update().clone();
@@ -67,16 +90,8 @@ impl ChainStore for Chains {
         &self,
         partition: PartitionId,
     ) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
-        Box::pin(async move {
-            let stored = (self.metadata.read(&keys::log(partition)).await)
-                .map_err(|error| ChainStoreError::Unavailable(Box::new(error)))?;
-            let Some(stored) = stored else {
-                return Ok((0, LogChain::default()));
-            };
-            let chain = LogChain::from_json(&stored.value)
-                .map_err(|error| ChainStoreError::Unavailable(Box::new(error)))?;
-            Ok((stored.version, chain))
-        })
+        let key = keys::log(partition);
+        Box::pin(ask(&self.loads, |answer| Load { key, answer }))
     }
 
     fn publish<'a>(
@@ -85,17 +100,12 @@ impl ChainStore for Chains {
         expected: u64,
         chain: &'a LogChain,
     ) -> BoxFuture<'a, Result<u64, ChainStoreError>> {
-        Box::pin(async move {
-            let key = keys::log(partition);
-            let txn = Txn::new().expect(&key, expected).put(&key, chain.to_json());
-            self.metadata
-                .commit(txn)
-                .await
-                .map_err(|error| match error {
-                    CommitError::Conflict { .. } => ChainStoreError::Conflict,
-                    error => ChainStoreError::Unavailable(Box::new(error)),
-                })
-        })
+        Box::pin(ask(&self.publications, move |answer| Publication {
+            key: keys::log(partition),
+            expected,
+            chain: chain.to_json().into(),
+            answer,
+        }))
     }
 
     fn subscribe(&self, partition: PartitionId) -> watch::Receiver<Arc<LogChain>> {
@@ -107,4 +117,89 @@ impl ChainStore for Chains {
         Self::update(partition, followed, &self.metadata.view());
         followed.chain.subscribe()
     }
+}
+
+/// The most requests that are combined.
+const COMBINED_MAX: usize = 256;
+
+type Answer<T> = oneshot::Sender<Result<T, ChainStoreError>>;
+
+struct Load {
+    key: String,
+    answer: Answer<(u64, LogChain)>,
+}
+
+struct Publication {
+    key: String,
+    expected: u64,
+    chain: Bytes,
+    answer: Answer<u64>,
+}
+
+/// Reads the chains that are wanted while a read is on its way with one request.
+async fn load_all(metadata: &Metadata, mut wanted: mpsc::Receiver<Load>) {
+    let mut loads = Vec::new();
+    while wanted.recv_many(&mut loads, COMBINED_MAX).await > 0 {
+        let keys: Vec<String> = loads.iter().map(|load| load.key.clone()).collect();
+        let found = metadata.read_all(&keys).await;
+        for load in loads.drain(..) {
+            let stored = found.as_ref().map_err(unavailable);
+            let chain = stored.and_then(|found| match found.get(&load.key) {
+                None => Ok((0, LogChain::default())),
+                Some(stored) => (LogChain::from_json(&stored.value))
+                    .map(|chain| (stored.version, chain))
+                    .map_err(unavailable),
+            });
+            // The takeover may have been abandoned.
+            let _ = load.answer.send(chain);
+        }
+    }
+}
+
+/// Writes the chains that wait in one transaction. After a conflict, it is repeated without that chain.
+async fn publish_all(metadata: &Metadata, mut wanted: mpsc::Receiver<Publication>) {
+    let mut waiting = Vec::new();
+    while wanted.recv_many(&mut waiting, COMBINED_MAX).await > 0 {
+        while !waiting.is_empty() {
+            waiting.retain(|publication| !publication.answer.is_closed());
+            // A transaction writes a key once.
+            let mut keys = BTreeSet::new();
+            let first = waiting.extract_if(.., |it| keys.insert(it.key.clone()));
+            let combined: Vec<Publication> = first.collect();
+            if combined.is_empty() {
+                break;
+            }
+            let txn = combined.iter().fold(Txn::new(), |txn, it| {
+                txn.expect(&it.key, it.expected)
+                    .put(&it.key, it.chain.clone())
+            });
+            let committed = metadata.commit(txn).await;
+            for publication in combined {
+                let outcome = match &committed {
+                    Ok(version) => Ok(*version),
+                    Err(CommitError::Conflict { key, .. }) if *key != publication.key => {
+                        waiting.push(publication);
+                        continue;
+                    }
+                    Err(CommitError::Conflict { .. }) => Err(ChainStoreError::Conflict),
+                    Err(error) => Err(unavailable(error)),
+                };
+                let _ = publication.answer.send(outcome);
+            }
+        }
+    }
+}
+
+fn unavailable(error: impl ToString) -> ChainStoreError {
+    ChainStoreError::Unavailable(error.to_string().into())
+}
+
+/// Queues a request and waits for its answer.
+async fn ask<R, T>(
+    queue: &mpsc::Sender<R>,
+    request: impl FnOnce(Answer<T>) -> R,
+) -> Result<T, ChainStoreError> {
+    let (answer, answered) = oneshot::channel();
+    queue.send(request(answer)).await.map_err(unavailable)?;
+    answered.await.map_err(unavailable)?
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use abide_clock::agreement::Reading;
 use abide_clock::timeout;
 use abide_types::NodeId;
 use bytes::Bytes;
@@ -167,6 +168,30 @@ impl Fabric {
     /// When `node` last sent any data, on any connection.
     pub fn last_heard(&self, node: NodeId) -> Option<Instant> {
         self.shared.last_heard(node)
+    }
+
+    /// Whether `node` has a connection to this node.
+    pub fn is_accepted(&self, node: NodeId) -> bool {
+        self.shared.is_accepted(node)
+    }
+
+    /// The last reading of the clock of `node`.
+    pub fn clock(&self, node: NodeId) -> Option<Reading> {
+        self.shared.links.read().get(&node)?.clock.lock().reading()
+    }
+
+    /// The time that the network needs for a message to `node` and its answer; zero if it is unknown.
+    pub fn round_trip(&self, node: NodeId) -> Duration {
+        let links = self.shared.links.read();
+        (links.get(&node)).map_or(Duration::ZERO, |link| link.clock.lock().round_trip())
+    }
+
+    /// The longest [`Self::round_trip`] to any connected node.
+    pub fn longest_round_trip(&self) -> Duration {
+        let links = self.shared.links.read();
+        let connected = links.values().filter(|link| link.outbox.is_open());
+        let round_trips = connected.map(|link| link.clock.lock().round_trip());
+        round_trips.max().unwrap_or_default()
     }
 
     /// Closes all connections. Pending calls fail, and new messages are rejected.

@@ -2,7 +2,8 @@
 //!
 //! After the [`PREFACE`], both nodes exchange frames: payload length (u32), kind (u8), service
 //! (u8), correlation ID (u64), payload. Integers are big-endian. The first frame in each direction
-//! is a hello. In an error frame, the service byte distinguishes rejected from dropped calls.
+//! is a hello. In an error frame, the service byte distinguishes rejected from dropped calls. A pong
+//! repeats the correlation ID of its ping. See [`crate::clocks`] for the times in pongs and hellos.
 
 use abide_types::{Generation, NodeId};
 
@@ -88,7 +89,7 @@ pub(crate) struct Hello {
 }
 
 impl Hello {
-    const LENGTH: usize = 18;
+    pub const LENGTH: usize = 18;
     /// Maximum size of a hello or a rejection. Larger frames are refused during the handshake.
     pub const LENGTH_MAX: usize = 1024;
 

@@ -8,6 +8,7 @@ use abide_types::NodeId;
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use crate::clocks::own_times;
 use crate::connection::{Connection, Ended};
 use crate::frame::{Header, Hello, Kind, PROTOCOL_VERSION};
 use crate::handler::{NO_HANDLER, Reply};
@@ -89,6 +90,8 @@ where
         () = shared.stop.cancelled() => Ended::Here,
         ended = connection.run(on_frame) => ended,
     };
+    drop(admitted);
+    shared.wake_watchers();
     match ended {
         Ended::ByPeer | Ended::Here => {
             tracing::debug!(node = %hello.node, reason = %ended, "inbound connection closed");
@@ -164,7 +167,7 @@ fn on_frame(
                 None => reply.refuse(NO_HANDLER),
             }
         }
-        Kind::Ping => outbox.answer(Kind::Pong, 0, 0, Bytes::new()),
+        Kind::Ping => outbox.answer(Kind::Pong, 0, header.correlation, own_times()),
         Kind::Pong => {}
         Kind::Reply | Kind::Error | Kind::Hello => {
             return Err("unexpected frame from the connecting node");
@@ -184,7 +187,8 @@ where
     let (kind, payload) = read_frame(stream).await?;
     match validate_hello(shared, kind, &payload, may_be) {
         Ok(admitted) => {
-            let hello = frame(Kind::Hello, &shared.hello().encode());
+            let hello = [&shared.hello().encode()[..], &own_times()].concat();
+            let hello = frame(Kind::Hello, &hello);
             stream.write_all(&hello).await?;
             Ok(admitted)
         }

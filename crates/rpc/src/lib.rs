@@ -7,6 +7,7 @@
 //!
 //! The crates that register a [`Handler`] define the payloads.
 
+mod clocks;
 mod connection;
 mod dialer;
 mod fabric;

@@ -5,9 +5,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use abide_types::NodeId;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::clocks::PeerClock;
 use crate::frame::{ERROR_REFUSED, Header, Kind};
 use crate::node::Node;
 use crate::options::Peer;
@@ -19,6 +21,7 @@ pub(crate) struct Link {
     pub peer: Peer,
     pub known: Arc<Node>,
     pub outbox: Arc<Outbox>,
+    pub clock: Mutex<PeerClock>,
     /// The generation of the current or last connection.
     pub connected_generation: AtomicU32,
     /// Signals that the peer is reachable, so that the link reconnects immediately.
@@ -33,6 +36,7 @@ impl Link {
             peer,
             known,
             outbox: Outbox::new(limits),
+            clock: Mutex::default(),
             connected_generation: AtomicU32::new(0),
             kick: Notify::new(),
             stop: CancellationToken::new(),
@@ -67,7 +71,10 @@ impl Link {
             Kind::Error => self
                 .outbox
                 .answered(header.correlation, Err(CallError::Broken)),
-            Kind::Pong => {}
+            Kind::Pong => match self.outbox.pinged_at(header.correlation) {
+                Some(asked) => self.clock.lock().record(asked, &payload),
+                None => self.clock.lock().record_without_time(),
+            },
             Kind::Ping => self.outbox.answer(Kind::Pong, 0, 0, Bytes::new()),
             Kind::Message | Kind::Call | Kind::Hello => {
                 return Err("unexpected frame from the accepting node");

@@ -120,6 +120,7 @@ async fn send_handshake(
     link: &Link,
     stream: &mut Box<dyn Stream>,
 ) -> Result<Generation, DialError> {
+    let asked = now();
     let mut start = PREFACE.to_vec();
     start.extend_from_slice(&frame(Kind::Hello, &shared.hello().encode()));
     stream
@@ -151,6 +152,7 @@ async fn send_handshake(
             actual: hello.generation,
         });
     }
+    link.clock.lock().record(asked, &payload[Hello::LENGTH..]);
     Ok(hello.generation)
 }
 

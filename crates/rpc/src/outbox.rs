@@ -12,7 +12,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
+use abide_clock::Instant;
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
@@ -28,6 +30,8 @@ const COPY_BYTES_MAX: usize = 16 * 1024;
 const BUFFER_KEPT_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum number of slices per vectored write.
 const SLICES_MAX: usize = 64;
+/// A busy connection sends a ping after this many ticks, to read the clock of the peer.
+const BUSY_TICKS_MAX: u32 = 5;
 
 /// The number of the last connection of this process.
 static LAST_CONNECTION: AtomicU64 = AtomicU64::new(0);
@@ -96,6 +100,8 @@ type Answer = Result<Bytes, CallError>;
 pub(crate) struct Outbox {
     state: Mutex<State>,
     limits: Limits,
+    /// The correlation ID of a ping is the time since then, in microseconds.
+    created: Instant,
     /// Whether the peer showed a sign of life since the last tick.
     heard: AtomicBool,
     /// Whether a ping must be sent before all other frames.
@@ -123,6 +129,8 @@ struct State {
     bytes: usize,
     /// Whether a frame other than a ping was queued since the last tick.
     wrote: bool,
+    /// Number of ticks since the last ping.
+    busy_ticks: u32,
     waker: Option<Waker>,
     /// Whether the connection task sleeps and must be woken for the next frame.
     armed: bool,
@@ -150,6 +158,7 @@ impl Outbox {
         Arc::new(Self {
             state: Mutex::default(),
             limits,
+            created: abide_clock::now(),
             heard: AtomicBool::new(false),
             ping: AtomicBool::new(false),
             silent_ticks: AtomicU32::new(0),
@@ -319,9 +328,12 @@ impl Outbox {
         }
         let mut state = self.state.lock();
         let wrote = mem::take(&mut state.wrote);
-        if !state.open || (wrote && silent == 0) || self.ping.swap(true, Ordering::Relaxed) {
+        state.busy_ticks = state.busy_ticks.saturating_add(1);
+        let is_busy = wrote && silent == 0 && state.busy_ticks < BUSY_TICKS_MAX;
+        if !state.open || is_busy || self.ping.swap(true, Ordering::Relaxed) {
             return;
         }
+        state.busy_ticks = 0;
         state.bytes += Header::LENGTH;
         let waker = state.disarm();
         drop(state);
@@ -359,8 +371,15 @@ impl Outbox {
     /// Inserts a due ping into `batch`.
     pub fn take_ping(&self, batch: &mut Batch) {
         if self.ping.load(Ordering::Relaxed) && self.ping.swap(false, Ordering::Relaxed) {
-            batch.insert_ping();
+            let micros = (abide_clock::now() - self.created).as_micros();
+            batch.insert_ping(u64::try_from(micros).unwrap_or(u64::MAX).max(1));
         }
+    }
+
+    /// When the ping with this correlation ID was sent.
+    pub fn pinged_at(&self, correlation: u64) -> Option<Instant> {
+        let since = Some(Duration::from_micros(correlation)).filter(|it| !it.is_zero())?;
+        self.created.checked_add(since)
     }
 }
 
@@ -459,12 +478,12 @@ impl Batch {
     }
 
     /// Inserts a ping before all frames of which nothing has been written.
-    fn insert_ping(&mut self) {
+    fn insert_ping(&mut self, correlation: u64) {
         let header = Header {
             length: 0,
             kind: Kind::Ping,
             service: 0,
-            correlation: 0,
+            correlation,
         };
         if self.chunks.is_empty() && 0 < self.tail_written {
             self.tail.extend_from_slice(&header.encode());

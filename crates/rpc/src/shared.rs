@@ -169,6 +169,20 @@ impl Shared {
         self.states.subscribe()
     }
 
+    /// Signals a change that the states do not show.
+    pub fn wake_watchers(&self) {
+        self.states.send_modify(|_| ());
+    }
+
+    /// Whether the connection that `node` has opened is open.
+    pub fn is_accepted(&self, node: NodeId) -> bool {
+        let known = self.nodes.lock().get(&node).cloned();
+        known.is_some_and(|known| {
+            let inbound = known.inbound.lock();
+            inbound.as_ref().is_some_and(|it| it.outbox.is_open())
+        })
+    }
+
     /// When `node` last sent any data, on any connection.
     pub fn last_heard(&self, node: NodeId) -> Option<Instant> {
         let nodes = self.nodes.lock();

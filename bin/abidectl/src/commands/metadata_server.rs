@@ -97,6 +97,7 @@ mod tests {
                 snapshot: 50,
                 voters: vec![1],
                 learners: vec![2],
+                ..Default::default()
             });
         }
         expect![[r#"

@@ -8,8 +8,9 @@ use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::join_refusal::Reason;
 use abide_types::NodeId;
 
-use super::operations::{Join, Joined};
+use super::operations::{Join, Joined, Read};
 use super::route::{CallError, Route};
+use crate::documents::keys;
 use crate::errors::JoinError;
 use crate::options::NodeDescription;
 use crate::server::Core;
@@ -34,6 +35,7 @@ pub(super) fn join_request(
         node: identity.map_or(0, |identity| identity.node),
         directory: identity.map_or(0, |identity| identity.directory),
         generation_min: identity.map_or(0, |identity| identity.generation),
+        former_directory: 0,
     }
 }
 
@@ -94,12 +96,39 @@ pub(crate) async fn join_until_stopped(core: &Arc<Core>) -> Result<(Joined, u64)
             identity.fingerprint,
             local,
         );
-        tokio::select! {
-            joined = join_with_retries(&route, join_request(&core.description, Some(&identity))) => {
-                return joined;
+        let request = pb::JoinRequest {
+            former_directory: core.options.former_directory.unwrap_or(0),
+            ..join_request(&core.description, Some(&identity))
+        };
+        let join = async {
+            if identity.node != 0 {
+                core.wait_until_checked().await;
             }
+            join_with_retries(&route, request).await
+        };
+        tokio::select! {
+            joined = join => return joined,
             _ = identities.changed() => {}
             _ = stopping.wait_for(|stopping| *stopping) => return Err(JoinError::Stopped),
         }
     }
+}
+
+/// Whether the other servers have a leader and a majority. `core` must refuse all requests.
+pub(crate) async fn has_majority_without(core: &Core) -> bool {
+    let options = crate::MetadataOptions {
+        addresses: core.other_addresses(),
+        ..core.options.clone()
+    };
+    let route = Route::new(
+        options,
+        Arc::clone(&core.channels),
+        core.fingerprint(),
+        None,
+    );
+    let read = Read::new(keys::CLUSTER, &[]);
+    route
+        .call(&read, core.options.attempt_timeout)
+        .await
+        .is_ok()
 }

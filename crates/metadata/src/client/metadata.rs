@@ -1,5 +1,6 @@
 //! Reads, watches and changes the metadata. Start at [`Metadata`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +53,7 @@ impl Metadata {
         let channels = Arc::new(Channels::new(&options));
         let route = Route::new(options.clone(), Arc::clone(&channels), 0, None);
         let (joined, version) = join_with_retries(&route, join_request(&node, None)).await?;
+        abide_clock::agreement::begin(options.clock_offset_max, None);
         let route = Arc::new(Route::new(options, channels, joined.fingerprint, None));
         let metadata = Self::remote(route);
         metadata.wait_for_registration(version).await;
@@ -158,6 +160,7 @@ impl Metadata {
                 Err(ProvisionError::AlreadyProvisioned { fingerprint })
             }
             Some(Outcome::Invalid(detail)) => Err(ProvisionError::Invalid(detail)),
+            Some(Outcome::Waiting(detail)) => Err(ProvisionError::Waiting(detail)),
             None => Err(unavailable(format!("{address} sent an invalid response"))),
         }
     }
@@ -199,9 +202,37 @@ impl Metadata {
 
     /// Reads a key linearizably.
     pub async fn read(&self, key: &str) -> Result<Option<Versioned>, MetadataError> {
+        let found = self.find(&Read::new(key, &[])).await?;
+        Ok(found.document.map(|document| versioned(document).1))
+    }
+
+    /// Reads keys linearizably, with one request. Those that do not exist are left out.
+    pub async fn read_all(
+        &self,
+        keys: &[String],
+    ) -> Result<BTreeMap<String, Versioned>, MetadataError> {
+        let Some((first, further)) = keys.split_first() else {
+            return Ok(BTreeMap::new());
+        };
+        let mut found = self.find(&Read::new(first, further)).await?;
+        if !found.has_further {
+            let reads: Vec<Read> = further.iter().map(|key| Read::new(key, &[])).collect();
+            let each =
+                futures::future::try_join_all(reads.iter().map(|read| self.find(read))).await?;
+            found.further = each.into_iter().filter_map(|it| it.document).collect();
+        }
+        Ok(found
+            .document
+            .into_iter()
+            .chain(found.further)
+            .map(versioned)
+            .collect())
+    }
+
+    async fn find(&self, read: &Read) -> Result<pb::read_reply::Found, MetadataError> {
         let route = &self.inner.route;
         route
-            .call(&Read(key), route.options.request_timeout)
+            .call(read, route.options.request_timeout)
             .await
             .map_err(|error| match error {
                 CallError::NotDone(detail) | CallError::Unknown(detail) => {
@@ -305,4 +336,13 @@ impl Metadata {
     pub fn close(&self) {
         self.inner.feed.abort();
     }
+}
+
+fn versioned(document: pb::Document) -> (String, Versioned) {
+    let pb::Document {
+        key,
+        version,
+        value,
+    } = document;
+    (key, Versioned { version, value })
 }

@@ -9,6 +9,6 @@ mod metadata;
 mod operations;
 mod route;
 
-pub(crate) use self::join::join_until_stopped;
+pub(crate) use self::join::{has_majority_without, join_until_stopped};
 pub use self::metadata::Metadata;
 pub use self::operations::Joined;

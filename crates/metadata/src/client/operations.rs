@@ -9,7 +9,6 @@ use abide_types::{Generation, NodeId};
 use tonic::{Response, Status};
 
 use super::route::{Operation, Outcome};
-use crate::documents::Versioned;
 use crate::server::Core;
 use crate::transport::request;
 
@@ -58,15 +57,24 @@ impl Operation for Commit {
     }
 }
 
-/// Reads a key linearizably.
-pub(crate) struct Read<'a>(pub(crate) &'a str);
+/// Reads keys linearizably.
+pub(crate) struct Read(pub(crate) pb::ReadRequest);
 
-impl Operation for Read<'_> {
+impl Read {
+    pub(crate) fn new(key: &str, further: &[String]) -> Self {
+        Self(pb::ReadRequest {
+            key: key.to_owned(),
+            further_keys: further.to_vec(),
+        })
+    }
+}
+
+impl Operation for Read {
     type Reply = pb::ReadReply;
-    type Done = Option<Versioned>;
+    type Done = pb::read_reply::Found;
 
     async fn local(&self, core: &Core) -> pb::ReadReply {
-        core.read(self.0).await
+        core.read(&self.0).await
     }
 
     async fn remote(
@@ -75,19 +83,15 @@ impl Operation for Read<'_> {
         fingerprint: u64,
         timeout: Duration,
     ) -> Result<Response<pb::ReadReply>, Status> {
-        let message = pb::ReadRequest {
-            key: self.0.to_owned(),
-        };
-        client.read(request(message, fingerprint, timeout)).await
+        client
+            .read(request(self.0.clone(), fingerprint, timeout))
+            .await
     }
 
-    fn outcome(&self, reply: pb::ReadReply) -> Outcome<Option<Versioned>> {
+    fn outcome(&self, reply: pb::ReadReply) -> Outcome<Self::Done> {
         use pb::read_reply::Outcome as Reply;
         match reply.outcome {
-            Some(Reply::Found(found)) => Outcome::Done(found.document.map(|document| Versioned {
-                version: document.version,
-                value: document.value,
-            })),
+            Some(Reply::Found(found)) => Outcome::Done(found),
             Some(Reply::NotLeader(not_leader)) => Outcome::NotLeader(not_leader),
             None => Outcome::NotYet(INVALID_RESPONSE),
         }

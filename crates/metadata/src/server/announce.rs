@@ -1,25 +1,28 @@
 //! Lets metadata servers find each other after all of them have restarted, possibly with new
-//! addresses. Until its start is registered, and while there is no leader, each server sends its
-//! address to the others. Start at [`run`].
+//! addresses. Each server sends its address and its marks to the others: once a second, and more often until
+//! its start is registered and while there is no leader. Start at [`run`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
+use abide_rpc::proto::metadata::marks::Memory;
 use abide_types::{Generation, NodeId};
 
 use super::core::Core;
+use super::marks::MARK_INTERVAL;
+use super::progress::Progress;
 use crate::errors::ServerFailure;
 use crate::identify::{identify_at, superseded_by, was_recovered_without};
 use crate::transport::host_and_port;
 
-/// Maximum delay between two rounds.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Interval of checks for a cluster that was recovered without this server.
-const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// A server that needs longer to answer is asked again in the next round.
+const ROUND_MAX: Duration = Duration::from_secs(1);
 
-/// Announces this server while the others may not know its address. Ends with the server.
+/// Announces this server, and learns what has happened without it. Servers that a recovery has replaced may have returned
+/// together and elected a leader. And a removed server receives no more entries, possibly not even the one that removes it.
+/// Ends with the server.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut leader = core.leader.subscribe();
     let mut registered = core.registered.subscribe();
@@ -28,17 +31,15 @@ pub(crate) async fn run(core: Arc<Core>) {
         // After a restart, raft remembers the leader that it voted for, but that leader may not
         // know this server's address.
         let needed = !*registered.borrow_and_update() || leader.borrow_and_update().is_none();
-        if needed {
-            announce(&core).await;
-        } else {
+        let _ = abide_clock::timeout(ROUND_MAX, announce(&core)).await;
+        core.progress.send_modify(Progress::asked_all);
+        core.end_if_outdated().await;
+        if !needed {
             pause = core.options.retry_pause_min;
         }
         tokio::select! {
-            () = abide_clock::sleep(pause), if needed => pause = (pause * 2).min(PAUSE_MAX),
-            // Servers that a recovery has replaced may have returned together and elected a leader.
-            // And a removed server receives no more entries, possibly not even the one that removes
-            // it.
-            () = abide_clock::sleep(RECOVERY_CHECK_INTERVAL), if !needed => check_recovery(&core).await,
+            () = abide_clock::sleep(pause), if needed => pause = (pause * 2).min(MARK_INTERVAL),
+            () = abide_clock::sleep(MARK_INTERVAL), if !needed => {}
             ended = leader.changed() => if ended.is_err() { return },
             ended = registered.changed() => if ended.is_err() { return },
         }
@@ -70,41 +71,34 @@ async fn announce(core: &Core) {
         generation: identity.generation,
         address: core.description.address.clone(),
     };
-    let asked = others(core).into_iter().map(|address| {
-        let from = from.clone();
-        async move {
-            match identify(core, &address, Some(from)).await {
-                Ok(reply) => {
-                    check(core, &reply);
-                    (reply.fingerprint == core.fingerprint()).then_some(reply)
-                }
-                // The server may belong to a recovered cluster, which answers callers without a
-                // fingerprint.
-                Err(_) => {
-                    check(core, &identify(core, &address, None).await.ok()?);
-                    None
-                }
-            }
-        }
-    });
-    for reply in futures::future::join_all(asked).await.into_iter().flatten() {
-        for server in reply.servers {
-            core.addresses.learn(
-                NodeId(server.node),
-                Generation(server.generation),
-                &server.address,
-            );
-        }
-    }
+    let asked = others(core).into_iter();
+    let asked = asked.map(|address| announce_at(core, address, from.clone()));
+    futures::future::join_all(asked).await;
 }
 
-/// Checks whether the cluster was recovered without this server.
-async fn check_recovery(core: &Core) {
-    let asked = others(core)
-        .into_iter()
-        .map(|address| async move { identify(core, &address, None).await });
-    for reply in futures::future::join_all(asked).await.iter().flatten() {
-        check(core, reply);
+async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
+    let Ok(reply) = identify(core, &address, Some(from)).await else {
+        // The server may belong to another or a recovered cluster, which answers callers without a fingerprint.
+        let reply = identify(core, &address, None).await.unwrap_or_default();
+        check(core, &reply);
+        let identity = core.identity();
+        let mut known = identity.former.iter().chain([&0, &identity.fingerprint]);
+        let mut configured = core.options.addresses.iter();
+        if known.all(|known| *known != reply.fingerprint)
+            && configured.any(|it| host_and_port(it) == address)
+        {
+            core.foreign.lock().insert(address);
+        } else {
+            core.foreign.lock().remove(&address);
+        }
+        return;
+    };
+    core.foreign.lock().remove(&address);
+    check(core, &reply);
+    core.compare_marks(reply.node, &reply.marks.unwrap_or_default());
+    for server in reply.servers {
+        let (node, generation) = (NodeId(server.node), Generation(server.generation));
+        core.addresses.learn(node, generation, &server.address);
     }
 }
 
@@ -129,6 +123,7 @@ pub(crate) async fn identify(
         0
     };
     let message = pb::IdentifyRequest {
+        marks: from.is_some().then(|| core.marks(Memory::Unchecked)),
         from,
         member: core.identity().node,
     };

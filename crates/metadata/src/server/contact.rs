@@ -12,7 +12,7 @@ impl Core {
         *self.last_contact.lock() = abide_clock::now();
     }
 
-    /// Whether this server had contact with a majority within the last two election timeouts.
+    /// Whether this server had contact with a majority within the last election timeout.
     pub(crate) fn is_current(&self) -> bool {
         abide_clock::now() < self.current_until()
     }
@@ -36,7 +36,7 @@ impl Core {
         let raft = self.raft().filter(Raft::is_leader);
         let contact = raft.and_then(|raft| confirmed_at(&raft));
         let contact = contact.unwrap_or_else(|| *self.last_contact.lock());
-        contact + self.options.election_timeout_max * 2
+        contact + self.options.election_timeout_max
     }
 }
 

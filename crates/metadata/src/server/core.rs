@@ -1,5 +1,6 @@
 //! The state that all parts of a metadata server share. Start at [`Core`].
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::addresses::AddressBook;
-use super::status::{ServerState, ServerStatus};
+use super::progress::Progress;
+use super::status::{Conflicts, ServerState, ServerStatus};
 use super::storage::{Database, SharedState, State, StateMachine};
 use super::types::{RaftTypes, to_node};
 use crate::errors::{ServerFailure, StartError};
@@ -39,6 +41,11 @@ pub(crate) struct Core {
     pub(crate) joining_lock: tokio::sync::Mutex<()>,
     /// When a leader in contact with a majority last sent a message.
     pub(super) last_contact: Mutex<Instant>,
+    /// Held while the leader changes the membership.
+    pub(super) membership_lock: tokio::sync::Mutex<()>,
+    pub(super) progress: watch::Sender<Progress>,
+    /// The configured addresses at which another cluster answers.
+    pub(super) foreign: Mutex<BTreeSet<String>>,
     identity: watch::Sender<pb::IdentityRecord>,
     raft: watch::Sender<Option<Raft>>,
     failure: watch::Sender<Option<ServerFailure>>,
@@ -55,6 +62,7 @@ impl Core {
         state: State,
         addresses: AddressBook,
         identity: pb::IdentityRecord,
+        progress: Progress,
     ) -> Self {
         Self {
             channels: Arc::new(Channels::new(&options)),
@@ -67,6 +75,9 @@ impl Core {
             registered: watch::Sender::new(false),
             joining_lock: tokio::sync::Mutex::new(()),
             last_contact: Mutex::new(abide_clock::now()),
+            membership_lock: tokio::sync::Mutex::new(()),
+            progress: watch::Sender::new(progress),
+            foreign: Mutex::default(),
             identity: watch::Sender::new(identity),
             raft: watch::Sender::new(None),
             failure: watch::Sender::new(None),
@@ -241,6 +252,21 @@ impl Core {
             done = in_time.is_ok(),
             "transferred leadership of the metadata plane"
         );
+    }
+
+    /// What this server has found wrong with its own data and with its configured addresses.
+    pub(crate) fn conflicts(&self) -> Conflicts {
+        let progress = self.progress.borrow();
+        Conflicts {
+            outdated_by: progress.outdated_by().map(NodeId),
+            diverged_from: progress
+                .diverged_from()
+                .iter()
+                .copied()
+                .map(NodeId)
+                .collect(),
+            foreign_addresses: self.foreign.lock().iter().cloned().collect(),
+        }
     }
 
     /// The status of this server.

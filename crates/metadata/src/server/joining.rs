@@ -15,6 +15,8 @@ pub(crate) struct Registration {
     pub(crate) nodes: Nodes,
     pub(crate) node: NodeId,
     pub(crate) generation: Generation,
+    /// Whether the node replaces an outdated directory. It must leave raft first, because it has forgotten its votes.
+    pub(crate) has_forgotten: bool,
 }
 
 /// Registers the start of a node in `nodes`, or returns why it is rejected.
@@ -57,6 +59,7 @@ pub(crate) fn register(
             .saturating_add(1)
             .max(request.generation_min),
     );
+    let has_forgotten = before.is_some_and(|entry| replaces(entry, request));
     let entry = NodeEntry {
         name: request.name.clone(),
         generation,
@@ -77,7 +80,12 @@ pub(crate) fn register(
         nodes,
         node,
         generation,
+        has_forgotten,
     })
+}
+
+fn replaces(entry: &NodeEntry, request: &pb::JoinRequest) -> bool {
+    request.former_directory != 0 && entry.directory == request.former_directory
 }
 
 fn check_description(request: &pb::JoinRequest) -> Result<Vec<Role>, pb::JoinRefusal> {
@@ -131,7 +139,8 @@ fn by_name(nodes: &Nodes, request: &pb::JoinRequest) -> Result<Option<NodeId>, p
         Some((node, entry))
             if entry.directory != 0
                 && request.directory != 0
-                && entry.directory != request.directory =>
+                && entry.directory != request.directory
+                && !replaces(entry, request) =>
         {
             Err(name_taken(node, request))
         }

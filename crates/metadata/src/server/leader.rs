@@ -13,7 +13,7 @@ use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 
 use super::core::{Core, Raft};
 use super::joining;
-use super::members::voters;
+use super::members::{self, voters};
 use super::types::{Command, Outcome, to_node};
 use crate::documents::{ClusterDocument, Document, NodeState, Nodes};
 use crate::txn::Txn;
@@ -175,23 +175,27 @@ impl Core {
         }
     }
 
-    /// Reads a key linearizably.
-    pub(crate) async fn read(&self, key: &str) -> pb::ReadReply {
+    /// Reads keys linearizably.
+    pub(crate) async fn read(&self, request: &pb::ReadRequest) -> pb::ReadReply {
         use pb::read_reply::{Found, Outcome};
         let outcome = match self.raft() {
             None => Outcome::NotLeader(self.not_leader(None)),
             Some(raft) => match self.linearize(&raft).await {
                 Err(not_leader) => Outcome::NotLeader(not_leader),
-                Ok(()) => {
-                    let stored = self.shared.read(|state| state.documents.get(key).cloned());
-                    Outcome::Found(Found {
-                        document: stored.map(|stored| pb::Document {
-                            key: key.to_owned(),
+                Ok(()) => self.shared.read(|state| {
+                    let find = |key: &String| {
+                        state.documents.get(key).map(|stored| pb::Document {
+                            key: key.clone(),
                             version: stored.version,
-                            value: stored.value,
-                        }),
+                            value: stored.value.clone(),
+                        })
+                    };
+                    Outcome::Found(Found {
+                        document: find(&request.key),
+                        further: request.further_keys.iter().filter_map(find).collect(),
+                        has_further: true,
                     })
-                }
+                }),
             },
         };
         pb::ReadReply {
@@ -238,6 +242,9 @@ impl Core {
                     None => return Outcome::NotLeader(self.not_leader(None)),
                 },
             };
+            if registration.has_forgotten && !members::expel(self, registration.node).await {
+                return Outcome::NotLeader(self.not_leader(None));
+            }
             let txn = Txn::new().replace(&registration.nodes);
             match self.propose(transaction(txn)).await {
                 Proposed::Committed(version) => {
@@ -350,6 +357,6 @@ impl Core {
 
     /// Timeout for transferring leadership.
     pub(crate) fn handover_timeout(&self) -> Duration {
-        self.options.election_timeout_max * 3
+        self.options.election_timeout_max * 2
     }
 }

@@ -108,12 +108,15 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
         let leads = core.is_leader();
         let mut waits_for_learners = false;
         if leads {
+            let lock = core.membership_lock.lock().await;
             let members = members(&raft);
             waits_for_learners = members.learners.len() > members.caught_up.len();
             let nodes = core.nodes();
             if let Some(change) = next_change(&nodes, &members, core.options.voters_max) {
                 tracing::info!(?change, "changing the membership of the metadata servers");
-                if make(&raft, change, core.options.request_timeout).await {
+                let is_made = make(&raft, change, core.options.request_timeout).await;
+                drop(lock);
+                if is_made {
                     continue;
                 }
                 tokio::select! {
@@ -129,6 +132,22 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
             ended = data.changed(), if waits_for_learners => if ended.is_err() { return },
         }
     }
+}
+
+/// Removes a server from raft, so that it returns as a new learner. Returns false if that has to be repeated.
+pub(super) async fn expel(core: &Core, node: NodeId) -> bool {
+    let Some(raft) = core.raft() else {
+        return false;
+    };
+    let _lock = core.membership_lock.lock().await;
+    let (node, members) = (u64::from(node.0), members(&raft));
+    let [voters] = members.voter_sets.as_slice() else {
+        return false;
+    };
+    let others = Change::SetVoters(voters - &BTreeSet::from([node]));
+    let timeout = core.options.request_timeout;
+    (!voters.contains(&node) || make(&raft, others, timeout).await)
+        && make(&raft, Change::RemoveLearner(node), timeout).await
 }
 
 /// The membership known to the leader.

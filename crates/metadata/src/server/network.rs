@@ -79,6 +79,12 @@ impl PeerClient {
         Fut: Future<Output = Result<tonic::Response<R>, Status>>,
     {
         let address = self.address()?;
+        let core = self.network.core.upgrade();
+        if !core.is_some_and(|core| core.admits(self.target.0.into())) {
+            return Err(unreachable_peer(
+                "the marks of the directories were not compared",
+            ));
+        }
         let answer = abide_clock::timeout(timeout, async {
             let client = self
                 .network

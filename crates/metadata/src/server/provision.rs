@@ -23,7 +23,26 @@ use crate::txn::Txn;
 const FIRST: NodeId = NodeId(1);
 
 impl Core {
-    /// Creates a cluster with this server as its first member.
+    /// Like [`Self::provision`], after all configured addresses have said that they have no cluster. Nodes with data may
+    /// still be starting.
+    pub(crate) async fn provision_if_all_are_empty(
+        self: &Arc<Self>,
+        settings: ProvisionSettings,
+        documents: Vec<pb::FirstDocument>,
+    ) -> Result<u64, ProvisionError> {
+        if self.node().is_none() {
+            match self.cluster_at_addresses().await {
+                Ok(None) => {}
+                Ok(Some(fingerprint)) => {
+                    return Err(ProvisionError::AlreadyProvisioned { fingerprint });
+                }
+                Err(silent) => return Err(ProvisionError::Waiting(silent)),
+            }
+        }
+        self.provision(settings, documents).await
+    }
+
+    /// Creates a cluster with this server as its first member, unless one answers at the configured addresses.
     pub(crate) async fn provision(
         self: &Arc<Self>,
         settings: ProvisionSettings,
@@ -36,7 +55,7 @@ impl Core {
         if identity.node != 0 {
             return Err(already(identity.fingerprint));
         }
-        if let Some(fingerprint) = self.cluster_at_addresses().await {
+        if let Ok(Some(fingerprint)) = self.cluster_at_addresses().await {
             return Err(already(fingerprint));
         }
         let fingerprint = abide_clock::random::bits().max(1);
@@ -60,17 +79,18 @@ impl Core {
         Ok(fingerprint)
     }
 
-    /// The fingerprint of the cluster at the configured addresses, if there is one.
-    pub(crate) async fn cluster_at_addresses(&self) -> Option<u64> {
-        let asked = others(self).into_iter().map(|address| async move {
-            let reply = identify(self, &address, None).await.ok()?;
-            (reply.fingerprint != 0).then_some(reply.fingerprint)
-        });
-        futures::future::join_all(asked)
-            .await
-            .into_iter()
-            .flatten()
-            .next()
+    /// The fingerprint of the cluster at the configured addresses. Without one, the errors of those that do not answer.
+    async fn cluster_at_addresses(&self) -> Result<Option<u64>, String> {
+        let asked = others(self).into_iter();
+        let asked = asked.map(|address| async move { identify(self, &address, None).await });
+        let replies = futures::future::join_all(asked).await;
+        let mut fingerprints = replies.iter().flatten().map(|reply| reply.fingerprint);
+        let found = fingerprints.find(|fingerprint| *fingerprint != 0);
+        let silent: Vec<String> = replies.into_iter().filter_map(Result::err).collect();
+        match found.is_some() || silent.is_empty() {
+            true => Ok(found),
+            false => Err(silent.join("; ")),
+        }
     }
 
     /// Completes a provisioning that this directory has started.

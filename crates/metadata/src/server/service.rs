@@ -8,6 +8,7 @@ use abide_rpc::proto::metadata as pb;
 use abide_types::{Generation, NodeId, ReplicationSpec};
 use bytes::{Bytes, BytesMut};
 use futures::Stream;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
@@ -24,9 +25,9 @@ use super::codec::{
 use super::core::{Core, Raft};
 use super::status::status_to;
 use super::storage::check_image;
-use super::types::{RaftTypes, Snapshot, SnapshotMeta};
+use super::types::{RaftTypes, Snapshot, SnapshotMeta, Vote};
 use crate::documents::keys;
-use crate::errors::ProvisionError;
+use crate::errors::{ProvisionError, ServerFailure};
 use crate::options::ProvisionSettings;
 use crate::transport::{Fingerprint, check_fingerprint, check_target};
 use crate::view::Change;
@@ -78,6 +79,48 @@ impl Service {
             .raft()
             .ok_or_else(|| Status::unavailable("raft is not running on this server"))
     }
+
+    /// Rejects a message of raft while this directory may be outdated.
+    fn check_sender(&self, vote: &Vote) -> Result<(), Status> {
+        match self.core.admits(vote.leader_id.node_id) {
+            true => Ok(()),
+            false => Err(Status::cancelled(
+                "the marks of the directories were not compared",
+            )),
+        }
+    }
+
+    /// Rejects a request of a client if this directory is outdated.
+    fn check_directory(&self) -> Result<(), Status> {
+        match self.core.progress.borrow().outdated_by() {
+            None => Ok(()),
+            Some(_) => Err(Status::unavailable(
+                "the directory of this server is outdated",
+            )),
+        }
+    }
+
+    /// Fails the server if a leader has written other entries where this server has applied some. A majority has forgotten
+    /// these then.
+    fn check_history(
+        &self,
+        raft: &Raft,
+        append: &AppendEntriesRequest<RaftTypes>,
+    ) -> Result<(), Status> {
+        let Some(applied) = self.core.shared.read(|state| state.applied) else {
+            return Ok(());
+        };
+        let entries = append.entries.iter().map(|entry| entry.log_id);
+        let mut positions = append.prev_log_id.into_iter().chain(entries);
+        if positions.any(|it| it.index <= applied.index && applied.leader_id < it.leader_id)
+            && raft.server_metrics().borrow_watched().vote.leader_id <= append.vote.leader_id
+        {
+            let node = NodeId(u32::try_from(append.vote.leader_id.node_id).unwrap_or(0));
+            self.core.fail(ServerFailure::Diverged { node });
+            return Err(Status::data_loss("the logs have diverged"));
+        }
+        Ok(())
+    }
 }
 
 fn vote_request_from(request: &pb::VoteRequest) -> Result<VoteRequest<RaftTypes>, Malformed> {
@@ -118,6 +161,8 @@ impl pb::raft_server::Raft for Service {
                 .map_err(malformed)?,
             leader_commit: optional_log_id_from(request.committed.as_ref()).map_err(malformed)?,
         };
+        self.check_sender(&message.vote)?;
+        self.check_history(&raft, &message)?;
         let outcome = match raft.append_entries(message).await.map_err(stopped)? {
             AppendEntriesResponse::Success => Outcome::Done(Done {}),
             AppendEntriesResponse::PartialSuccess(up_to) => Outcome::Partial(Partial {
@@ -140,6 +185,7 @@ impl pb::raft_server::Raft for Service {
     ) -> Result<Response<pb::VoteReply>, Status> {
         let raft = self.raft(&request)?;
         let message = vote_request_from(request.get_ref()).map_err(malformed)?;
+        self.check_sender(&message.vote)?;
         let reply = raft.vote(message).await.map_err(stopped)?;
         Ok(Response::new(vote_reply_to(&reply)))
     }
@@ -150,6 +196,7 @@ impl pb::raft_server::Raft for Service {
     ) -> Result<Response<pb::VoteReply>, Status> {
         let raft = self.raft(&request)?;
         let message = vote_request_from(request.get_ref()).map_err(malformed)?;
+        self.check_sender(&message.vote)?;
         let reply = raft.pre_vote(message).await.map_err(stopped)?;
         Ok(Response::new(vote_reply_to(&reply)))
     }
@@ -195,6 +242,7 @@ impl pb::raft_server::Raft for Service {
             snapshot: image,
         };
         let vote = vote_from(header.vote.as_ref()).map_err(malformed)?;
+        self.check_sender(&vote)?;
         let reply = raft
             .install_full_snapshot(vote, snapshot)
             .await
@@ -249,6 +297,7 @@ impl pb::metadata_server::Metadata for Service {
     ) -> Result<Response<pb::IdentifyReply>, Status> {
         self.check(&request, Fingerprint::Optional)?;
         let core = &self.core;
+        let mut marks = None;
         if let Some(from) = &request.get_ref().from {
             // The caller's address affects where raft sends messages, so only members may set it.
             self.check(&request, Fingerprint::Required)?;
@@ -257,6 +306,11 @@ impl pb::metadata_server::Metadata for Service {
                 Generation(from.generation),
                 &from.address,
             );
+            // A configured address can be another name of the caller.
+            if core.node() != Some(NodeId(from.node)) {
+                let theirs = request.get_ref().marks.clone().unwrap_or_default();
+                marks = Some(core.marks(core.compare_marks(from.node, &theirs)));
+            }
         }
         let identity = core.identity();
         Ok(Response::new(pb::IdentifyReply {
@@ -276,6 +330,7 @@ impl pb::metadata_server::Metadata for Service {
             leader: core.leader.borrow().map_or(0, |node| node.0),
             former: identity.former,
             member_removed: core.is_removed(NodeId(request.get_ref().member)),
+            marks,
         }))
     }
 
@@ -293,14 +348,16 @@ impl pb::metadata_server::Metadata for Service {
             Ok(settings) => {
                 // In a separate task, so that a cancelled request does not interrupt it.
                 let core = Arc::clone(&self.core);
-                let provisioned =
-                    tokio::spawn(async move { core.provision(settings, documents).await });
+                let provisioned = tokio::spawn(async move {
+                    core.provision_if_all_are_empty(settings, documents).await
+                });
                 match provisioned.await.map_err(stopped)? {
                     Ok(fingerprint) => Outcome::Provisioned(fingerprint),
                     Err(ProvisionError::AlreadyProvisioned { fingerprint }) => {
                         Outcome::AlreadyProvisioned(fingerprint)
                     }
                     Err(ProvisionError::Invalid(detail)) => Outcome::Invalid(detail),
+                    Err(ProvisionError::Waiting(detail)) => Outcome::Waiting(detail),
                     Err(error) => return Err(Status::unavailable(error.to_string())),
                 }
             }
@@ -315,6 +372,7 @@ impl pb::metadata_server::Metadata for Service {
         request: Request<pb::JoinRequest>,
     ) -> Result<Response<pb::JoinReply>, Status> {
         self.check(&request, Fingerprint::Optional)?;
+        self.check_directory()?;
         Ok(Response::new(self.core.register(request.get_ref()).await))
     }
 
@@ -323,7 +381,8 @@ impl pb::metadata_server::Metadata for Service {
         request: Request<pb::ReadRequest>,
     ) -> Result<Response<pb::ReadReply>, Status> {
         self.check(&request, Fingerprint::Required)?;
-        Ok(Response::new(self.core.read(&request.get_ref().key).await))
+        self.check_directory()?;
+        Ok(Response::new(self.core.read(request.get_ref()).await))
     }
 
     async fn commit(
@@ -331,6 +390,7 @@ impl pb::metadata_server::Metadata for Service {
         request: Request<pb::CommitRequest>,
     ) -> Result<Response<pb::CommitReply>, Status> {
         self.check(&request, Fingerprint::Required)?;
+        self.check_directory()?;
         let transaction = request
             .into_inner()
             .transaction
@@ -345,6 +405,7 @@ impl pb::metadata_server::Metadata for Service {
         request: Request<pb::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         self.raft(&request)?;
+        self.check_directory()?;
         let (queue, changes) = mpsc::channel(WATCH_QUEUE);
         let core = Arc::clone(&self.core);
         let from = request.get_ref().from_version;

@@ -16,7 +16,7 @@ use super::core::{Core, Raft};
 use super::network::Network;
 use super::storage::{Database, LogStore, StateMachine};
 use super::types::to_node;
-use super::{announce, members, recovery};
+use super::{announce, marks, members, pace, recovery};
 use crate::documents::{Document as _, Nodes};
 use crate::errors::{ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription};
@@ -66,6 +66,7 @@ impl Core {
         if superseded.await? {
             return Box::pin(Self::open(directory, description, options)).await;
         }
+        let progress = marks::load(&database, identity.directory).map_err(unreadable)?;
         let core = Arc::new(Self::new(
             description,
             options,
@@ -73,6 +74,7 @@ impl Core {
             state,
             addresses,
             identity,
+            progress,
         ));
         if core.node().is_some() {
             core.start_raft().await?;
@@ -123,24 +125,29 @@ impl Core {
         .map_err(|error| failed(error.to_string()))?;
         elect_only_voter(&raft).await.map_err(failed)?;
         self.raft_started(raft.clone());
-        self.spawn(guard(
-            "metadata leader",
-            follow_leader(Arc::clone(self), raft.clone()),
-        ));
-        self.spawn(guard(
-            "metadata addresses",
-            follow_addresses(Arc::clone(self)),
-        ));
-        self.spawn(guard(
-            "metadata members",
-            members::manage(Arc::clone(self), raft),
-        ));
-        self.spawn(guard(
-            "metadata announcements",
-            announce::run(Arc::clone(self)),
-        ));
+        self.start_tasks(raft);
         tracing::info!(%node, "metadata server started");
         Ok(())
+    }
+
+    fn start_tasks(self: &Arc<Self>, raft: Raft) {
+        let core = || Arc::clone(self);
+        self.spawn(guard(
+            "metadata leader",
+            follow_leader(core(), raft.clone()),
+        ));
+        self.spawn(guard("metadata addresses", follow_addresses(core())));
+        self.spawn(guard(
+            "metadata heartbeats",
+            pace::send_heartbeats(core(), raft.clone()),
+        ));
+        self.spawn(guard(
+            "first metadata election",
+            pace::elect_first(core(), raft.clone()),
+        ));
+        self.spawn(guard("metadata members", members::manage(core(), raft)));
+        self.spawn(guard("metadata announcements", announce::run(core())));
+        self.spawn(guard("metadata marks", marks::count(core())));
     }
 }
 
@@ -195,7 +202,7 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: cluster_name.to_owned(),
-        heartbeat_interval: millis(options.heartbeat_interval),
+        heartbeat_interval: millis(pace::reply_timeout(options)),
         // An append that was acknowledged recently replaces a heartbeat.
         heartbeat_min_interval: Some(millis(options.heartbeat_interval) / 2),
         election_timeout_min: millis(options.election_timeout_min),
@@ -210,6 +217,10 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
         // It must not write others in their place, so each start of a leader needs a new term.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
+        // A leader without a majority pauses its heartbeats. The followers that it reaches would otherwise refuse to vote.
+        quorum_loss_probe_interval: Some(millis(options.election_timeout_max).saturating_mul(2)),
+        // A copy of a directory that is too recent to be recognized catches up.
+        allow_log_reversion: Some(true),
         backoff: format!(
             "{}ms ...{}ms",
             millis(options.retry_pause_min).max(1),

@@ -49,6 +49,17 @@ pub struct ServerStatus {
     pub changing: bool,
 }
 
+/// What a server has found wrong with its own data and with its configured addresses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Conflicts {
+    /// A node that knows a later state of its directory. It waits until the others can continue without it.
+    pub outdated_by: Option<NodeId>,
+    /// The nodes that know a state which it has forgotten before it served again.
+    pub diverged_from: Vec<NodeId>,
+    /// The configured addresses at which another cluster answers.
+    pub foreign_addresses: Vec<String>,
+}
+
 /// Encodes the status of a server.
 pub(super) fn status_to(status: &ServerStatus) -> pb::StatusReply {
     use pb::status_reply::State;

@@ -17,7 +17,9 @@ use crate::status::cluster;
 use crate::status::problems::report::Severity;
 
 /// How often the cluster is checked.
-const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// A cluster that is starting has problems that solve themselves.
+const FIRST_CHECK_AFTER: Duration = Duration::from_secs(10);
 
 /// Logs and records each problem when it appears and when it is resolved.
 pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
@@ -26,8 +28,7 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
     };
     let has_history = state.config.roles.contains(&Role::Admin);
     count(&[]);
-    // A cluster that is starting has problems that solve themselves.
-    let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
+    let mut checks = interval_at(Instant::now() + FIRST_CHECK_AFTER, CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut logged: Vec<Problem> = Vec::new();
     let mut recorded: Vec<Problem> = Vec::new();

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use abide_audit::Entry;
 use abide_controller::ReplicaReport;
 use abide_rpc::proto::cluster::{
-    Answer, AuditEntries, AuditEntry, Behind, Call, DescribeNode, Failed, Heard, Leaving, Notice,
+    Answer, AuditEntries, AuditEntry, Behind, Call, DescribeNode, Failed, Leaving, Notice,
     ReadAudit, answer, call, notice,
 };
 use abide_rpc::{Handler, Reply};
@@ -71,10 +71,7 @@ impl Handler for PeerService {
                 member.controller.leaving(node);
                 state.failures.record(from, reason);
             }
-            Some(notice::Body::Heard(Heard { nodes })) => {
-                let nodes = nodes.into_iter().map(NodeId).collect();
-                member.controller.heard(node, nodes);
-            }
+            Some(notice::Body::Heard(report)) => member.controller.heard(node, report),
             // A notice of a later version.
             None => {}
         }

@@ -23,7 +23,7 @@ use super::snapshots::SnapshotsService;
 use crate::error::FatalSender;
 use crate::listen::{metrics_port, node_port};
 use crate::state::NodeState;
-use crate::status::health::{self, Health};
+use crate::status::health;
 
 /// Everything that the node port serves except connections of other nodes.
 pub(crate) fn router(
@@ -76,7 +76,7 @@ fn grpc(
 fn http(state: &Arc<NodeState>, metrics: &MetricsText) -> Router {
     let health = {
         let state = Arc::clone(state);
-        move || async move { axum::Json(Health::of(&state)) }
+        move || async move { health::report(&state) }
     };
     let ready = {
         let state = Arc::clone(state);

@@ -11,7 +11,7 @@ use abide_types::{Role, error_chain};
 use crate::error::{FatalSender, NodeError};
 use crate::options;
 use crate::state::NodeState;
-use crate::storage::{data_dir, partition_stores};
+use crate::storage::{data_dir, outdated, partition_stores};
 
 /// The open databases. Each is `None` without its role.
 pub(super) struct Databases {
@@ -27,8 +27,9 @@ pub(super) async fn open(
     state: &Arc<NodeState>,
     fatal: &FatalSender,
 ) -> Result<Databases, NodeError> {
+    let former = outdated::move_aside(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
     let (metadata_server, log_server, partition_stores) = tokio::try_join!(
-        open_metadata_server(state, fatal),
+        open_metadata_server(state, fatal, former),
         open_log_server(state, fatal),
         open_partition_stores(state)
     )?;
@@ -44,6 +45,7 @@ pub(super) async fn open(
 async fn open_metadata_server(
     state: &NodeState,
     fatal: &FatalSender,
+    former_directory: Option<u64>,
 ) -> Result<Option<MetadataServer>, NodeError> {
     if !has_role(state, Role::MetadataServer) {
         return Ok(None);
@@ -51,6 +53,7 @@ async fn open_metadata_server(
     let path = state.config.node_dir().join("metadata");
     let description = options::description(&state.config, &state.ports);
     let mut options = options::metadata(&state.config, state.tls.clone());
+    options.former_directory = former_directory;
     if !path.exists() && data_dir::is_claimed(&state.config.node_dir()) {
         // A new cluster would have other records at the same positions as the logs on this disk.
         tracing::warn!(directory = %path.display(), "the metadata of this node is missing; waiting for its cluster");
@@ -116,6 +119,11 @@ async fn watch_metadata_server(server: MetadataServer, fatal: FatalSender, direc
     match failure {
         ServerFailure::Raft(reason) => fatal.storage_failed(&directory, reason),
         ServerFailure::Superseded(reason) => fatal.send(NodeError::RestartRequired(reason)),
+        ServerFailure::Outdated { directory: id, .. } => {
+            let marked = outdated::mark(directory.parent().unwrap_or(&directory), id);
+            fatal.send(marked.map_or_else(NodeError::MoveAside, |()| NodeError::Outdated(failure)));
+        }
+        ServerFailure::Diverged { .. } => fatal.send(NodeError::Diverged(failure)),
         ServerFailure::Removed { node } => fatal.send(NodeError::Removed { node }),
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use crate::error::{FatalSender, NodeError};
 use crate::options;
 use crate::state::NodeState;
-use crate::storage::data_dir;
+use crate::storage::{data_dir, outdated};
 
 /// A join that takes longer than this is logged with its reason.
 const LOG_WAIT_AFTER: Duration = Duration::from_secs(2);
@@ -53,6 +53,7 @@ pub(super) async fn join(state: &NodeState) -> Result<(Metadata, Joined), NodeEr
 
 /// Checks that the data in this node's directory belongs to the cluster that it has joined.
 pub(super) async fn claim_data(state: &NodeState, metadata: &Metadata) -> Result<(), NodeError> {
+    outdated::finish(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
     let mut views = metadata.watch();
     let view = views.wait_for(|view| view.cluster.is_some()).await;
     // An error means that the node stops.

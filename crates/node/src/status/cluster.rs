@@ -5,7 +5,7 @@
 use abide_metadata::{NodeEntry, NodeState as MembershipState, Replication, View};
 use abide_rpc::CallError;
 use abide_rpc::proto::cluster::{
-    ClusterStatus, NodeEntry as NodeReport, NodeStatus, PartitionEntry,
+    BrokenLink, ClusterStatus, NodeEntry as NodeReport, NodeStatus, PartitionEntry,
 };
 use abide_types::{NodeId, Role};
 
@@ -59,6 +59,12 @@ pub(crate) fn describe(
         regions: document.replication.regions.into(),
         problems: Vec::new(),
         judged: false,
+        broken_links: (member.controller.connectivity().broken.iter())
+            .map(|(one, other)| BrokenLink {
+                one: one.0,
+                other: other.0,
+            })
+            .collect(),
     }
 }
 

@@ -102,6 +102,16 @@ impl Health {
     }
 }
 
+/// The report, with 503 if the node is cut off from the others. A node that starts or stops answers 200.
+pub(crate) fn report(state: &NodeState) -> Response {
+    let member = state.member.get().filter(|_| state.phase() == Phase::Alive);
+    let status = match member.and_then(|member| member.controller.connectivity().isolation) {
+        Some(_) => StatusCode::SERVICE_UNAVAILABLE,
+        None => StatusCode::OK,
+    };
+    (status, Json(Health::of(state))).into_response()
+}
+
 /// Liveness: a process that answers needs no restart.
 pub(crate) async fn live() -> Json<serde_json::Value> {
     Json(json!({ "live": true }))

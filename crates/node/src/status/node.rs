@@ -1,8 +1,10 @@
 //! The status of this node, as `cluster.proto` describes it.
 
-use abide_metadata::{ServerState, ServerStatus};
+use abide_clock::agreement::{self, ClockFault};
+use abide_metadata::{MetadataServer, ServerState};
+use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{
-    DiskStatus, LogStatus, MetadataServerStatus, NodeStatus, PanicStatus,
+    ClockStatus, DiskStatus, LogStatus, MetadataServerStatus, NodeStatus, PanicStatus,
 };
 use abide_types::{NodeId, PartitionId};
 
@@ -19,7 +21,7 @@ pub(crate) fn describe(state: &NodeState) -> NodeStatus {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         uptime_ms: u64::try_from(state.started.elapsed().as_millis()).unwrap_or(u64::MAX),
         state: state.phase().name().to_owned(),
-        metadata_server: (state.server.get()).map(|server| metadata_server(&server.status())),
+        metadata_server: (state.server.get()).map(metadata_server),
         metadata_version: member.map_or(0, |member| member.metadata.view().version),
         replicas: member.map(replicas::statuses).unwrap_or_default(),
         logs: member.map(logs).unwrap_or_default(),
@@ -28,6 +30,29 @@ pub(crate) fn describe(state: &NodeState) -> NodeStatus {
         unready: Some(ready::unready_reason(state).unwrap_or_default()),
         panics: Some(panics()),
         open_addresses: exposure::open_addresses(&state.config, &state.ports),
+        clock: agreement::fault().map(clock),
+        outages: Vec::new(),
+        files: None,
+    }
+}
+
+fn clock(fault: ClockFault) -> ClockStatus {
+    let (fault, offset_ms, postponed) = match fault {
+        ClockFault::Wrong { offset_ms } => (Fault::Wrong, offset_ms, None),
+        ClockFault::Disputed { offset_ms } => (Fault::Disputed, offset_ms, None),
+        ClockFault::Jumped {
+            offset_ms,
+            was_stopped,
+            left,
+        } => match was_stopped {
+            true => (Fault::JumpedWhileStopped, offset_ms, Some(left)),
+            false => (Fault::Jumped, offset_ms, Some(left)),
+        },
+    };
+    ClockStatus {
+        fault: fault.into(),
+        offset_ms,
+        postponed_ms: postponed.map_or(0, replicas::millis),
     }
 }
 
@@ -53,7 +78,8 @@ fn disk(state: &NodeState, member: &Member) -> Option<DiskStatus> {
     })
 }
 
-fn metadata_server(status: &ServerStatus) -> MetadataServerStatus {
+fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
+    let (status, conflicts) = (server.status(), server.conflicts());
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     MetadataServerStatus {
         state: metadata_server_state(status.state).to_owned(),
@@ -64,6 +90,8 @@ fn metadata_server(status: &ServerStatus) -> MetadataServerStatus {
         snapshot: status.snapshot,
         voters: ids(&status.voters),
         learners: ids(&status.learners),
+        diverged_from: ids(&conflicts.diverged_from),
+        foreign_addresses: conflicts.foreign_addresses,
     }
 }
 

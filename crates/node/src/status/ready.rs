@@ -31,6 +31,9 @@ pub(crate) fn unready_reason(state: &NodeState) -> Option<String> {
             | ServerState::Leader => {}
         }
     }
+    if let Some(reason) = member.controller.connectivity().isolation {
+        return Some(reason);
+    }
     match state.config.roles.contains(&Role::Worker) {
         true => pending_takeovers(member),
         false => None,

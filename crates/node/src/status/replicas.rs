@@ -62,6 +62,7 @@ fn replica(
         tail: tail.0,
         problem: status.stopped.unwrap_or_default(),
         rule_book_version: status.rule_book_version,
+        uncommitted_ms: 0,
         log_copies: match status.role {
             PartitionRole::Leader => log_copies(&status.log_copies),
             _ => Vec::new(),
@@ -80,7 +81,7 @@ fn log_copies(copies: &LogCopies) -> Vec<LogCopy> {
     copies.collect()
 }
 
-fn millis(time: Duration) -> u64 {
+pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -35,6 +35,8 @@ pub(super) async fn lead(
 ) -> Result<(), PartitionError> {
     let (context, partition, epoch) =
         (replica.context.clone(), replica.partition, assignment.epoch);
+    // A leader with a wrong clock would fire timers at once.
+    abide_clock::agreement::compared().await;
     let applied = replica.store.applied();
     context.statuses.report(partition, |status| {
         status.role = PartitionRole::TakingOver;

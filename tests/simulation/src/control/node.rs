@@ -295,7 +295,7 @@ pub(crate) fn pass_notice(controller: &Controller, from: NodeId, notice: Bytes) 
             controller.replicas(node, report);
         }
         Some(notice::Body::Heard(heard)) => {
-            controller.heard(node, heard.nodes.into_iter().map(NodeId).collect());
+            controller.heard(node, heard);
         }
         None => {}
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::agreement::Reading;
 use abide_clock::{Instant, now, sleep, timeout};
 use abide_controller::Peers;
 use abide_rpc::PeerState;
@@ -181,6 +182,18 @@ impl Peers for Connections {
 
     fn last_heard(&self, node: NodeId) -> Option<Instant> {
         self.heard.lock().get(&node).copied()
+    }
+
+    fn is_accepted(&self, _: NodeId) -> bool {
+        true
+    }
+
+    fn clock(&self, _: NodeId) -> Option<Reading> {
+        None
+    }
+
+    fn longest_round_trip(&self) -> Duration {
+        Duration::ZERO
     }
 
     fn notify(&self, node: NodeId, notice: Bytes) {

@@ -21,6 +21,8 @@ pub(crate) enum Key<'a> {
     /// 8, then the version (8 bytes, big-endian). Value: the 16-byte ID of the transaction with
     /// that version.
     Recent(u64),
+    /// 9. Value: `ProgressRecord`.
+    Progress,
     /// 16, then the index (8 bytes, big-endian). Value: `Entry`.
     Entry(u64),
     /// 17, then the document's key. Value: version (8 bytes, big-endian), then the document.
@@ -54,6 +56,7 @@ impl Key<'_> {
             Self::Purged => vec![5],
             Self::Applied => vec![6],
             Self::Snapshot => vec![7],
+            Self::Progress => vec![9],
             Self::Recent(version) => numbered(Self::RECENT, *version),
             Self::Entry(index) => numbered(Self::ENTRY, *index),
             Self::Document(key) => {
@@ -76,7 +79,8 @@ mod tests {
 
     #[test]
     fn the_encoding_of_keys_is_stable() {
-        let golden: [(Key<'_>, &[u8]); 10] = [
+        let golden: [(Key<'_>, &[u8]); 11] = [
+            (Key::Progress, &[9]),
             (Key::Format, &[1]),
             (Key::Identity, &[2]),
             (Key::Vote, &[3]),

@@ -3,15 +3,20 @@
 use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 
 use super::report::Report;
-use super::{disks, exposure, log_copies, metadata, nodes, partitions, replicas, snapshots};
+use super::{
+    disks, exposure, log_copies, metadata, nodes, partitions, replicas, snapshots, surroundings,
+};
 
 /// All problems, the most severe first.
 pub(crate) fn all(cluster: &ClusterStatus) -> Vec<Problem> {
     let mut report = Report::default();
     metadata::check(cluster, &mut report);
+    metadata::check_conflicts(cluster, &mut report);
     partitions::check(cluster, &mut report);
+    log_copies::check_commits(cluster, &mut report);
     replicas::check(cluster, &mut report);
     log_copies::check(cluster, &mut report);
+    surroundings::check(cluster, &mut report);
     nodes::check(cluster, &mut report);
     disks::check(cluster, &mut report);
     snapshots::check(cluster, &mut report);

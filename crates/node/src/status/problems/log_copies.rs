@@ -3,12 +3,12 @@
 //! The replicas of a partition can apply the log from any copy. They can therefore be up to date although a copy lacks
 //! records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use abide_rpc::proto::cluster::ClusterStatus;
 
 use super::report::{
-    Report, Severity, duration, is_reachable, list_partitions, node_name, node_subject,
+    Report, Severity, duration, is_reachable, list_partitions, name_of, node_name, node_subject,
 };
 
 /// How long a copy may lack a committed record. A node needs some time to catch up after a restart.
@@ -47,4 +47,30 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             "check the disk and the log of the node, and its connections to the leaders; until it has caught up, these partitions have less redundancy",
         );
     }
+}
+
+/// Reports leaders that reach a quorum and cannot commit all the same.
+pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
+    let statuses = cluster.nodes.iter().filter(|node| is_reachable(node));
+    let replicas = statuses.flat_map(|node| node.status.iter().flat_map(|it| &it.replicas));
+    let stalled = replicas.filter(|it| it.state == "active" && BEHIND_MS_MAX < it.uncommitted_ms);
+    let (mut partitions, mut slow) = (BTreeSet::new(), BTreeSet::new());
+    for leader in stalled {
+        partitions.insert(leader.partition);
+        let lacking = leader
+            .log_copies
+            .iter()
+            .filter(|copy| copy.end < leader.tail);
+        slow.extend(lacking.map(|copy| name_of(cluster, copy.node)));
+    }
+    let slow = Vec::from_iter(slow).join(", ");
+    report.add_partitions(
+        Severity::Critical,
+        "partitions-not-committing",
+        &Vec::from_iter(partitions),
+        |partitions| {
+            format!("the log servers of {slow} do not store records, requests wait: {partitions}")
+        },
+        "check the disks of these nodes, and their connections to the leaders",
+    );
 }

@@ -1,8 +1,8 @@
-//! Checks the quorum and the leader of the metadata servers.
+//! Checks the quorum and the leader of the metadata servers, and that they have one history.
 
 use abide_rpc::proto::cluster::{ClusterStatus, MetadataServerStatus};
 
-use super::report::{Report, Severity, is_reachable, node_subject};
+use super::report::{Report, Severity, is_reachable, name_of, node_name, node_subject};
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     let servers = cluster.nodes.iter().filter_map(|node| {
@@ -50,6 +50,42 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
                 "{reachable} of {total} voting metadata servers are reachable: after one more failure, metadata cannot change and leaders cannot fail over"
             ),
             format!("start {names} again, or remove it so that another node gets its vote"),
+        );
+    }
+}
+
+pub(super) fn check_conflicts(cluster: &ClusterStatus, report: &mut Report) {
+    let mut foreign = std::collections::BTreeSet::new();
+    for node in &cluster.nodes {
+        let status = node.status.as_ref();
+        let Some(server) = status.and_then(|status| status.metadata_server.as_ref()) else {
+            continue;
+        };
+        foreign.extend(server.foreign_addresses.iter().cloned());
+        let is_member = |id: &&u32| cluster.nodes.iter().any(|node| node.node == **id);
+        for witness in server.diverged_from.iter().filter(is_member) {
+            report.add(
+                Severity::Critical,
+                "data-diverged",
+                vec![node_subject(node.node), node_subject(*witness)],
+                format!(
+                    "{} has continued from an older copy of its data; {} has stopped, and may have acknowledged calls that the cluster has lost",
+                    node_name(node),
+                    name_of(cluster, *witness)
+                ),
+                "decide which data to keep; see \"A disk went back in time\" in docs/recovery.md",
+            );
+        }
+    }
+    if !foreign.is_empty() {
+        let addresses: Vec<String> = foreign.into_iter().collect();
+        let message = format!("another cluster answers at {}", addresses.join(", "));
+        report.add(
+            Severity::Critical,
+            "two-clusters",
+            addresses,
+            message,
+            "stop the cluster that was created by mistake and move its data away, or correct `metadata-client.addresses`",
         );
     }
 }

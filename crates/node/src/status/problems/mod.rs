@@ -13,6 +13,7 @@ pub(crate) mod partitions;
 mod replicas;
 pub(crate) mod report;
 mod snapshots;
+mod surroundings;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]

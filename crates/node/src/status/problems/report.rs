@@ -79,6 +79,12 @@ pub(super) fn node_name(node: &NodeEntry) -> String {
     format!("N{} ({})", node.node, node.name)
 }
 
+/// The same for an ID.
+pub(super) fn name_of(cluster: &ClusterStatus, id: u32) -> String {
+    let node = cluster.nodes.iter().find(|node| node.node == id);
+    node.map_or_else(|| node_subject(id), node_name)
+}
+
 /// `N1`.
 pub(super) fn node_subject(node: u32) -> String {
     format!("N{node}")
@@ -110,7 +116,8 @@ pub(super) fn duration(millis: u64) -> String {
     let (count, unit) = match seconds {
         0..120 => (seconds, "second"),
         120..7200 => (seconds / 60, "minute"),
-        _ => (seconds / 3600, "hour"),
+        7200..172_800 => (seconds / 3600, "hour"),
+        _ => (seconds / 86_400, "day"),
     };
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} {unit}{plural}")

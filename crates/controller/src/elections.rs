@@ -1,0 +1,99 @@
+//! Changes the leader of the metadata plane sooner than raft would, or where raft sees no reason.
+//!
+//! Raft's timeouts are long enough for round trips between continents. The failure detector knows earlier that a leader is
+//! dead, and also that other nodes cannot connect to it. Start at [`Elections::update`].
+
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_metadata::MetadataServer;
+use abide_types::NodeId;
+
+use crate::monitor::Monitor;
+
+/// The time for an election, apart from two round trips. After it, the next voter tries: its log may be longer.
+const ELECTION_TIME: Duration = Duration::from_millis(200);
+/// How long a leader that hands over plans nothing.
+const HAND_OVER_TIME: Duration = Duration::from_millis(500);
+/// The pause between two attempts to hand over.
+const HAND_OVER_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What this node has done about the leader.
+#[derive(Debug, Default)]
+pub(crate) struct Elections {
+    /// The leader that has failed, and when this node noticed it.
+    failed: Option<(NodeId, Instant)>,
+    /// The leader that this node has tried to replace. It tries again after that has answered.
+    deposed: Option<NodeId>,
+    handed_over_at: Option<Instant>,
+}
+
+impl Elections {
+    /// Returns when to call it again without an event.
+    pub(crate) fn update(
+        &mut self,
+        now: Instant,
+        server: &MetadataServer,
+        leader: Option<NodeId>,
+        monitor: &Monitor,
+    ) -> Option<Instant> {
+        let health = monitor.health();
+        let answers = |node: &NodeId| health.get(node).is_some_and(|health| health.answers());
+        self.deposed.take_if(|node| answers(node));
+        let failed = self.failed.take();
+        let leader = leader?;
+        if leader == monitor.own() {
+            self.hand_over(now, server, monitor);
+            return None;
+        }
+        let is_dead = health.get(&leader).is_some_and(|health| health.is_dead());
+        if !(is_dead || monitor.is_refused_by(leader)) || self.deposed == Some(leader) {
+            return None;
+        }
+        let voters = server.status().voters;
+        let answering: Vec<NodeId> = voters.iter().copied().filter(answers).collect();
+        // An election that cannot succeed would only depose the leader when this node returns.
+        if 2 * answering.len() <= voters.len() {
+            return None;
+        }
+        let since = failed.filter(|it| it.0 == leader).map_or(now, |it| it.1);
+        self.failed = Some((leader, since));
+        let earlier = answering.iter().position(|node| *node == monitor.own())?;
+        let election = ELECTION_TIME + monitor.longest_round_trip() * 2;
+        let turn = since + election * u32::try_from(earlier).ok()?;
+        if now < turn {
+            return Some(turn);
+        }
+        tracing::info!(%leader, "the metadata leader has failed; starting an election");
+        self.deposed = Some(leader);
+        let server = server.clone();
+        tokio::spawn(async move { server.trigger_election().await });
+        None
+    }
+
+    /// Until when this node waits for its successor.
+    pub(crate) fn hands_over_until(&self, now: Instant) -> Option<Instant> {
+        let until = self.handed_over_at? + HAND_OVER_TIME;
+        (now < until).then_some(until)
+    }
+
+    /// Makes a voter with fewer broken links the leader. Takeovers need a connection to it.
+    fn hand_over(&mut self, now: Instant, server: &MetadataServer, monitor: &Monitor) {
+        let own = monitor.broken_links_of(monitor.own());
+        if own == 0 || (self.handed_over_at).is_some_and(|at| now < at + HAND_OVER_INTERVAL) {
+            return;
+        }
+        let health = monitor.health();
+        let voters = server.status().voters.into_iter();
+        let voters = voters.filter(|node| health.get(node).is_some_and(|it| it.answers()));
+        let best = voters
+            .map(|node| (monitor.broken_links_of(node), node))
+            .min();
+        if let Some((_, successor)) = best.filter(|(broken, _)| *broken < own) {
+            tracing::info!(%successor, "another metadata server reaches more nodes; handing over");
+            self.handed_over_at = Some(now);
+            let server = server.clone();
+            tokio::spawn(async move { server.transfer_leadership(successor).await });
+        }
+    }
+}

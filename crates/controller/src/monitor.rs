@@ -1,0 +1,287 @@
+//! What each node knows about the others: their health, the links between them, and their clocks.
+//!
+//! All nodes report their connections to each other, so a new leader of the metadata plane can plan at once. Start at
+//! [`Monitor::update`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_clock::agreement::{self, ClockFault, Reading};
+use abide_metadata::{PartitionEntry, View};
+use abide_rpc::proto::cluster::{Heard, Notice, notice};
+use abide_types::{NodeId, NodeIncarnation};
+use bytes::Bytes;
+use prost::Message as _;
+use tokio::sync::watch;
+
+use crate::cluster::{Health, Unfit};
+use crate::links::{self, BrokenLinks, Candidates, Link, Links, link};
+use crate::liveness::{Contact, Detector, LivenessOptions};
+use crate::observed::{self, Reports};
+use crate::peers::Peers;
+
+/// A node gives its leaders up if its clock has been wrong for this time. If all clocks jump, each node first sees its own.
+const WRONG_CLOCK_AFTER: Duration = Duration::from_secs(2);
+/// The time that leaders have to move away from a broken link before the node at its other end is not ready.
+const UNREADY_AFTER: Duration = Duration::from_secs(1);
+/// Leaders return to a node when all links have worked for this time.
+const CALM_AFTER: Duration = Duration::from_secs(10);
+
+/// The health of all members.
+pub(crate) type Healths = Arc<BTreeMap<NodeId, Health>>;
+
+/// The state of the network, as one node knows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Connectivity {
+    /// The links that do not work although both nodes run.
+    pub broken: Vec<Link>,
+    /// Why clients should use another node.
+    pub isolation: Option<String>,
+}
+
+/// Watches the other nodes.
+pub(crate) struct Monitor {
+    peers: Arc<dyn Peers>,
+    failure_timeout: Duration,
+    detector: Detector,
+    links: Links,
+    contacts: BTreeMap<NodeId, Contact>,
+    broken: BrokenLinks,
+    last_broken: Option<Instant>,
+    wrong_clock_since: Option<Instant>,
+    wrong_clocks: BTreeSet<NodeId>,
+    /// The last report of this node, and when it was sent.
+    reported: Option<(Instant, Heard)>,
+    health: watch::Sender<Healths>,
+    connectivity: watch::Sender<Connectivity>,
+}
+
+impl Monitor {
+    pub(crate) fn new(peers: Arc<dyn Peers>, options: LivenessOptions) -> Self {
+        Self {
+            peers,
+            failure_timeout: options.failure_timeout,
+            detector: Detector::new(options, abide_clock::now()),
+            links: Links::default(),
+            contacts: BTreeMap::new(),
+            broken: BrokenLinks::new(),
+            last_broken: None,
+            wrong_clock_since: None,
+            wrong_clocks: BTreeSet::new(),
+            reported: None,
+            health: watch::Sender::default(),
+            connectivity: watch::Sender::default(),
+        }
+    }
+
+    pub(crate) fn subscribe(&self) -> (watch::Receiver<Healths>, watch::Receiver<Connectivity>) {
+        (self.health.subscribe(), self.connectivity.subscribe())
+    }
+
+    /// Looks at the connections and the reports. Returns when to look again without an event.
+    pub(crate) fn update(
+        &mut self,
+        now: Instant,
+        view: &View,
+        reports: &Reports,
+    ) -> Option<Instant> {
+        self.contacts = observed::contacts(&*self.peers, now, view, reports, self.failure_timeout);
+        let health_due = self.update_health(now);
+        self.compare_clocks(now);
+        let own = self.own_report(now);
+        // A report is repeated after one failure timeout.
+        let others = reports.heard_within(self.failure_timeout * 3 / 2, now);
+        let reports: Vec<(NodeId, &Heard)> = others.chain([(self.own(), &own)]).collect();
+        let wrong = reports.iter().filter(|(_, report)| report.has_wrong_clock);
+        self.wrong_clocks = wrong.map(|(node, _)| *node).collect();
+        let links_due = self.update_links(now, &reports);
+        let connectivity = Connectivity {
+            broken: self.broken.keys().copied().collect(),
+            isolation: self.isolation(now, view),
+        };
+        self.connectivity.send_replace(connectivity);
+        let report_due = self.send(now, own);
+        [health_due, links_due, report_due]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    pub(crate) fn own(&self) -> NodeId {
+        self.peers.own().node
+    }
+
+    pub(crate) fn health(&self) -> Healths {
+        Arc::clone(&self.health.borrow())
+    }
+
+    /// Whether the port of `node` refuses connections.
+    pub(crate) fn is_refused_by(&self, node: NodeId) -> bool {
+        (self.contacts.get(&node)).is_some_and(|contact| contact.refused && !contact.connected)
+    }
+
+    pub(crate) fn longest_round_trip(&self) -> Duration {
+        self.peers.longest_round_trip()
+    }
+
+    /// The number of broken links of `node`.
+    pub(crate) fn broken_links_of(&self, node: NodeId) -> usize {
+        links::unlinked(&self.broken, node).count()
+    }
+
+    /// Whether a link was broken so recently that it may break again.
+    pub(crate) fn had_broken_link(&self, now: Instant) -> bool {
+        self.last_broken.is_some_and(|at| now < at + CALM_AFTER)
+    }
+
+    /// The nodes that run, and should not lead.
+    pub(crate) fn unfit(&self, view: &View) -> BTreeMap<NodeId, Unfit> {
+        let mut led: BTreeMap<NodeId, usize> = self.living().map(|it| (it.node, 0)).collect();
+        let entries = view.partition_table.partitions.values();
+        for leader in entries.filter_map(|entry| entry.leader) {
+            led.entry(leader.node).and_modify(|count| *count += 1);
+        }
+        let nodes = Candidates {
+            own: self.own(),
+            led: &led,
+            members: self.contacts.len(),
+        };
+        let clocks = self.wrong_clocks.iter();
+        let clocks = clocks.map(|node| (*node, Unfit::WrongClock));
+        clocks.chain(links::unfit(&self.broken, &nodes)).collect()
+    }
+
+    fn update_health(&mut self, now: Instant) -> Option<Instant> {
+        let (health, due) = self.detector.assess(now, &self.contacts);
+        self.health.send_if_modified(|known| {
+            for (node, state) in &health {
+                if known.get(node).map(|known| known.name()) != Some(state.name()) {
+                    tracing::info!(%node, state = state.name(), "node health changed");
+                }
+            }
+            let news = **known != health;
+            if news {
+                *known = Arc::new(health);
+            }
+            news
+        });
+        due
+    }
+
+    fn compare_clocks(&mut self, now: Instant) {
+        // The metadata has not arrived yet.
+        if self.contacts.is_empty() {
+            return;
+        }
+        let readings = self.others().filter_map(|node| self.peers.clock(node));
+        let readings: Vec<Reading> = readings.collect();
+        agreement::compare(self.contacts.len(), &readings);
+        let is_wrong = matches!(agreement::fault(), Some(ClockFault::Wrong { .. }));
+        self.wrong_clock_since = is_wrong.then(|| self.wrong_clock_since.unwrap_or(now));
+    }
+
+    fn own_report(&self, now: Instant) -> Heard {
+        let health = self.health();
+        let answering = health.iter().filter(|(_, health)| health.answers());
+        let is_linked =
+            |node: &NodeId| self.contacts[node].connected && self.peers.is_accepted(*node);
+        let unlinked = self.others().filter(|node| !is_linked(node));
+        Heard {
+            nodes: answering.map(|(node, _)| node.0).collect(),
+            unlinked: unlinked.map(|node| node.0).collect(),
+            has_wrong_clock: (self.wrong_clock_since)
+                .is_some_and(|at| at + WRONG_CLOCK_AFTER <= now),
+        }
+    }
+
+    fn update_links(&mut self, now: Instant, reports: &[(NodeId, &Heard)]) -> Option<Instant> {
+        let down = reports.iter().flat_map(|(node, report)| {
+            let others = report.unlinked.iter();
+            others.map(|other| link(*node, NodeId(*other)))
+        });
+        let (living, round_trip) = (self.living().collect(), self.longest_round_trip());
+        let (broken, due) = self.links.assess(now, &living, &down.collect(), round_trip);
+        for (one, other) in broken.keys().filter(|it| !self.broken.contains_key(it)) {
+            tracing::info!(%one, %other, "the link between two nodes is broken");
+        }
+        if !broken.is_empty() {
+            self.last_broken = Some(now);
+        }
+        self.broken = broken;
+        due
+    }
+
+    /// Why this node cannot serve although others may. A partition that no node serves is not a reason.
+    fn isolation(&self, now: Instant, view: &View) -> Option<String> {
+        let (own, health) = (self.own(), self.health());
+        let reaches = |node: &NodeId| health.get(node).is_some_and(|health| health.answers());
+        let replication = view.cluster.as_ref()?.replication;
+        let serves = |entry: &&PartitionEntry| match entry.leader {
+            Some(leader) if leader.node == own => {
+                entry.quorum(replication) <= entry.replicas.iter().filter(|it| reaches(it)).count()
+            }
+            leader => leader.is_some_and(|leader| reaches(&leader.node)),
+        };
+        let entries = view.partition_table.partitions.values();
+        let unserved: Vec<&PartitionEntry> = entries.filter(|entry| !serves(entry)).collect();
+        let (reached, members) = (health.keys().filter(|it| reaches(it)).count(), health.len());
+        let serves_none = unserved.len() == view.partition_table.partitions.len();
+        let is_minority = 2 * reached < members || 2 * reached == members && serves_none;
+        if is_minority && !unserved.is_empty() {
+            return Some(format!(
+                "the node reaches only {reached} of {members} nodes"
+            ));
+        }
+        let leaders = unserved.iter().filter_map(|entry| entry.leader);
+        let mut leaders = leaders.map(|leader| leader.node);
+        let is_cut = |leader: &NodeId| match *leader == own {
+            true => links::unlinked(&self.broken, own).next().is_some(),
+            false => {
+                (self.broken.get(&link(own, *leader))).is_some_and(|at| *at + UNREADY_AFTER <= now)
+            }
+        };
+        leaders.find(is_cut).map(|leader| match leader == own {
+            true => "the node cannot reach the replicas of partitions that it leads".to_owned(),
+            false => format!("the node cannot reach {leader}, which leads partitions"),
+        })
+    }
+
+    /// Sends the report of this node if it has changed or is due. Returns when the next one is.
+    fn send(&mut self, now: Instant, report: Heard) -> Option<Instant> {
+        self.others().next()?;
+        if let Some((at, reported)) = &self.reported
+            && *reported == report
+            && now < *at + self.failure_timeout
+        {
+            return Some(*at + self.failure_timeout);
+        }
+        let notice = Notice {
+            generation: self.peers.own().generation.0,
+            body: Some(notice::Body::Heard(report.clone())),
+        };
+        let notice = Bytes::from(notice.encode_to_vec());
+        for node in self.others() {
+            self.peers.notify(node, notice.clone());
+        }
+        self.reported = Some((now, report));
+        Some(now + self.failure_timeout)
+    }
+
+    fn others(&self) -> impl Iterator<Item = NodeId> {
+        let own = self.own();
+        self.contacts.keys().copied().filter(move |it| *it != own)
+    }
+
+    fn living(&self) -> impl Iterator<Item = NodeIncarnation> {
+        let health = self.health();
+        let contacts = self.contacts.iter();
+        let living =
+            contacts.filter(move |(node, _)| health.get(node).is_some_and(|it| !it.is_dead()));
+        living.map(|(node, contact)| NodeIncarnation {
+            node: *node,
+            generation: contact.generation,
+        })
+    }
+}

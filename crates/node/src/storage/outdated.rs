@@ -1,0 +1,82 @@
+//! Moves the stores of a node aside that has started from an older copy of its directory.
+//!
+//! A process cannot move stores that it has opened. It leaves a file ([`mark`]), and the next start moves them ([`move_aside`]).
+//! Each step can be repeated after a crash.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::Path;
+
+/// The stores must be moved. Contains the random number of the directory, in hexadecimal.
+const OUTDATED: &str = "outdated";
+/// The same file after that, until the cluster knows the new stores.
+const REPLACES: &str = "replaces";
+const STORES: [&str; 3] = ["log", "partitions", "metadata"];
+
+/// Orders the next start to move the stores aside.
+pub(crate) fn mark(node: &Path, directory: u64) -> io::Result<()> {
+    let unfinished = node.join("outdated.new");
+    let mut file = File::create(&unfinished)?;
+    write!(file, "{directory:016x}")?;
+    file.sync_all()?;
+    fs::rename(unfinished, node.join(OUTDATED))?;
+    File::open(node)?.sync_all()
+}
+
+/// Moves the stores if that was ordered. Returns the number of the directory that the new ones replace.
+pub(crate) fn move_aside(node: &Path) -> io::Result<Option<u64>> {
+    if let Some(directory) = read(&node.join(OUTDATED))? {
+        let aside = node.join(format!("outdated-{directory:016x}"));
+        fs::create_dir_all(&aside)?;
+        for store in STORES.iter().filter(|store| node.join(store).exists()) {
+            if aside.join(store).exists() {
+                // The same copy was restored before.
+                fs::remove_dir_all(aside.join(store))?;
+            }
+            fs::rename(node.join(store), aside.join(store))?;
+        }
+        File::open(node)?.sync_all()?;
+        fs::rename(node.join(OUTDATED), node.join(REPLACES))?;
+        File::open(node)?.sync_all()?;
+        tracing::warn!(aside = %aside.display(), "moved the outdated stores aside; joining with empty ones");
+    }
+    read(&node.join(REPLACES))
+}
+
+/// The cluster has registered the new stores.
+pub(crate) fn finish(node: &Path) -> io::Result<()> {
+    match fs::remove_file(node.join(REPLACES)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+fn read(file: &Path) -> io::Result<Option<u64>> {
+    match fs::read_to_string(file) {
+        Ok(text) => (u64::from_str_radix(text.trim(), 16).map(Some)).map_err(io::Error::other),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stores_are_moved_once_and_kept() {
+        let node = tempfile::tempdir().unwrap();
+        let node = node.path();
+        fs::create_dir(node.join("log")).unwrap();
+        assert_eq!(move_aside(node).unwrap(), None);
+        mark(node, 0xab).unwrap();
+        assert_eq!(move_aside(node).unwrap(), Some(0xab));
+        assert!(node.join("outdated-00000000000000ab/log").exists());
+        fs::create_dir(node.join("log")).unwrap();
+        assert_eq!(move_aside(node).unwrap(), Some(0xab));
+        assert!(node.join("log").exists());
+        finish(node).unwrap();
+        assert_eq!(move_aside(node).unwrap(), None);
+    }
+}
