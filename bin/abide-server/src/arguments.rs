@@ -5,7 +5,7 @@
 
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use abide_config::{Config, LogFormat, Warning, adopt_restate_variables, parse_duration};
@@ -125,7 +125,8 @@ impl Arguments {
         } else {
             (environment().collect(), None)
         };
-        let (mut config, mut warnings) = Config::load(file, environment)?;
+        let memory = abide_config::available_memory(Path::new("/"));
+        let (mut config, mut warnings) = Config::load_within(memory, file, environment)?;
         warnings.extend(warning);
         self.apply(&mut config);
         config.validate()?;

@@ -5,9 +5,11 @@
 //! fields afterwards and calls [`Config::validate`]. Components receive their section.
 //! Start at [`Config`] for the options and at [`Config::load`] for their sources.
 
+mod cgroup;
 mod invocations;
 mod listening;
 mod load;
+mod memory;
 mod metadata;
 mod networking;
 mod obsolete;
@@ -21,6 +23,7 @@ mod tls;
 mod validate;
 mod worker;
 
+pub use cgroup::available_memory;
 pub use invocations::{OnMaxAttempts, RetryPolicy};
 pub use listening::{
     AdminConfig, IngestionConfig, IngressConfig, KafkaClusterConfig, ListenMode, MetricsConfig,

@@ -57,8 +57,13 @@ pub struct IngressConfig {
     /// Maximum number of concurrent requests. Further requests are rejected with status 429. Lower
     /// values limit the memory that clients can use. [default: no limit]
     pub concurrent_api_requests_limit: Option<NonZeroU32>,
+    /// Maximum number of connections with requests in progress. Requests on further connections are
+    /// rejected with status 503, except for health checks. The limit on open files can lower it.
+    /// [default: about half of the limit on open files, at most 65,536 and one per 64 KiB of memory]
+    pub max_connections: Option<NonZeroU32>,
     /// Memory for large request bodies, including those of the admin API. Further large requests wait.
     /// Higher values allow more of them at once. Lower values leave more memory to other parts.
+    /// The default is lower on nodes with little memory.
     pub memory_limit: ByteCount,
     /// Maximum number of concurrent streams of an HTTP/2 connection. [default: the limit of the
     /// HTTP library]
@@ -92,6 +97,7 @@ impl Default for IngressConfig {
             advertised_address: None,
             request_size_limit: None,
             concurrent_api_requests_limit: None,
+            max_connections: None,
             memory_limit: ByteCount::mib(256),
             http2_max_concurrent_streams: None,
             secret_headers: ["authorization", "cookie", "proxy-authorization"]
@@ -240,6 +246,7 @@ impl MetricsConfig {
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct QueryEngineConfig {
     /// Memory for all queries of this node. A query that needs more fails.
+    /// The default is lower on nodes with little memory.
     pub memory_size: ByteCount,
     /// Number of threads that run queries, and number of partitions that a query reads
     /// concurrently. Higher values speed up queries. Lower values leave more CPU to invocations.

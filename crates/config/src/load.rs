@@ -15,6 +15,7 @@ use toml::{Table, Value};
 use crate::obsolete::{self, OBSOLETE_KEYS, ObsoleteKey};
 use crate::registry_file;
 use crate::root::Config;
+use crate::text::ByteCount;
 use crate::validate::InvalidValue;
 
 /// Prefix of environment variables.
@@ -147,6 +148,18 @@ impl Config {
         path: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Self, Vec<Warning>), ConfigError> {
+        Self::load_within(None, path, environment)
+    }
+
+    /// As [`Config::load`], with defaults that fit into `memory`; see [`crate::available_memory`].
+    ///
+    /// # Errors
+    /// The first problem, with its location and valid alternatives.
+    pub fn load_within(
+        memory: Option<ByteCount>,
+        path: Option<&Path>,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(Self, Vec<Warning>), ConfigError> {
         let (variables, mut warnings) = sort_variables(environment);
         let mut sources = config::Config::builder();
         if let Some(path) = path {
@@ -171,10 +184,12 @@ impl Config {
         }
         sources = sources.add_source(File::from_str(&overrides.to_string(), FileFormat::Toml));
         let origin = Origin { path, variables };
-        let mut config: Self = sources
-            .build()
-            .and_then(config::Config::try_deserialize)
-            .map_err(|error| origin.locate(&error))?;
+        let merged = sources.build().map_err(|error| origin.locate(&error))?;
+        let mut config: Self =
+            (merged.clone().try_deserialize()).map_err(|error| origin.locate(&error))?;
+        if let Some(memory) = memory {
+            config.fit_into(memory, |key| merged.get::<config::Value>(key).is_ok());
+        }
         if config.node_name.is_empty() {
             config.node_name = host_name();
         }
@@ -195,6 +210,8 @@ impl Config {
         }
         let headers = &mut shown.worker.invoker.additional_request_headers;
         headers.retain(|name, _| is_shown(name));
+        // The names of tokens for collectors, such as `x-honeycomb-team`, contain no telling word.
+        shown.tracing_headers.clear();
         shown
     }
 

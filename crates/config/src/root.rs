@@ -77,6 +77,7 @@ pub struct Config {
     pub advertised_address: Option<String>,
     /// Memory for all databases of this node. Higher values reduce disk reads and compactions.
     /// Lower values leave memory for invocations and queries.
+    /// The default is lower on nodes with little memory.
     pub rocksdb_total_memory_size: ByteCount,
     /// Retries of failed attempts.
     pub default_retry_policy: RetryPolicy,

@@ -14,7 +14,7 @@ pub struct LogServerConfig {
     /// larger files.
     pub rocksdb_memory_ratio: f64,
     /// Memory for recent records, from which followers and slow replicas read. Lower values cause
-    /// more disk reads.
+    /// more disk reads. The default is lower on nodes with little memory.
     pub record_cache_memory_size: ByteCount,
     /// Maximum size of one write to disk. Higher values share a disk sync among more records. Lower
     /// values reduce latency.

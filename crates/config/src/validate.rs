@@ -41,7 +41,7 @@ fn check(
 /// Shorter intervals would keep a core busy.
 const INTERVAL_MIN: Duration = Duration::from_millis(5);
 /// RocksDB does not work with less memory.
-const DATABASE_MEMORY_MIN: ByteCount = ByteCount::mib(64);
+pub(crate) const DATABASE_MEMORY_MIN: ByteCount = ByteCount::mib(64);
 
 impl Config {
     /// Checks all values. [`Config::load`] calls this; call it again after changing fields.
@@ -435,6 +435,13 @@ impl Config {
             "worker.cleanup-interval",
             self.worker.cleanup_interval,
             Duration::from_secs(1),
+        )?;
+        // Each trim writes a small record, which must not cause the next one.
+        size_between(
+            "worker.min-trim-size",
+            self.worker.min_trim_size,
+            ByteCount::kib(64),
+            ByteCount(u64::MAX),
         )?;
         let invoker = &self.worker.invoker;
         check(

@@ -38,6 +38,9 @@ pub struct WorkerConfig {
     /// Minimum number of records to trim at once. Higher values write less often. Lower values keep
     /// the logs of quiet partitions shorter.
     pub min_trim_records: NonZeroU32,
+    /// Size of records that are trimmed even if they are fewer than `min-trim-records`. Higher
+    /// values write less often. Lower values save disk space.
+    pub min_trim_size: ByteCount,
     /// Snapshots of partitions.
     pub snapshots: SnapshotsConfig,
     /// Storage of the state of partitions.
@@ -55,6 +58,7 @@ impl Default for WorkerConfig {
             trim_delay_interval: Duration::from_secs(10 * 60),
             trim_check_interval: Duration::from_secs(5),
             min_trim_records: NonZeroU32::new(1000).expect("not zero"),
+            min_trim_size: ByteCount::mib(4),
             snapshots: SnapshotsConfig::default(),
             storage: PartitionStoreConfig::default(),
             invoker: InvokerConfig::default(),
@@ -76,7 +80,7 @@ pub struct InvokerConfig {
     pub abort_timeout: Duration,
     /// Maximum number of invocations that run concurrently on this node. Further invocations wait,
     /// and handlers that only wait for results are suspended. Higher values increase throughput.
-    /// Lower values save memory and protect services.
+    /// Lower values save memory and protect services. The default is lower on nodes with little memory.
     pub concurrent_invocations_limit: NonZeroU32,
     /// Maximum size of a message from a service. [default: `networking.message-size-limit`]
     pub message_size_limit: Option<ByteCount>,
@@ -90,6 +94,7 @@ pub struct InvokerConfig {
     pub disable_eager_state: bool,
     /// Memory for all running invocations of this node: journals and states that are sent to
     /// services, and large messages from them. Further invocations wait.
+    /// The default is lower on nodes with little memory.
     pub memory_limit: ByteCount,
     /// Memory for one invocation. An invocation with a larger result or state entry is paused.
     pub per_invocation_memory_limit: ByteCount,

@@ -70,6 +70,7 @@ fn a_formatted_configuration_contains_no_secrets() {
     let secret = || "hunter2".to_owned();
     config.worker.snapshots.aws_secret_access_key = Some(secret());
     config.worker.snapshots.aws_session_token = Some(secret());
+    config.tracing_headers.insert("x-team".to_owned(), secret());
     let properties = ["sasl.password", "ssl.key.pem", "sasl.jaas.config"];
     config.ingress.kafka_clusters.push(KafkaClusterConfig {
         name: "orders".to_owned(),
