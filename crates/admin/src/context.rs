@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_access::{AccessControl, Mode};
-use abide_listener::ByteBudget;
+use abide_listener::{ByteBudget, ConnectionLimit};
 use abide_schema::Schema;
 use abide_sealing::SecretHeaders;
 use tokio::sync::{Semaphore, watch};
@@ -15,12 +15,14 @@ use crate::ports::{MetricsText, Observer, Operator, Sql};
 use crate::watches::Watches;
 
 /// The settings of the admin API.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct AdminOptions {
     /// Headers whose values distinguish deployments at the same address. Names are in lower case.
     pub deployment_routing_headers: Vec<String>,
     /// Maximum number of concurrent requests; further requests get status 429. `None` means no limit.
     pub concurrent_requests_max: Option<NonZeroUsize>,
+    /// Maximum number of connections; requests on further ones get status 503.
+    pub connections: ConnectionLimit,
     /// The ingress URL that `GET /version` reports to tools.
     pub ingress_endpoint: Option<String>,
     /// Whether the paths of the web UI are served.
@@ -38,6 +40,7 @@ impl Default for AdminOptions {
         Self {
             deployment_routing_headers: Vec::new(),
             concurrent_requests_max: None,
+            connections: ConnectionLimit::default(),
             ingress_endpoint: None,
             web_ui: true,
             hosts: Vec::new(),

@@ -195,14 +195,12 @@ impl Admin {
                 }
             }
         };
+        let limits = Limits {
+            connections: context.options.connections.clone(),
+            ..Limits::default()
+        };
         let stopping = shutdown.clone();
-        let served = abide_listener::serve(
-            listener,
-            Limits::default(),
-            closing,
-            shutdown,
-            on_connection,
-        );
+        let served = abide_listener::serve(listener, limits, closing, shutdown, on_connection);
         let closed = async {
             stopping.cancelled().await;
             // These responses would never end, and the shutdown waits for all responses.
@@ -243,7 +241,9 @@ async fn limit_concurrency(
     request: Request,
     next: Next,
 ) -> Response {
-    let permit = context.request_permits.as_ref().map(Semaphore::try_acquire);
+    let is_probe = request.uri().path() == "/health";
+    let permits = context.request_permits.as_ref().filter(|_| !is_probe);
+    let permit = permits.map(Semaphore::try_acquire);
     match permit.transpose() {
         Ok(_permit) => next.run(request).await,
         Err(_) => AdminError::TooManyRequests.into_response(),

@@ -111,6 +111,8 @@ pub(crate) enum IngressError {
     BadJson(serde_json::Error),
     #[error("too many requests, the ingress is overloaded. Retry later.")]
     TooManyRequests,
+    #[error("too many connections, the ingress is overloaded. Retry later.")]
+    TooManyConnections,
     #[error("too many requests in a short time. Retry later.")]
     RateLimited { retry_after: Duration },
     #[error(transparent)]
@@ -182,16 +184,17 @@ impl IngressError {
             Self::TooManyRequests | Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::NotReady => StatusCode::from_u16(NOT_READY).expect("470 is in range"),
             Self::BodyBroken(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::NoStats(_) | Self::NoInstances(_) | Self::Routing { .. } => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            Self::TooManyConnections
+            | Self::NoStats(_)
+            | Self::NoInstances(_)
+            | Self::Routing { .. } => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
     /// The value of `retry-after` in seconds, if a retry can succeed.
     pub(crate) fn retry_after(&self) -> Option<u32> {
         match self {
-            Self::TooManyRequests => Some(1),
+            Self::TooManyRequests | Self::TooManyConnections => Some(1),
             // The header has whole seconds. A retry must not be early.
             Self::RateLimited { retry_after } => {
                 let seconds = retry_after.as_millis().div_ceil(1_000).max(1);

@@ -116,7 +116,7 @@ impl IngressService {
         let mut series = self.metrics.unknown.clone();
         let result = match self.limit_rate(&parts, client) {
             Err(limited) => Err(limited),
-            Ok(()) => match (self.authorize(&mut parts, client).await, self.admit()) {
+            Ok(()) => match (self.authorize(&mut parts, client).await, self.admit(&parts)) {
                 (Err(denied), _) => Err(IngressError::Denied(denied)),
                 (Ok(sender), Some(_in_flight)) => {
                     self.resolve(&parts, body, &sender, &mut series).await
@@ -137,7 +137,7 @@ impl IngressService {
 
     /// Rejects a request that arrives too early after others.
     fn limit_rate(&self, parts: &Parts, client: &ClientInfo) -> Result<(), IngressError> {
-        if is_health_check(parts) {
+        if is_health_check(parts.uri.path()) {
             return Ok(());
         }
         let address = client.address.map(|address| address.ip());
@@ -160,7 +160,7 @@ impl IngressService {
         let sender = self.sender(parts, client).await;
         let access = &self.options.access;
         // Load balancers check the health of a node before they have credentials.
-        if !access.is_on() || is_health_check(parts) {
+        if !access.is_on() || is_health_check(parts.uri.path()) {
             return Ok(sender);
         }
         match parts.uri.path() {
@@ -207,10 +207,12 @@ impl IngressService {
     }
 
     /// Admits a request unless the limit of concurrent requests is reached.
-    fn admit(&self) -> Option<InFlightGuard<'_>> {
+    fn admit(&self, parts: &Parts) -> Option<InFlightGuard<'_>> {
         let permit = match &self.permits {
-            Some(permits) => Some(permits.try_acquire().ok()?),
-            None => None,
+            Some(permits) if !is_health_check(parts.uri.path()) => {
+                Some(permits.try_acquire().ok()?)
+            }
+            _ => None,
         };
         let gauge = &self.metrics.in_progress;
         gauge.increment(1.0);
@@ -470,8 +472,8 @@ fn routing(attempted: Attempted) -> impl Fn(RouteError) -> IngressError {
     move |cause| IngressError::Routing { attempted, cause }
 }
 
-fn is_health_check(parts: &Parts) -> bool {
-    matches!(parts.uri.path(), "/health" | "/restate/health")
+pub(crate) fn is_health_check(path: &str) -> bool {
+    matches!(path, "/health" | "/restate/health")
 }
 
 fn announced_length(parts: &Parts) -> Option<u64> {

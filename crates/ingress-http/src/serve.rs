@@ -16,10 +16,12 @@ use hyper::body::{Bytes, Incoming};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::handle::IngressService;
+use crate::error::IngressError;
+use crate::handle::{IngressService, is_health_check};
 use crate::options::IngressOptions;
 use crate::status::NodeStatus;
 use crate::trace::Client;
+use crate::{cors, response};
 
 /// The HTTP ingress.
 pub struct Ingress {
@@ -58,7 +60,7 @@ impl Ingress {
         shutdown: CancellationToken,
     ) {
         let options = &self.service.options;
-        let (limits, drain) = (options.connections, options.drain);
+        let (limits, drain) = (options.connections.clone(), options.drain);
         let server = Arc::new(HttpServer::new(options.http2_streams_max));
         let requests = Arc::new(Requests {
             ingress: self,
@@ -136,6 +138,16 @@ impl Handler for Requests {
             request.extensions_mut().insert(Client(address));
         }
         service.respond(request, client).await.map(Either::Left)
+    }
+
+    fn refusal(&self, request: &Request<Incoming>) -> Option<Response<Self::Body>> {
+        if is_health_check(request.uri().path()) {
+            return None;
+        }
+        let allowed = &self.ingress.service.options.allowed_origins;
+        let origin = cors::origin(request.headers(), allowed);
+        let refusal = response::error(&IngressError::TooManyConnections);
+        Some(cors::allow(origin, refusal).map(Either::Left))
     }
 }
 

@@ -90,13 +90,19 @@ impl Activity {
         self.progress.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn on_request(&self) {
-        self.started.fetch_add(1, Ordering::Relaxed);
-        self.requests.fetch_add(1, Ordering::Relaxed);
+    pub(crate) fn is_idle(&self) -> bool {
+        self.requests.load(Ordering::Relaxed) == 0
     }
 
-    pub(crate) fn on_response_end(&self) {
-        self.requests.fetch_sub(1, Ordering::Relaxed);
+    /// Returns whether the connection was idle.
+    pub(crate) fn on_request(&self) -> bool {
+        self.started.fetch_add(1, Ordering::Relaxed);
+        self.requests.fetch_add(1, Ordering::Relaxed) == 0
+    }
+
+    /// Returns whether the connection is idle now.
+    pub(crate) fn on_response_end(&self) -> bool {
+        self.requests.fetch_sub(1, Ordering::Relaxed) == 1
     }
 
     pub(crate) fn on_unsent(&self) {
@@ -107,8 +113,9 @@ impl Activity {
         self.unsent.fetch_sub(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn mark_as_peer(&self) {
-        self.is_peer.store(true, Ordering::Relaxed);
+    /// Returns whether the mark is new.
+    pub(crate) fn mark_as_peer(&self) -> bool {
+        !self.is_peer.swap(true, Ordering::Relaxed)
     }
 
     pub(crate) fn order(&self, order: Order) {

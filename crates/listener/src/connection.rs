@@ -66,7 +66,12 @@ impl Slot {
 
     /// Exempts the connection from deadlines and limits, because another node uses it.
     pub fn mark_as_peer(&self) {
-        self.activity.mark_as_peer();
+        self.connections.exempt(&self.activity);
+    }
+
+    /// Whether a request would exceed the limit of connections.
+    pub(crate) fn is_surplus(&self) -> bool {
+        self.connections.is_full() && self.activity.is_idle()
     }
 
     /// Waits until the connection has to close.
@@ -97,13 +102,13 @@ pub struct Connection<S> {
 }
 
 impl<S> Connection<S> {
-    /// Registers a connection. Returns `None` if there are too many and none can be replaced.
+    /// Registers a connection.
     pub(crate) fn admit(
         connections: &Arc<Connections>,
         stream: S,
         address: Option<SocketAddr>,
-    ) -> Option<Self> {
-        let (number, activity) = connections.insert(address.map(|address| address.ip()))?;
+    ) -> Self {
+        let (number, activity) = connections.insert(address.map(|address| address.ip()));
         let slot = Slot {
             connections: Arc::clone(connections),
             number,
@@ -114,10 +119,10 @@ impl<S> Connection<S> {
                 identity: OnceLock::new(),
             },
         };
-        Some(Self {
+        Self {
             stream,
             slot: Arc::new(slot),
-        })
+        }
     }
 
     /// The place of the connection among those of its port.
@@ -258,7 +263,7 @@ mod tests {
         client.set_nodelay(true).unwrap();
         let (stream, _) = listener.accept().await.unwrap();
         let connections = Arc::new(Connections::new(Limits::default()));
-        let mut connection = Connection::admit(&connections, stream, None).unwrap();
+        let mut connection = Connection::admit(&connections, stream, None);
         let slot = connection.slot();
         let probe = &slot.unread;
         while read(&mut connection).is_ready() {}

@@ -3,21 +3,27 @@
 //! [`Connections::check`] runs regularly and compares the activity of each connection with what it
 //! was before. One check for all connections costs less than timers for each of them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use crate::activity::{Activity, Observed, Order};
+use crate::connection_limit::ConnectionLimit;
 use crate::limits::Limits;
 
 /// The interval of checks.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an idle connection may take to close before it is aborted.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Minimum time between two searches for connections to replace, because each examines all connections.
+pub(crate) const REPLACE_INTERVAL: Duration = Duration::from_millis(10);
+/// A new connection is not replaced for this time, so that it can send its first request.
+const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
 
 /// The connections of a port.
 pub(crate) struct Connections {
@@ -31,13 +37,14 @@ struct Open {
     next: u64,
     /// In the order in which they were accepted.
     entries: BTreeMap<u64, Entry>,
-    /// Connections refused since the last check.
-    refused: usize,
+    /// The last search for connections to replace.
+    searched: Option<Instant>,
 }
 
 struct Entry {
     activity: Arc<Activity>,
     address: Option<IpAddr>,
+    accepted: Instant,
     observed: Observed,
     /// Time without a request.
     idle: Duration,
@@ -89,42 +96,38 @@ impl Entry {
 }
 
 impl Open {
-    /// Closes a connection to make room for another one. Chooses an idle one of the address with the
-    /// most connections.
-    fn replace(&mut self, replace_busy: bool) -> bool {
+    /// Closes up to `count` connections to make room for others. Chooses idle ones of the address with the most
+    /// connections.
+    fn replace(&mut self, count: usize, replace_busy: bool, time: Instant) {
         let mut per_address = HashMap::<Option<IpAddr>, usize>::new();
-        for entry in self.entries.values() {
-            if entry.closing.is_none() {
-                *per_address.entry(entry.address).or_default() += 1;
+        let mut candidates = Vec::new();
+        for entry in self.entries.values_mut() {
+            let now = entry.activity.observe();
+            if entry.closing.is_some() || now.is_peer {
+                continue;
+            }
+            *per_address.entry(entry.address).or_default() += 1;
+            let is_new = now.started == 0 && time < entry.accepted + FIRST_REQUEST_GRACE;
+            if replace_busy || now.requests == 0 {
+                candidates.push((is_new, now.requests == 0, entry));
             }
         }
-        let observed = (self.entries.values_mut()).map(|entry| (entry.activity.observe(), entry));
-        let chosen = observed
-            .filter(|(now, entry)| {
-                entry.closing.is_none() && !now.is_peer && (replace_busy || now.requests == 0)
-            })
-            // Of equal ones, the first has waited longest.
-            .rev()
-            .max_by_key(|(now, entry)| {
-                let of_address = per_address.get(&entry.address).copied();
-                (of_address, now.requests == 0, entry.idle)
-            });
-        let Some((now, entry)) = chosen else {
-            return false;
-        };
-        match now.requests {
-            0 => entry.order(Order::Finish),
-            _ => entry.order(Order::Abort),
+        // Of equal ones, the first has waited longest.
+        candidates.sort_by_cached_key(|(is_new, is_idle, entry)| {
+            let of_address = per_address.get(&entry.address).copied();
+            Reverse((of_address, *is_idle, !is_new, entry.idle))
+        });
+        // Other clients must not lose their connections because those of the largest one are new.
+        let chosen = candidates.into_iter().take_while(|(is_new, ..)| !is_new);
+        for (_, is_idle, entry) in chosen.take(count) {
+            entry.order(if is_idle { Order::Finish } else { Order::Abort });
         }
-        true
     }
 
-    /// Number of connections that the limit applies to.
-    fn counted(&self) -> usize {
+    /// The connections that were told to close and have no request in progress.
+    fn closing(&self) -> impl Iterator<Item = &Entry> {
         let entries = self.entries.values();
-        let counted =
-            entries.filter(|entry| entry.closing.is_none() && !entry.activity.observe().is_peer);
-        counted.count()
+        entries.filter(|entry| entry.closing.is_some() && entry.activity.is_idle())
     }
 }
 
@@ -137,35 +140,70 @@ impl Connections {
         }
     }
 
-    /// Registers a connection and returns its number. Returns `None` if there are too many and none
-    /// can be replaced.
-    pub(crate) fn insert(&self, address: Option<IpAddr>) -> Option<(u64, Arc<Activity>)> {
-        let mut open = self.open.lock();
-        let max = self.limits.connections_max;
-        if max <= open.entries.len()
-            && max <= open.counted()
-            && !open.replace(self.limits.replace_busy)
-        {
-            open.refused += 1;
-            return None;
+    pub(crate) fn limit(&self) -> &ConnectionLimit {
+        &self.limits.connections
+    }
+
+    /// Whether requests on further connections are refused.
+    pub(crate) fn is_full(&self) -> bool {
+        !self.limits.replace_busy && self.limit().is_reached()
+    }
+
+    /// Closes connections if too many are open. Returns whether another one can be accepted now.
+    pub(crate) fn make_room(&self, now: Instant) -> bool {
+        let limit = self.limit();
+        let excess = limit.open().saturating_sub(limit.kept_max());
+        let has_room = limit.open() < limit.open_max();
+        if excess == 0 {
+            return has_room;
         }
+        let mut open = self.open.lock();
+        if (open.searched).is_some_and(|at| now < at + REPLACE_INTERVAL) {
+            return has_room;
+        }
+        open.searched = Some(now);
+        if !has_room {
+            for entry in open.closing() {
+                entry.activity.order(Order::Abort);
+            }
+        }
+        let count = excess.saturating_sub(open.closing().count());
+        open.replace(count, self.limits.replace_busy, now);
+        has_room
+    }
+
+    /// Registers a connection and returns its number.
+    pub(crate) fn insert(&self, address: Option<IpAddr>) -> (u64, Arc<Activity>) {
+        self.limit().on_open();
+        let mut open = self.open.lock();
         let number = open.next;
         open.next += 1;
         let activity = Arc::new(Activity::default());
         let entry = Entry {
             activity: Arc::clone(&activity),
             address,
+            accepted: Instant::now(),
             observed: Observed::default(),
             idle: Duration::ZERO,
             stalled: Duration::ZERO,
             closing: None,
         };
         open.entries.insert(number, entry);
-        Some((number, activity))
+        (number, activity)
     }
 
     pub(crate) fn remove(&self, number: u64) {
-        self.open.lock().entries.remove(&number);
+        let removed = self.open.lock().entries.remove(&number);
+        if removed.is_some_and(|entry| !entry.activity.observe().is_peer) {
+            self.limit().on_close();
+        }
+    }
+
+    /// Exempts a connection from deadlines and limits.
+    pub(crate) fn exempt(&self, activity: &Activity) {
+        if activity.mark_as_peer() {
+            self.limit().on_close();
+        }
     }
 
     /// Closes connections that exceed a deadline. Called once per [`CHECK_INTERVAL`].
@@ -174,17 +212,13 @@ impl Connections {
         for entry in open.entries.values_mut() {
             entry.check(&self.limits);
         }
-        let refused = std::mem::take(&mut open.refused);
-        drop(open);
-        if 0 < refused {
-            let max = self.limits.connections_max;
-            tracing::warn!(refused, max, "refused connections because all are in use");
-        }
     }
 
     /// Closes an idle connection, because the process has no file descriptors left.
     pub(crate) fn free_one(&self) {
-        self.open.lock().replace(self.limits.replace_busy);
+        self.open
+            .lock()
+            .replace(1, self.limits.replace_busy, Instant::now());
     }
 
     /// Announces the shutdown. Returns the number of the next connection.

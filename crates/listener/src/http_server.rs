@@ -7,13 +7,15 @@ use std::num::NonZeroU32;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
+use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use http::header::{CONNECTION, UPGRADE};
-use http::{HeaderValue, Request, Response, Version};
+use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER, UPGRADE};
+use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body::Body;
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -35,6 +37,8 @@ const STREAM_WINDOW: u32 = 256 << 10;
 const CONNECTION_WINDOW: u32 = 4 << 20;
 /// The interval of checks for unread bytes.
 const UNREAD_INTERVAL: Duration = Duration::from_millis(1);
+/// How long the body of a refused request may take to arrive.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Handles the requests of a port. Requests for another protocol have the extension `Arc<Slot>`.
 pub trait Handler: Send + Sync + 'static {
@@ -47,6 +51,9 @@ pub trait Handler: Send + Sync + 'static {
         request: Request<Incoming>,
         client: &ClientInfo,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
+
+    /// The response to a request above the limit of connections. `None` for a health check, which is handled anyway.
+    fn refusal(&self, request: &Request<Incoming>) -> Option<Response<Self::Body>>;
 }
 
 /// Requests have the extension [`ClientInfo`].
@@ -63,6 +70,13 @@ impl Handler for Router {
         let responding = self.clone().call(request);
         let Ok(response) = responding.await;
         response
+    }
+
+    fn refusal(&self, request: &Request<Incoming>) -> Option<Response<Self::Body>> {
+        let is_probe = matches!(request.uri().path(), "/health" | "/metrics");
+        let headers = [(CONTENT_TYPE, "application/json"), (RETRY_AFTER, "1")];
+        let body = r#"{"message":"too many connections, retry later"}"#;
+        (!is_probe).then(|| (StatusCode::SERVICE_UNAVAILABLE, headers, body).into_response())
     }
 }
 
@@ -101,15 +115,26 @@ impl HttpServer {
         handler: &Arc<H>,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let service = service_fn(|mut request: Request<Incoming>| {
-            let in_progress = InProgress::new(Arc::clone(slot));
+            let is_surplus = slot.is_surplus();
+            let refusal = is_surplus.then(|| handler.refusal(&request)).flatten();
+            let in_progress = (refusal.is_none()).then(|| InProgress::new(Arc::clone(slot)));
             let (slot, handler) = (Arc::clone(slot), Arc::clone(handler));
             if request.headers().contains_key(UPGRADE) {
                 request.extensions_mut().insert(Arc::clone(&slot));
             }
             async move {
                 let keeps_alive = request.version() < Version::HTTP_2;
-                let mut response = handler.respond(request, slot.client()).await;
-                if keeps_alive && slot.connections.is_closing() {
+                let mut response = match refusal {
+                    None => handler.respond(request, slot.client()).await,
+                    Some(refusal) => {
+                        slot.connections.limit().on_refused(Instant::now());
+                        if keeps_alive {
+                            discard(request.into_body()).await;
+                        }
+                        refusal
+                    }
+                };
+                if keeps_alive && (is_surplus || slot.connections.is_closing()) {
                     let headers = response.headers_mut();
                     headers.insert(CONNECTION, HeaderValue::from_static("close"));
                 }
@@ -136,6 +161,13 @@ impl HttpServer {
             () = slot.activity.ordered(Order::Abort) => Ok(()),
         }
     }
+}
+
+/// Reads a body without keeping it. Closing a connection with unread bytes resets it, and the client could miss the
+/// response.
+async fn discard(mut body: Incoming) {
+    let read = async { while let Some(Ok(_)) = body.frame().await {} };
+    let _ = tokio::time::timeout(DISCARD_TIMEOUT, read).await;
 }
 
 /// Serves until all received bytes are read or the connection has ended. Closing a connection with

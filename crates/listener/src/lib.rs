@@ -2,13 +2,15 @@
 //!
 //! [`serve`] accepts connections until a shutdown and closes them without losing requests. Each
 //! [`Connection`] reports its activity, and a regular check closes those that are idle or stalled.
-//! [`HttpServer`] serves HTTP/1.1 and HTTP/2 on a connection. [`ByteBudget`] limits the memory for
-//! request bodies. Start at [`serve`].
+//! [`HttpServer`] serves HTTP/1.1 and HTTP/2 on a connection. [`ConnectionLimit`] limits the file
+//! descriptors for connections, and [`ByteBudget`] the memory for request bodies. Start at [`serve`].
 
 mod activity;
 mod budget;
 mod connection;
+mod connection_limit;
 mod connections;
+mod file_limit;
 mod grpc_body;
 mod http_server;
 mod limits;
@@ -19,6 +21,8 @@ mod socket;
 
 pub use budget::{BudgetError, ByteBudget, Reservation};
 pub use connection::{ClientInfo, Connection, Slot};
+pub use connection_limit::ConnectionLimit;
+pub use file_limit::raise_file_limit;
 pub use grpc_body::GrpcBody;
 pub use http_server::{Handler, HttpServer};
 pub use limits::{Closing, Limits};

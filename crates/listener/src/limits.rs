@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use crate::connection_limit::ConnectionLimit;
+
 /// Deadlines and limits of the connections of a port.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct Limits {
     /// Maximum number of connections. At the limit, a new connection replaces an idle one.
-    pub connections_max: usize,
+    pub connections: ConnectionLimit,
     /// Whether a new connection can replace one with requests in progress. The replaced connection
-    /// belongs to the address with the most connections.
+    /// belongs to the address with the most connections. Otherwise its requests are refused.
     pub replace_busy: bool,
     /// How long a new connection may take to send the bytes that determine its protocol.
     pub first_bytes_timeout: Duration,
@@ -22,7 +24,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            connections_max: 4096,
+            connections: ConnectionLimit::default(),
             replace_busy: false,
             first_bytes_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(300),

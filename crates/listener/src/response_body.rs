@@ -19,7 +19,9 @@ pub struct InProgress {
 impl InProgress {
     /// Begins a request on a connection.
     pub fn new(slot: Arc<Slot>) -> Self {
-        slot.activity.on_request();
+        if slot.activity.on_request() {
+            slot.connections.limit().on_busy();
+        }
         Self {
             slot,
             unsent: false,
@@ -42,7 +44,9 @@ impl InProgress {
 impl Drop for InProgress {
     fn drop(&mut self) {
         self.set_unsent(false);
-        self.slot.activity.on_response_end();
+        if self.slot.activity.on_response_end() {
+            self.slot.connections.limit().on_idle();
+        }
     }
 }
 
@@ -51,12 +55,13 @@ pin_project! {
     pub struct ResponseBody<B> {
         #[pin]
         body: B,
-        request: InProgress,
+        // `None` for a refusal, which does not count towards the limit of connections.
+        request: Option<InProgress>,
     }
 }
 
 impl<B> ResponseBody<B> {
-    pub(crate) fn new(body: B, request: InProgress) -> Self {
+    pub(crate) fn new(body: B, request: Option<InProgress>) -> Self {
         Self { body, request }
     }
 }
@@ -74,8 +79,10 @@ impl<B: Body> Body for ResponseBody<B> {
         let polled = body.as_mut().poll_frame(cx);
         // The server asks for the next piece only after the client has accepted this one.
         let unsent = matches!(polled, Poll::Ready(Some(Ok(_)))) && !body.is_end_stream();
-        this.request.set_unsent(false);
-        this.request.set_unsent(unsent);
+        if let Some(request) = this.request {
+            request.set_unsent(false);
+            request.set_unsent(unsent);
+        }
         polled
     }
 

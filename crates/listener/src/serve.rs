@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -10,7 +10,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::activity::Order;
 use crate::connection::Connection;
-use crate::connections::{CHECK_INTERVAL, Connections};
+use crate::connections::{CHECK_INTERVAL, Connections, REPLACE_INTERVAL};
 use crate::limits::{Closing, Limits};
 use crate::socket::{Accepted, Listen, try_accept};
 
@@ -39,9 +39,8 @@ pub async fn serve<L, F>(
     let connections = Arc::new(Connections::new(limits));
     let tasks = TaskTracker::new();
     let on_accept = |(stream, client): Accepted<L>| {
-        if let Some(connection) = Connection::admit(&connections, stream, client) {
-            tasks.spawn(on_connection(connection));
-        }
+        let connection = Connection::admit(&connections, stream, client);
+        tasks.spawn(on_connection(connection));
     };
     match closing {
         Closing::Abrupt => {
@@ -107,19 +106,25 @@ async fn accept_until<L: Listen>(
     let mut end = pin!(end);
     let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut is_failing = false;
     loop {
+        let has_room = connections.make_room(Instant::now());
         let accepted = tokio::select! {
             () = end.as_mut() => return,
             _ = checks.tick() => {
                 connections.check();
                 continue;
             }
-            accepted = listener.accept() => accepted,
+            () = sleep(REPLACE_INTERVAL), if !has_room => continue,
+            accepted = listener.accept(), if has_room => accepted,
         };
+        let was_failing = std::mem::replace(&mut is_failing, accepted.is_err());
         match accepted {
             Ok(accepted) => on_accept(accepted),
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
+                if !was_failing {
+                    tracing::warn!(%error, "cannot accept a connection");
+                }
                 connections.free_one();
                 sleep(ACCEPT_PAUSE).await;
             }

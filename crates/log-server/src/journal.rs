@@ -231,7 +231,10 @@ impl Journal {
         let needed = HEAD as u64 + self.frame_bytes(payload);
         let mut file = match file {
             Some(file) if needed <= file.bytes => file,
-            _ => {
+            too_small => {
+                if let Some(Err(error)) = too_small.map(|file| file.remove(&*self.platform.disk)) {
+                    tracing::warn!(%error, "cannot remove a spare log journal file");
+                }
                 self.file_next += 1;
                 let bytes = self
                     .options

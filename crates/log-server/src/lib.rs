@@ -12,6 +12,8 @@ mod journal;
 mod keys;
 mod metrics;
 mod platform;
+mod reclaim;
+mod record_sizes;
 mod request_check;
 mod server;
 mod service;

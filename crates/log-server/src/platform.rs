@@ -94,6 +94,11 @@ pub trait Database: Send + Sync + 'static {
     /// A RocksDB property; `None` if it does not exist.
     fn property(&self, name: &str) -> Option<u64>;
 
+    /// The approximate size of the keys in `[from, until)` in files, including deleted ones.
+    fn file_bytes(&self, _from: &[u8], _until: &[u8]) -> u64 {
+        0
+    }
+
     /// Compacts all files into as few as possible. Blocks.
     fn compact(&self);
 }

@@ -1,5 +1,6 @@
 //! The log server and its operations. Start at [`LogServer`].
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -12,11 +13,12 @@ use abide_log::{
 use abide_rpc::proto::cluster::{LogStatus, SegmentStatus};
 use abide_types::{Lsn, NodeId, PartitionId};
 use futures::executor::block_on;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use crate::journal::JournalOptions;
 use crate::metrics::Metrics;
 use crate::platform::{Join, Platform, Threads};
+use crate::reclaim::Reclaimer;
 use crate::space::{FreeSpace, SpaceGuard, free_space};
 use crate::store::{DiskRead, Opened, Reader, Store, StoreError, StoreOptions};
 use crate::view::{Lookup, Views};
@@ -72,6 +74,19 @@ impl Default for LogServerOptions {
     }
 }
 
+impl LogServerOptions {
+    fn store(&self, is_salted: Arc<AtomicBool>) -> StoreOptions {
+        StoreOptions {
+            journal: JournalOptions {
+                first_bytes: self.journal_file_bytes.min(4 << 20),
+                file_bytes: self.journal_file_bytes,
+                is_salted,
+            },
+            memory_bytes: self.memory_bytes,
+        }
+    }
+}
+
 /// Overall state of a log server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogServerStatus {
@@ -114,14 +129,7 @@ impl LogServer {
     ) -> Result<Arc<Self>, StoreError> {
         let metrics = Arc::new(Metrics::new());
         let salted_journal = Arc::new(AtomicBool::new(false));
-        let store_options = StoreOptions {
-            journal: JournalOptions {
-                first_bytes: options.journal_file_bytes.min(4 << 20),
-                file_bytes: options.journal_file_bytes,
-                is_salted: salted_journal.clone(),
-            },
-            memory_bytes: options.memory_bytes,
-        };
+        let store_options = options.store(salted_journal.clone());
         let Opened {
             store,
             reader,
@@ -134,7 +142,17 @@ impl LogServer {
         let full = Arc::new(AtomicBool::new(false));
         let peers = Arc::new(OnceLock::new());
         let directory = directory.to_path_buf();
-        let mut writer = Writer {
+        let (trimmed, trims) = mpsc::unbounded_channel();
+        let reclaimer = Reclaimer {
+            reader: reader.clone(),
+            views: views.clone(),
+            directory: directory.clone(),
+            free_space: options.free_space.clone(),
+            garbage_bytes_min: options.journal_file_bytes / 4,
+        };
+        let threads = options.platform.threads;
+        let reclaimer = threads.spawn("log-reclaim", Box::pin(reclaimer.run(trims)));
+        let writer = Writer {
             queue: queue.clone(),
             store,
             views: views.clone(),
@@ -153,18 +171,10 @@ impl LogServer {
             recent: Default::default(),
             recent_bytes: 0,
             metrics: metrics.clone(),
+            reclaimer: trimmed,
+            _reclaimer_task: reclaimer.map_err(StoreError::Threads)?,
         };
-        let fatal = options.fatal.clone();
-        let run = async move {
-            if let Err(error) = writer.run().await {
-                writer.queue.close();
-                fatal(&error);
-            }
-        };
-        let threads = options.platform.threads;
-        let writer = threads
-            .spawn("log-writer", Box::pin(run))
-            .map_err(StoreError::Threads)?;
+        let writer = threads.spawn("log-writer", Box::pin(write(writer, options.fatal)));
         Ok(Arc::new(Self {
             storage,
             views,
@@ -177,7 +187,7 @@ impl LogServer {
             salted_journal,
             metrics,
             threads,
-            _writer: writer,
+            _writer: writer.map_err(StoreError::Threads)?,
         }))
     }
 
@@ -360,6 +370,14 @@ impl LogServer {
     }
 }
 
+/// Runs the writer until the server is dropped or a write fails.
+async fn write(mut writer: Writer, fatal: Arc<dyn Fn(&StoreError) + Send + Sync>) {
+    if let Err(error) = writer.run().await {
+        writer.queue.close();
+        fatal(&error);
+    }
+}
+
 impl LocalLog for LogServer {
     fn append(&self, request: AppendRequest, reply: Answer<AppendReply>) {
         self.submit(request, ReplyTo::Local(reply));
@@ -400,6 +418,19 @@ impl LocalLog for LogServer {
             chain: state.as_ref().and_then(|log| log.chain().cloned()),
             segments: state.map_or_else(Vec::new, |log| log.segments()),
         }
+    }
+
+    fn stored_bytes(&self, partition: PartitionId, records: Range<Lsn>) -> u64 {
+        let Some(view) = self.views.get(partition) else {
+            return 0;
+        };
+        let state = view.lock();
+        let (first, segments) = state.stored_from();
+        let counted = state.sizes.bytes(&records);
+        drop(state);
+        // Only the files know the size of records from before the start.
+        let records = first.max(records.start).min(records.end)..records.end;
+        counted.max(self.reader.segment_bytes(partition, &segments, &records))
     }
 
     fn store_chain(&self, partition: PartitionId, chain: PublishedChain, reply: Answer<StorageId>) {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -396,6 +396,24 @@ impl Reader {
     /// Compacts all files into as few as possible.
     pub(crate) fn compact(&self) {
         self.db.compact();
+    }
+
+    /// The approximate size in files of the records of a log between two positions, including trimmed ones.
+    pub(crate) fn file_bytes(&self, log: PartitionId, records: Range<(Epoch, Lsn)>) -> u64 {
+        let key = |(epoch, lsn)| Key::Record(log, epoch, lsn).encode();
+        (self.db).file_bytes(key(records.start).as_ref(), key(records.end).as_ref())
+    }
+
+    /// The same for a range of records in each of the segments.
+    pub(crate) fn segment_bytes(
+        &self,
+        log: PartitionId,
+        segments: &[Epoch],
+        records: &Range<Lsn>,
+    ) -> u64 {
+        let bytes =
+            |epoch: &Epoch| self.file_bytes(log, (*epoch, records.start)..(*epoch, records.end));
+        segments.iter().map(bytes).sum()
     }
 
     /// Reads the state of all logs.

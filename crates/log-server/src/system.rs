@@ -7,26 +7,60 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use abide_log::{BoxFuture, ReadReply};
 use futures::executor::block_on;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, Direction, IteratorMode, Options, ReadOptions,
-    UniversalCompactOptions, WriteBatch, WriteOptions,
+    BlockBasedOptions, Cache, DB, DBCompressionType, Direction, IteratorMode, Options, Range,
+    ReadOptions, UniversalCompactOptions, WriteBatch, WriteOptions,
 };
 use rustix::fs::OFlags;
+use rustix::io::Errno;
 
 use crate::platform::{
     Database, DatabaseError, Disk, DiskFile, Entry, Join, Platform, Threads, Visitor,
 };
 
+/// How long an operation waits for free file descriptors. Then it fails, which ends the process.
+const DESCRIPTORS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause between two checks for them.
+const DESCRIPTORS_INTERVAL: Duration = Duration::from_millis(50);
+/// The file descriptors that must be free.
+const DESCRIPTORS_MIN: usize = 4;
+
+impl Platform {
+    /// The operating system. The database keeps at most `open_files_max` files open.
+    pub fn system(open_files_max: usize) -> Self {
+        Self {
+            disk: Arc::new(SystemDisk { open_files_max }),
+            threads: Arc::new(SystemThreads),
+            random: Arc::new(random),
+        }
+    }
+}
+
 impl Default for Platform {
     /// The operating system.
     fn default() -> Self {
-        Self {
-            disk: Arc::new(SystemDisk),
-            threads: Arc::new(SystemThreads),
-            random: Arc::new(random),
+        Self::system(1024)
+    }
+}
+
+/// Waits while the process or the machine has no file descriptors left. Such a shortage usually passes, but after a failed
+/// write neither the journal nor RocksDB can continue.
+fn wait_for_descriptors() {
+    let is_shortage = |error: &io::Error| {
+        matches!(
+            Errno::from_io_error(error),
+            Some(Errno::MFILE | Errno::NFILE)
+        )
+    };
+    for _ in 0..DESCRIPTORS_TIMEOUT.as_millis() / DESCRIPTORS_INTERVAL.as_millis() {
+        let opened = (0..DESCRIPTORS_MIN).map(|_| File::open("/dev/null"));
+        match opened.collect::<io::Result<Vec<File>>>() {
+            Err(error) if is_shortage(&error) => std::thread::sleep(DESCRIPTORS_INTERVAL),
+            _ => return,
         }
     }
 }
@@ -38,7 +72,9 @@ fn random() -> u64 {
     std::hash::RandomState::new().hash_one((now, std::process::id()))
 }
 
-struct SystemDisk;
+struct SystemDisk {
+    open_files_max: usize,
+}
 
 impl Disk for SystemDisk {
     fn create_directory(&self, directory: &Path) -> io::Result<()> {
@@ -63,6 +99,7 @@ impl Disk for SystemDisk {
     }
 
     fn create(&self, file: &Path) -> io::Result<Box<dyn DiskFile>> {
+        wait_for_descriptors();
         Ok(Box::new(SystemFile(File::create(file)?)))
     }
 
@@ -76,6 +113,7 @@ impl Disk for SystemDisk {
                 .custom_flags(flags.bits().cast_signed());
             options.open(file)
         };
+        wait_for_descriptors();
         let opened = match open(OFlags::DIRECT | OFlags::DSYNC) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => open(OFlags::DSYNC),
             opened => opened,
@@ -92,6 +130,7 @@ impl Disk for SystemDisk {
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        wait_for_descriptors();
         File::open(directory)?.sync_all()
     }
 
@@ -101,7 +140,7 @@ impl Disk for SystemDisk {
         memory_bytes: usize,
     ) -> Result<Arc<dyn Database>, DatabaseError> {
         fs::create_dir_all(directory)?;
-        let db = DB::open(&options(memory_bytes), directory)?;
+        let db = DB::open(&options(memory_bytes, self.open_files_max), directory)?;
         let mut write = WriteOptions::default();
         write.disable_wal(true);
         Ok(Arc::new(SystemDatabase { db, write }))
@@ -135,6 +174,7 @@ impl Database for SystemDatabase {
     }
 
     fn flush(&self) -> BoxFuture<'_, Result<(), DatabaseError>> {
+        wait_for_descriptors();
         Box::pin(ready(self.db.flush().map_err(DatabaseError::from)))
     }
 
@@ -165,13 +205,19 @@ impl Database for SystemDatabase {
         self.db.property_int_value(name).ok().flatten()
     }
 
+    fn file_bytes(&self, from: &[u8], until: &[u8]) -> u64 {
+        let sizes = self.db.get_approximate_sizes(&[Range::new(from, until)]);
+        sizes.into_iter().sum()
+    }
+
     fn compact(&self) {
+        wait_for_descriptors();
         let everything = None::<&[u8]>;
         self.db.compact_range(everything, everything);
     }
 }
 
-fn options(memory_bytes: usize) -> Options {
+fn options(memory_bytes: usize, open_files_max: usize) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     // Two journal files fit into one memtable. The database therefore flushes when a journal file
@@ -188,6 +234,9 @@ fn options(memory_bytes: usize) -> Options {
     options.set_universal_compaction_options(&universal);
     options.set_level_zero_file_num_compaction_trigger(8);
     options.set_max_background_jobs(2);
+    options.set_max_open_files(i32::try_from(open_files_max).unwrap_or(i32::MAX));
+    // Each shard of the cache of open files rounds its share of the limit up.
+    options.set_table_cache_num_shard_bits(2);
     options.set_allow_concurrent_memtable_write(false);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);

@@ -11,6 +11,8 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
+use crate::record_sizes::RecordSizes;
+
 /// The logs by partition. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Views(Arc<RwLock<BTreeMap<PartitionId, Arc<LogView>>>>);
@@ -98,6 +100,7 @@ pub(crate) struct ViewState {
     durable: BTreeMap<Epoch, Lsn>,
     trimmed: Lsn,
     recent: BTreeMap<Epoch, VecDeque<Record>>,
+    pub sizes: RecordSizes,
     /// The newest chain that a leader has stored here.
     chain: Option<PublishedChain>,
 }
@@ -125,6 +128,7 @@ impl LogView {
             durable,
             trimmed,
             recent: BTreeMap::new(),
+            sizes: RecordSizes::default(),
             chain: None,
         };
         let readable = watch::Sender::new(state.readable());
@@ -194,6 +198,7 @@ impl ViewState {
         *durable = tail.max(*durable);
         let recent = self.recent.entry(epoch).or_default();
         for record in records {
+            self.sizes.add(record);
             match recent.back() {
                 Some(last) if last.lsn().next() != record.lsn() => {
                     // Records in between were trimmed and skipped.
@@ -203,6 +208,11 @@ impl ViewState {
                 _ => recent.push_back(record.clone()),
             }
         }
+    }
+
+    /// The trim point on disk, and the segments on disk.
+    pub(crate) fn stored_from(&self) -> (Lsn, Vec<Epoch>) {
+        (self.trimmed, self.durable.keys().copied().collect())
     }
 
     /// Drops the records below `end` from memory.
@@ -220,6 +230,7 @@ impl ViewState {
     /// Called when a trim is on disk.
     pub(crate) fn trimmed(&mut self, trimmed: Lsn, dead: &[Epoch]) {
         self.trimmed = self.trimmed.max(trimmed);
+        self.sizes.trim(trimmed);
         for epoch in dead {
             self.durable.remove(epoch);
         }

@@ -17,8 +17,10 @@ use abide_log::{
 };
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use parking_lot::Mutex;
+use tokio::sync::mpsc::UnboundedSender;
 
 use crate::metrics::Metrics;
+use crate::platform::Join;
 use crate::space::SpaceGuard;
 use crate::store::{Store, StoreError};
 use crate::view::{LogView, Views};
@@ -178,13 +180,17 @@ pub(crate) struct Writer {
     pub recent: VecDeque<(Arc<LogView>, Epoch, Lsn, usize)>,
     pub recent_bytes: usize,
     pub metrics: Arc<Metrics>,
+    /// Names the logs that were trimmed to the task that frees their space.
+    pub reclaimer: UnboundedSender<PartitionId>,
+    /// Dropping it waits for that task, which ends with the sender.
+    pub _reclaimer_task: Box<dyn Join>,
 }
 
 /// What to do when the batch is on disk.
 #[derive(Default)]
 struct AfterCommit {
     stored: Vec<Stored>,
-    trims: Vec<(Arc<LogView>, Lsn, Vec<Epoch>)>,
+    trims: Vec<(PartitionId, Arc<LogView>, Lsn, Vec<Epoch>)>,
     appends: Vec<(ReplyTo, AppendReply)>,
     fences: Vec<(Answer<FenceReply>, FenceReply)>,
     chains: Vec<Answer<StorageId>>,
@@ -262,16 +268,17 @@ impl Writer {
             storage,
             outcome,
         };
+        // Also on a full disk, because it frees space.
+        let promised = view.lock().replica.promised();
+        if promised <= epoch && Lsn::ZERO < request.trimmed {
+            self.trim(partition, &view, request.trimmed, after);
+        }
         if 0 < count && self.space.is_full() {
             self.metrics.disk_full.increment(1);
             probe::reached(Probe::LogDiskFull);
             let refused = AppendOutcome::Refused(Refusal::DiskFull);
             after.appends.push((reply, answer(refused)));
             return;
-        }
-        let promised = view.lock().replica.promised();
-        if promised <= epoch && Lsn::ZERO < request.trimmed {
-            self.trim(partition, &view, request.trimmed, after);
         }
         let mut state = view.lock();
         let (base, first) = (request.base, request.first);
@@ -330,7 +337,7 @@ impl Writer {
             probe::reached(Probe::LogTrimmed);
             let epochs = state.replica.segments().keys().copied();
             self.store.trim(partition, trimmed, epochs, &dead);
-            after.trims.push((view.clone(), trimmed, dead));
+            after.trims.push((partition, view.clone(), trimmed, dead));
         }
         point
     }
@@ -361,10 +368,12 @@ impl Writer {
                     .push_back((stored.view, stored.epoch, end, weight));
             }
         }
-        for (view, trimmed, dead) in after.trims.drain(..) {
+        for (partition, view, trimmed, dead) in after.trims.drain(..) {
             let mut state = view.lock();
             state.trimmed(trimmed, &dead);
             view.announce(state);
+            // That task ends only after this sender is dropped.
+            let _ = self.reclaimer.send(partition);
         }
         while self.limits.recent_bytes_max < self.recent_bytes {
             let Some((view, epoch, end, weight)) = self.recent.pop_front() else {

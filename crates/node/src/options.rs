@@ -13,7 +13,9 @@ use abide_controller::{Budget, ControllerOptions, LivenessOptions};
 use abide_ingress_http::{IngressOptions, RateOptions};
 use abide_ingress_kafka::KafkaOptions;
 use abide_invoker::{Identity, IdentityError, InvokerOptions, Proxy, ProxyError};
-use abide_log_server::LogServerOptions;
+use abide_listener::Limits;
+use abide_log::SequencerLimits;
+use abide_log_server::{LogServerOptions, Platform};
 use abide_metadata::{Http2, MetadataOptions, NodeDescription, ProvisionSettings};
 use abide_partition_store::StoreOptions;
 use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions};
@@ -27,6 +29,7 @@ use abide_tls::Tls;
 use abide_types::Timestamp;
 
 use crate::error::NodeError;
+use crate::listen::files;
 use crate::listen::listeners::BoundPort;
 use crate::listen::ports::Port;
 
@@ -46,6 +49,7 @@ pub(crate) fn metadata(config: &Config, tls: Option<Arc<Tls>>) -> MetadataOption
         request_timeout: client.request_timeout,
         connect_timeout: client.connect_timeout,
         memory_bytes: config.metadata_server_memory().as_usize(),
+        clock_offset_max: config.networking.max_clock_offset,
         ..MetadataOptions::default()
     }
 }
@@ -95,15 +99,22 @@ pub(crate) fn fabric(config: &Config, tls: Option<Arc<Tls>>) -> FabricOptions {
     }
 }
 
+/// A shorter queue of the log server would reject the appends that one leader has in flight.
+const LOG_QUEUE_BYTES_MIN: usize = 16 << 20;
+
 /// The caller sets `fatal`.
 pub(crate) fn log_server(config: &Config) -> LogServerOptions {
     let server = &config.log_server;
+    let memory_bytes = config.log_server_memory().as_usize();
+    let defaults = LogServerOptions::default();
     LogServerOptions {
-        memory_bytes: config.log_server_memory().as_usize(),
+        memory_bytes,
+        queue_bytes_max: (memory_bytes / 2).clamp(LOG_QUEUE_BYTES_MIN, defaults.queue_bytes_max),
         recent_bytes_max: server.record_cache_memory_size.as_usize(),
         batch_bytes_max: server.write_batch_size.as_usize(),
         free_bytes_min: server.min_free_space.0,
-        ..LogServerOptions::default()
+        platform: Platform::system(files::budget(config).log_files),
+        ..defaults
     }
 }
 
@@ -114,13 +125,21 @@ pub(crate) fn stores(config: &Config) -> StoreOptions {
         spill_after_bytes: storage.spill_after_size.as_usize(),
         flush_after_bytes: storage.flush_after_size.as_usize(),
         flush_interval: storage.flush_interval,
+        open_files_max: files::budget(config).store_files,
         simulation: None,
     }
 }
 
 pub(crate) fn processors(config: &Config) -> ProcessorOptions {
     let worker = &config.worker;
+    let limits = SequencerLimits::default();
+    // Each leader has such a window, so it shrinks with the memory for recent records.
+    let window = config.log_server.record_cache_memory_size.as_usize() / 4;
     ProcessorOptions {
+        sequencer: SequencerLimits {
+            window_bytes_max: window.clamp(limits.append_bytes_max, limits.window_bytes_max),
+            ..limits
+        },
         eager_state_bytes_max: worker.invoker.eager_state_size_limit.as_usize(),
         eager_state: !worker.invoker.disable_eager_state,
         timers_in_memory_max: worker.num_timers_in_memory_limit.get() as usize,
@@ -175,6 +194,7 @@ pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
         trim_delay: worker.trim_delay_interval,
         check_interval: worker.trim_check_interval,
         trim_records_min: worker.min_trim_records.get().into(),
+        trim_bytes_min: worker.min_trim_size.0,
     }
 }
 
@@ -212,6 +232,10 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
         },
         http2_streams_max: ingress.http2_max_concurrent_streams,
         allowed_origins: ingress.allowed_origins.clone(),
+        connections: Limits {
+            connections: files::budget(config).ingress.clone(),
+            ..Limits::default()
+        },
         drain: ingress.drain_timeout,
         ..IngressOptions::default()
     }
@@ -269,6 +293,7 @@ pub(crate) fn admin(config: &Config, ports: &[BoundPort]) -> AdminOptions {
         web_ui: !admin.disable_web_ui,
         hosts: hosts(&admin.allowed_hosts, ports),
         require_certificate: admin.require_client_certificate,
+        connections: files::budget(config).admin.clone(),
         drain: ADMIN_DRAIN,
     }
 }
@@ -354,7 +379,9 @@ pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
         headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         headers.push((name.clone(), value.clone()));
     }
+    let defaults = InvokerOptions::default();
     Ok(InvokerOptions {
+        connections_max: (files::budget(config).services / 2).min(defaults.connections_max),
         concurrency_max: invoker.concurrent_invocations_limit.get() as usize,
         memory_bytes_max: invoker.memory_limit.as_usize(),
         message_bytes_max: (config.invoker_message_bytes_max().as_usize())
@@ -371,7 +398,7 @@ pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
         identity: identity(config)?,
         proxy: proxy(config)?,
         scopes: true,
-        ..InvokerOptions::default()
+        ..defaults
     })
 }
 

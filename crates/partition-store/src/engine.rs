@@ -41,7 +41,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub fn new(budget: Budget, flush_after_bytes: usize) -> Self {
+    pub fn new(budget: Budget, flush_after_bytes: usize, open_files_max: usize) -> Self {
         let mut cache_options = LruCacheOptions::default();
         cache_options.set_capacity(budget.cache_bytes);
         // Few shards, so that they fill evenly. Readers rarely contend.
@@ -56,7 +56,7 @@ impl Settings {
             cache.clone(),
         );
         Self {
-            database: database(&memtables),
+            database: database(&memtables, open_files_max),
             family: family(&cache, budget, flush_after_bytes),
         }
     }
@@ -69,7 +69,7 @@ impl Settings {
     }
 }
 
-fn database(memtables: &WriteBufferManager) -> Options {
+fn database(memtables: &WriteBufferManager, open_files_max: usize) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.set_write_buffer_manager(memtables);
@@ -78,7 +78,9 @@ fn database(memtables: &WriteBufferManager) -> Options {
     // and `verify` searches for the damage.
     options.set_paranoid_checks(false);
     options.set_max_background_jobs(2);
-    options.set_max_open_files(512);
+    options.set_max_open_files(i32::try_from(open_files_max).unwrap_or(i32::MAX));
+    // Each shard of the cache of open files rounds its share of the limit up.
+    options.set_table_cache_num_shard_bits(2);
     // Do not read table files when opening, because a restarted node has to serve requests within a
     // second.
     options.set_skip_stats_update_on_db_open(true);

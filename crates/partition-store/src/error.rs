@@ -100,6 +100,11 @@ pub(crate) fn is_no_space(error: &rocksdb::Error) -> bool {
         && error.as_ref().contains("No space left on device")
 }
 
+/// Whether the process or the machine has no file descriptors left.
+pub(crate) fn is_out_of_files(error: &rocksdb::Error) -> bool {
+    error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("Too many open files")
+}
+
 /// Whether files are damaged or missing.
 pub(crate) fn is_damage(error: &rocksdb::Error) -> bool {
     match error.kind() {

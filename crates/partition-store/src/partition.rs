@@ -11,7 +11,7 @@ use abide_state_machine::{Store, StoreError};
 use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 
-use crate::error::{OpenError, is_no_space};
+use crate::error::{OpenError, is_no_space, is_out_of_files};
 use crate::layout::{OWN_TABLE, ROWS_START};
 use crate::merge;
 use crate::overlay::Tables;
@@ -239,6 +239,11 @@ impl PartitionStore {
         current.active.bytes() + frozen.map_or(0, |frozen| frozen.overlay.bytes())
     }
 
+    /// Whether RocksDB rejects the writes of all partitions until the stores are opened again.
+    pub fn is_read_only(&self) -> bool {
+        self.shared.stores.is_read_only()
+    }
+
     /// Creates a handle for reading from other threads.
     pub fn reader(&self) -> PartitionReader {
         PartitionReader::new(Arc::clone(&self.shared))
@@ -393,6 +398,10 @@ impl PartitionStore {
             Ok(Err(source)) if is_no_space(&source) => {
                 tracing::error!(partition = %self.partition(), error = %source,
                     "the disk is full; keeping changes in memory until there is space");
+            }
+            Ok(Err(source)) if is_out_of_files(&source) && !self.is_read_only() => {
+                tracing::warn!(partition = %self.partition(), error = %source,
+                    "too many open files; keeping changes in memory until some are closed");
             }
             Ok(written) => written.map_err(|source| self.shared.error("write rows", source))?,
             Err(_) => {

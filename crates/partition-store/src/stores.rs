@@ -1,6 +1,7 @@
 //! The database of a node and the locks on its partitions.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,13 +9,18 @@ use std::time::Duration;
 
 use abide_types::PartitionId;
 use parking_lot::Mutex;
-use rocksdb::{BoundColumnFamily, ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options};
+use rocksdb::{
+    BoundColumnFamily, ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options, WriteBatch,
+    WriteOptions,
+};
 
 use crate::engine::{Budget, Db, Settings};
-use crate::error::{OpenError, is_damage};
+use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 
 /// Marks the database as damaged, so that it is not opened again. Contains the reason.
 const CONDEMNED_FILE: &str = "CONDEMNED";
+/// The file descriptors that must be free before a column family is created.
+const DESCRIPTORS_MIN: usize = 8;
 
 /// The memory and flush settings of the stores of a node.
 #[derive(Debug, Clone)]
@@ -29,6 +35,8 @@ pub struct StoreOptions {
     pub flush_after_bytes: usize,
     /// The maximum time between flushes, so that the log of an idle partition can be trimmed.
     pub flush_interval: Duration,
+    /// The number of table files that stay open. Higher: fewer files are opened for a read.
+    pub open_files_max: usize,
     /// Set in simulations, where everything happens on the threads that call the stores.
     pub simulation: Option<Simulation>,
 }
@@ -50,6 +58,7 @@ impl Default for StoreOptions {
             spill_after_bytes: 4 << 20,
             flush_after_bytes: 16 << 20,
             flush_interval: Duration::from_secs(60),
+            open_files_max: 512,
             simulation: None,
         }
     }
@@ -83,7 +92,7 @@ impl PartitionStores {
             return Err(OpenError::Condemned { dir, reason });
         }
         let budget = Budget::of(options.memory_bytes);
-        let mut settings = Settings::new(budget, options.flush_after_bytes);
+        let mut settings = Settings::new(budget, options.flush_after_bytes, options.open_files_max);
         if options.simulation.is_some() {
             settings.lose_memory_on_close();
         }
@@ -213,8 +222,35 @@ impl PartitionStores {
             if let Some(family) = self.db.cf_handle(name) {
                 return Ok(family);
             }
+            self.check_descriptors()?;
             self.db.create_cf(name, &self.family_options)?;
         }
+    }
+
+    /// Fails if too few file descriptors are left to create a column family. RocksDB would fail halfway; see
+    /// [`crate::needs_reopening`].
+    fn check_descriptors(&self) -> Result<(), rocksdb::Error> {
+        let held: Vec<_> = (0..DESCRIPTORS_MIN)
+            .map(|_| File::open(&self.dir))
+            .collect();
+        if held.iter().all(Result::is_ok) {
+            return Ok(());
+        }
+        // Only RocksDB can create its errors.
+        match Db::list_cf(&Options::default(), &self.dir) {
+            Err(error) if is_out_of_files(&error) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a failure has stopped all writes. RocksDB recovers by itself only from a full disk.
+    pub(crate) fn is_read_only(&self) -> bool {
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        options.set_no_slowdown(true);
+        let written = self.db.write_opt(WriteBatch::default(), &options);
+        written
+            .is_err_and(|error| error.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&error))
     }
 
     pub(crate) fn db(&self) -> &Db {

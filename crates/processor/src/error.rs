@@ -24,6 +24,11 @@ pub(crate) enum PartitionError {
 }
 
 impl PartitionError {
+    /// Whether the cause can pass without an operator, as a shortage of files or memory does.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.of_store().is_some() || matches!(self, Self::Read(_))
+    }
+
     /// The failure of the partition store, if that is the cause.
     pub(crate) fn of_store(&self) -> Option<&StoreError> {
         match self {

@@ -27,7 +27,7 @@ use crate::limits::ProcessorOptions;
 use crate::metrics::Metrics;
 use crate::replica::{self, Replica};
 use crate::snapshots::SnapshotRepository;
-use crate::status::{PartitionRole, PartitionStatus, Statuses};
+use crate::status::{PartitionStatus, Statuses};
 use crate::store_writes::may_block;
 
 /// What the partitions of a node need.
@@ -180,7 +180,7 @@ struct Placement {
 impl Placement {
     async fn follow(self, chains: Arc<Chains>) {
         let chains = tokio::spawn(abide_supervisor::guard("log chains", chains.follow()));
-        let (panicked, mut restarts) = mpsc::unbounded_channel();
+        let (failed, mut restarts) = mpsc::unbounded_channel();
         let own = self.context.node.node;
         let mut views = self.metadata.watch();
         let mut placed: BTreeMap<PartitionId, Placed> = BTreeMap::new();
@@ -194,11 +194,8 @@ impl Placement {
                 .map(|(partition, _)| *partition)
                 .collect();
             for partition in &here {
-                if !placed.contains_key(partition)
-                    && let Some(task) = self.start(*partition, panicked.clone())
-                {
-                    placed.insert(*partition, task);
-                }
+                let start = || self.start(*partition, failed.clone());
+                placed.entry(*partition).or_insert_with(start);
             }
             let removed = placed.extract_if(.., |partition, _| !here.contains(partition));
             for (partition, task) in removed.collect::<Vec<_>>() {
@@ -249,46 +246,41 @@ impl Placement {
         }
     }
 
-    /// Starts a partition. Reports it to `panicked` when it has to be started again.
-    fn start(
-        &self,
-        partition: PartitionId,
-        panicked: mpsc::UnboundedSender<PartitionId>,
-    ) -> Option<Placed> {
-        let context = &self.context;
-        let store = match open(&self.stores, partition) {
-            Ok(store) => store,
-            Err(error) => {
-                let reason = error_chain(&error);
-                tracing::error!(%partition, reason, "cannot open the partition store");
-                context.statuses.report(partition, |status| {
-                    status.role = PartitionRole::Stopped;
-                    status.stopped = Some(reason);
-                });
-                return None;
-            }
-        };
-        context.metrics.placed();
-        let (senders, incoming) = queues(&context.options);
-        (context.inbox).insert(partition, senders, store.reader());
+    /// Starts a partition. Reports it to `failed` when it has to be started again.
+    fn start(&self, partition: PartitionId, failed: mpsc::UnboundedSender<PartitionId>) -> Placed {
+        let (context, metadata) = (self.context.clone(), self.metadata.clone());
         let stop = self.stop.child_token();
-        let replica = Replica::new(
-            context.clone(),
-            self.metadata.clone(),
-            store,
-            incoming,
-            stop.clone(),
-        );
+        context.metrics.placed();
+        let opened = open(&self.stores, partition).map(|store| {
+            let (senders, incoming) = queues(&context.options);
+            (context.inbox).insert(partition, senders, store.reader());
+            Replica::new(
+                context.clone(),
+                metadata.clone(),
+                store,
+                incoming,
+                stop.clone(),
+            )
+        });
+        let stopped = stop.clone();
         let task = async move {
-            if replica::run_until_panic(replica).await {
+            let restarts = match opened {
+                Ok(replica) => replica::run_until_failure(replica).await,
+                Err(error) => {
+                    let reason = error_chain(&error);
+                    replica::wait_for_restart(&context, &metadata, partition, reason, &stopped)
+                        .await
+                }
+            };
+            if restarts {
                 // After the manager has stopped, nothing needs to be started again.
-                let _ = panicked.send(partition);
+                let _ = failed.send(partition);
             }
         };
-        Some(Placed {
+        Placed {
             task: tokio::spawn(task),
             stop,
-        })
+        }
     }
 }
 

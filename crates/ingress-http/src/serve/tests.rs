@@ -28,6 +28,7 @@ use crate::status::{Refreshed, Stats};
 /// Longer than a successful test takes.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+mod connections;
 mod grants;
 mod ingestion;
 mod registry;
@@ -453,6 +454,7 @@ async fn callers_need_a_token_that_handlers_do_not_see() {
 }
 
 const WAIT: &str = "GET /counter/wait/get HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+const CALL: &str = "GET /greeter/greet HTTP/1.1\nhost: x\nconnection: close\n\n";
 const HEALTH: &str = "GET /restate/health HTTP/1.1\nhost: x\nconnection: close\n\n";
 
 #[tokio::test]
@@ -466,14 +468,15 @@ async fn requests_above_the_limit_are_rejected_until_another_one_completes() {
     let mut first = running.connect().await;
     first.write_all(WAIT.as_bytes()).await.unwrap();
     fake.until_waiting(1).await;
-    let refused = running.exchange(HEALTH).await;
+    assert!(running.exchange(HEALTH).await.starts_with("HTTP/1.1 200"));
+    let refused = running.exchange(CALL).await;
     assert!(
         refused.starts_with("HTTP/1.1 429") && refused.contains("retry-after: 1"),
         "{refused}"
     );
     fake.finish_one();
     assert!(read_all(first).await.starts_with("HTTP/1.1 200"));
-    assert!(running.exchange(HEALTH).await.starts_with("HTTP/1.1 200"));
+    assert!(running.exchange(CALL).await.starts_with("HTTP/1.1 200"));
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_listener::{Closing, Connection, HttpServer, Limits, Slot};
+use abide_listener::{Closing, Connection, ConnectionLimit, HttpServer, Limits, Slot};
 use abide_rpc::{Fabric, Sniffed, sniff};
 use abide_tls::{Role, Stream, Tls};
 use axum::Router;
@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::files;
 use crate::state::NodeState;
 
 /// How long a connection of another node waits for this node to join. Shorter than the handshake timeout of its peer.
@@ -24,15 +25,11 @@ const JOIN_TIMEOUT: Duration = Duration::from_millis(800);
 /// Longer than a handshake between nodes. A connection that lasts longer belongs to a node of the cluster.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// Requests of other nodes and of operators are short or make progress. Therefore a client with many connections cannot
-/// keep others out.
-const LIMITS: Limits = Limits {
-    connections_max: 4096,
-    replace_busy: true,
-    first_bytes_timeout: Duration::from_secs(10),
-    idle_timeout: Duration::from_secs(300),
-    stall_timeout: Duration::from_secs(60),
-};
+/// How long a new connection may take to send the bytes that determine its protocol.
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Connections to a port that serves only metrics.
+const SCRAPERS_MAX: usize = 16;
 
 /// The services behind the node port.
 pub(crate) struct NodePort {
@@ -53,8 +50,19 @@ impl NodePort {
     /// Serves connections until [`NodePort::stop`] is cancelled.
     pub(crate) async fn serve(self, listener: TcpListener) {
         let stop = self.stop.clone();
+        let limits = Limits {
+            connections: match &self.state {
+                Some(state) => files::budget(&state.config).node_port.clone(),
+                None => ConnectionLimit::new(SCRAPERS_MAX),
+            },
+            // Requests of other nodes and of operators are short or make progress. Therefore a client with many
+            // connections cannot keep others out.
+            replace_busy: true,
+            first_bytes_timeout: FIRST_BYTES_TIMEOUT,
+            ..Limits::default()
+        };
         let (port, http) = (Arc::new(self), Arc::new(HttpServer::new(None)));
-        abide_listener::serve(listener, LIMITS, Closing::Abrupt, stop, |connection| {
+        abide_listener::serve(listener, limits, Closing::Abrupt, stop, |connection| {
             let (port, http) = (Arc::clone(&port), Arc::clone(&http));
             async move {
                 let slot = connection.slot();
@@ -74,7 +82,7 @@ impl NodePort {
             let stream = connection.secure(self.tls.as_deref()).await?;
             let role = slot.client().role();
             let is_open = !self.tls.as_ref().is_some_and(|tls| tls.is_required());
-            match sniff(stream, LIMITS.first_bytes_timeout).await? {
+            match sniff(stream, FIRST_BYTES_TIMEOUT).await? {
                 Sniffed::Fabric(stream) if is_open || role == Some(Role::Node) => {
                     self.peer(stream, slot).await;
                     Ok(())

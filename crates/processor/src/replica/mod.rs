@@ -16,9 +16,11 @@ mod state;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use abide_metadata::Metadata;
 use abide_partition_client::protocol::Response;
 use abide_partition_store::{is_corruption, needs_reopening};
-use abide_types::{Epoch, Lsn, error_chain};
+use abide_types::{Epoch, Lsn, PartitionId, error_chain};
+use tokio_util::sync::CancellationToken;
 
 use self::assignment::{Assignment, hand_over_leadership};
 use self::follow::DISK_FULL_INTERVAL;
@@ -32,38 +34,56 @@ use crate::store_writes;
 /// When a node stops, stores with fewer unflushed records are not flushed: the next start replays them quickly, while
 /// flushing many partitions takes seconds.
 const REPLAYED_MAX: u64 = 200;
-/// Pause before a partition starts again after a panic.
+/// Pause before a partition starts again after a panic or a failure, which would probably recur at once.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 /// A store that was damaged more often is on a disk that should not be used.
 const DAMAGES_MAX: u32 = 3;
 
-/// Like [`run`]. After a panic, another replica leads, and the caller starts the partition again if this returns true: what
-/// is in memory may be inconsistent, but the store on disk contains only whole records.
-pub(crate) async fn run_until_panic(replica: Replica) -> bool {
+/// Like [`run`], and returns whether the caller has to start the partition again. Meanwhile another replica leads. After a
+/// panic or a failure, what is in memory may be inconsistent, but the store on disk contains only whole records.
+pub(crate) async fn run_until_failure(replica: Replica) -> bool {
     let (context, metadata) = (replica.context.clone(), replica.metadata.clone());
     let (partition, stop) = (replica.partition, replica.stop.clone());
     let running = abide_supervisor::monitor(format!("partition {partition}"), run(replica));
-    let Err(panic) = abide_supervisor::catch(running).await else {
-        return false;
-    };
-    let reason = format!("panicked {}", panic.description);
+    match abide_supervisor::catch(running).await {
+        Ok(restarts) => restarts,
+        Err(panic) => {
+            context.log.unregister(partition);
+            let reason = format!("panicked {}", panic.description);
+            wait_for_restart(&context, &metadata, partition, reason, &stop).await
+        }
+    }
+}
+
+/// Reports a partition without an open store as stopped, and pauses. Returns whether it has to be started again.
+pub(crate) async fn wait_for_restart(
+    context: &Context,
+    metadata: &Metadata,
+    partition: PartitionId,
+    reason: String,
+    stop: &CancellationToken,
+) -> bool {
     tracing::error!(%partition, reason, "the partition stopped; starting it again in {RESTART_AFTER:?}");
-    context.log.unregister(partition);
+    let paused = async {
+        step_down(context, metadata, partition, reason).await;
+        abide_clock::sleep(RESTART_AFTER).await;
+    };
+    stop.run_until_cancelled(paused).await.is_some()
+}
+
+/// Reports a partition as stopped, and lets another replica lead.
+async fn step_down(context: &Context, metadata: &Metadata, partition: PartitionId, reason: String) {
     context.metrics.stopped(partition);
     context.statuses.report(partition, |status| {
         status.role = PartitionRole::Stopped;
         status.stopped = Some(reason);
     });
-    hand_over_leadership(&context, &metadata, partition).await;
-    // A record that causes a panic would cause it again at once.
-    tokio::select! {
-        () = stop.cancelled() => false,
-        () = abide_clock::sleep(RESTART_AFTER) => true,
-    }
+    hand_over_leadership(context, metadata, partition).await;
 }
 
-/// Runs until the node stops or the partition is no longer placed here. A failure stops this partition only.
-async fn run(mut replica: Replica) {
+/// Runs until the node stops or the partition is no longer placed here. A failure stops this partition only. Returns
+/// whether it has to be started again.
+async fn run(mut replica: Replica) -> bool {
     let (context, partition, stop) = (
         replica.context.clone(),
         replica.partition,
@@ -76,17 +96,15 @@ async fn run(mut replica: Replica) {
     if let Err(error) = end {
         let reason = error_chain(&error);
         tracing::error!(%partition, reason, "the partition stopped; other partitions continue");
-        context.metrics.stopped(partition);
-        context.statuses.report(partition, |status| {
-            status.role = PartitionRole::Stopped;
-            status.stopped = Some(reason.clone());
-        });
-        hand_over_leadership(&context, &replica.metadata, partition).await;
+        step_down(&context, &replica.metadata, partition, reason.clone()).await;
+        let reopens = error.of_store().is_some_and(needs_reopening) || replica.store.is_read_only();
         let refusal = Response::Stopped(reason.clone());
         tokio::select! {
+            biased;
             () = stop.cancelled() => {}
+            never = restart_node(&context, reason), if reopens => match never {},
+            () = abide_clock::sleep(RESTART_AFTER), if error.is_temporary() && !reopens => return true,
             never = replica.incoming.refuse_all(&refusal) => match never {},
-            never = restart_if_needed(&context, &error, reason) => match never {},
         }
     }
     let store = &mut replica.store;
@@ -96,20 +114,15 @@ async fn run(mut replica: Replica) {
     {
         tracing::error!(%partition, error = %error_chain(&error), "cannot flush the partition store");
     }
+    false
 }
 
-/// Ends the node if its stores must be opened again, as soon as its disk has room for that.
-async fn restart_if_needed(
-    context: &Context,
-    error: &PartitionError,
-    reason: String,
-) -> Infallible {
-    if error.of_store().is_some_and(needs_reopening) {
-        while (context.disk_full)() {
-            abide_clock::sleep(DISK_FULL_INTERVAL).await;
-        }
-        (context.fatal)(reason);
+/// Ends the node because its stores must be opened again, as soon as its disk has room for that.
+async fn restart_node(context: &Context, reason: String) -> Infallible {
+    while (context.disk_full)() {
+        abide_clock::sleep(DISK_FULL_INTERVAL).await;
     }
+    (context.fatal)(reason);
     std::future::pending().await
 }
 

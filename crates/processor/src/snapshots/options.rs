@@ -36,6 +36,8 @@ pub struct ArchiveOptions {
     pub check_interval: Duration,
     /// The log is trimmed by at least this number of records.
     pub trim_records_min: u64,
+    /// Fewer records are trimmed if they have this size.
+    pub trim_bytes_min: u64,
 }
 
 impl Default for ArchiveOptions {
@@ -53,6 +55,7 @@ impl Default for ArchiveOptions {
             trim_delay: Duration::ZERO,
             check_interval: Duration::from_secs(5),
             trim_records_min: 1000,
+            trim_bytes_min: 4 << 20,
         }
     }
 }

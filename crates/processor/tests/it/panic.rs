@@ -1,4 +1,4 @@
-//! A partition that panics does not stay down.
+//! A partition that panics or cannot be opened does not stay down.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,5 +40,24 @@ async fn a_partition_that_panics_starts_again() {
     })
     .await;
     until(&manager, |status| status.role == PartitionRole::Follower).await;
+    manager.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_whose_store_cannot_be_opened_starts_later() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::provision(directory.path()).await;
+    node.place_partition(true).await;
+    let stores = PartitionStores::open(directory.path().join("stores"), StoreOptions::default());
+    let stores = stores.unwrap();
+    let in_use = stores.partition(PARTITION).unwrap();
+    let fatal = Arc::new(|reason| panic!("{reason}"));
+    let manager = node.start(directory.path(), stores, Arc::new(|| false), fatal);
+    until(&manager, |status| status.role == PartitionRole::Stopped).await;
+    drop(in_use);
+    until(&manager, |status| {
+        status.role == PartitionRole::Leader && status.stopped.is_none()
+    })
+    .await;
     manager.stop().await;
 }

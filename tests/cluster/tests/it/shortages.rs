@@ -1,1 +1,203 @@
 //! Nodes with low limits on files and memory, and large records.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::{Cluster, Language, Options, Services};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+/// Longer than anything takes in a successful test.
+const WITHIN: Duration = Duration::from_secs(120);
+/// Stores open files all the time.
+const FLUSH_OFTEN: &str = "worker.storage.flush-interval = \"1s\"\n";
+
+/// Starts one node whose limit on open files is `soft:hard`.
+async fn start(files: &str, options: Options) -> (Cluster, Services) {
+    let services = Services::start(Language::Lifecycle).await;
+    let mut cluster = Cluster::prepare(1, options);
+    cluster.set_wrapper(0, &["prlimit", &format!("--nofile={files}")]);
+    cluster.start_node(0);
+    cluster.wait_until_serving().await;
+    cluster.register(&services.uri()).await;
+    (cluster, services)
+}
+
+fn flushing_often() -> Options {
+    Options {
+        config: FLUSH_OFTEN.to_owned(),
+        ..Options::small()
+    }
+}
+
+/// Sets the soft limit on open files of a running process.
+fn limit_files(process: u32, soft: usize) {
+    let arguments = [format!("--pid={process}"), format!("--nofile={soft}:")];
+    let status = Command::new("prlimit").args(arguments).status();
+    assert!(status.unwrap().success());
+}
+
+/// Sends a request on a new connection.
+async fn get(url: &str, path: &str) -> TcpStream {
+    let address = url.trim_start_matches("http://").trim_end_matches('/');
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    stream
+}
+
+async fn response(mut stream: TcpStream) -> String {
+    let mut text = String::new();
+    let read = timeout(WITHIN, stream.read_to_string(&mut text)).await;
+    read.expect("a response").expect("no reset");
+    text
+}
+
+async fn assert_probes_succeed(cluster: &Cluster) {
+    for (url, path) in [
+        (cluster.ingress(0), "/health"),
+        (cluster.ingress(0), "/restate/health"),
+        (cluster.admin(0), "/health"),
+        (cluster.node_address(0), "/health/ready"),
+    ] {
+        let text = response(get(&url, path).await).await;
+        assert!(text.starts_with("HTTP/1.1 200"), "{url}{path}: {text}");
+    }
+}
+
+/// Starts an invocation that runs until it is cancelled, and attaches clients to it.
+async fn attach(cluster: &Cluster, clients: usize) -> (String, Vec<TcpStream>) {
+    limit_files(std::process::id(), 8192);
+    let input = json!({"amount": 1, "ms": 3_600_000});
+    let id = cluster.send(0, "TsStore/slow/slowAdd", &input).await;
+    let (url, path) = (
+        cluster.ingress(0),
+        format!("/restate/invocation/{id}/attach"),
+    );
+    let mut streams = Vec::new();
+    for _ in 0..clients {
+        streams.push(get(&url, &path).await);
+    }
+    (id, streams)
+}
+
+/// Calls enough objects to reach all partitions. Repeats the calls that fail.
+async fn call_all_partitions(cluster: &Cluster, keys: usize) {
+    let deadline = Instant::now() + WITHIN;
+    for key in 0..keys {
+        let target = format!("TsStore/{key}/add");
+        loop {
+            let answer = cluster.call(0, &target, &json!(1)).await;
+            if answer.status.is_success() {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{}", answer.text());
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn thousands_of_clients_wait_although_the_soft_limit_is_low() {
+    let (mut cluster, _services) = start("1024:16384", flushing_often()).await;
+    let (id, streams) = attach(&cluster, 4200).await;
+    assert_probes_succeed(&cluster).await;
+    let answer = cluster.call(0, "TsBasics/echo", &json!("x")).await;
+    assert_eq!(answer.expect_success(), json!("x"));
+    cluster.operate(0, &id, "cancel").await;
+    for stream in streams {
+        let text = response(stream).await;
+        assert!(text.starts_with("HTTP/1.1 409"), "{text}");
+    }
+    cluster.assert_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_above_a_low_hard_limit_are_rejected_and_storage_continues() {
+    let (mut cluster, _services) = start("1024:1024", flushing_often()).await;
+    let (id, streams) = attach(&cluster, 1100).await;
+    let mut responses: FuturesUnordered<_> = streams.into_iter().map(response).collect();
+    for _ in 0..600 {
+        let text = responses.next().await.unwrap();
+        assert!(text.starts_with("HTTP/1.1 503"), "{text}");
+        assert!(text.contains("retry-after: 1\r\n"), "{text}");
+    }
+    assert_probes_succeed(&cluster).await;
+    // Several flushes.
+    sleep(Duration::from_secs(3)).await;
+    cluster.operate(0, &id, "cancel").await;
+    let texts: Vec<String> = responses.collect().await;
+    let served = texts.iter().filter(|text| text.starts_with("HTTP/1.1 409"));
+    assert!(400 < served.count());
+    call_all_partitions(&cluster, 20).await;
+    assert!(!cluster.output(0).contains("Too many open files"));
+    cluster.assert_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partitions_start_again_when_a_shortage_of_files_has_passed() {
+    const KEYS: usize = 200;
+    // The stores have more files than may stay open, so reads need descriptors.
+    let options = Options {
+        partitions: Some(48),
+        ..flushing_often()
+    };
+    let (mut cluster, _services) = start("512:512", options).await;
+    call_all_partitions(&cluster, KEYS).await;
+    sleep(Duration::from_secs(3)).await;
+    let node = cluster.id(0).unwrap();
+    limit_files(node, 3);
+    let deadline = Instant::now() + WITHIN;
+    for key in (0..KEYS).cycle() {
+        if cluster.output(0).contains("the partition stopped") {
+            break;
+        }
+        assert!(Instant::now() < deadline, "no partition needed a file");
+        // On the connection of the earlier calls.
+        let target = format!("TsStore/{key}/add");
+        let _ = timeout(Duration::from_secs(1), cluster.call(0, &target, &json!(1))).await;
+    }
+    sleep(Duration::from_secs(2)).await;
+    limit_files(node, 512);
+    call_all_partitions(&cluster, KEYS).await;
+    assert_probes_succeed(&cluster).await;
+    assert!(cluster.is_running(0));
+}
+
+fn size_of(directory: &Path) -> u64 {
+    let files = fs::read_dir(directory).unwrap();
+    let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
+    sizes.sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn few_large_records_are_trimmed_and_their_space_is_freed() {
+    let options = Options {
+        partitions: Some(1),
+        ..flushing_often()
+    };
+    let (mut cluster, _services) = start("1024:", options).await;
+    let mut text = String::new();
+    while text.len() < 1_000_000 {
+        write!(text, "{:x}", rand::random::<u128>()).unwrap();
+    }
+    let input = json!(text);
+    for _ in 0..60 {
+        let answer = cluster.call(0, "TsBasics/echo", &input).await;
+        assert!(answer.status.is_success(), "{}", answer.text());
+    }
+    let database = cluster.data(0).join("log/db");
+    let deadline = Instant::now() + WITHIN;
+    while 16 << 20 < size_of(&database) {
+        assert!(Instant::now() < deadline, "{} bytes", size_of(&database));
+        sleep(Duration::from_millis(100)).await;
+    }
+    cluster.assert_healthy();
+}

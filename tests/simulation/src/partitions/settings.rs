@@ -203,6 +203,7 @@ fn stores(random: &Random) -> StoreOptions {
         memory_bytes: 16 << 20,
         spill_after_bytes: random.one_of([2 << 10, 8 << 10, 1 << 20]),
         flush_after_bytes: 32 << 10,
+        open_files_max: 512,
         flush_interval: millis(random.one_of([1000, 3000])),
         simulation: Some(if has_files {
             Simulation::Files

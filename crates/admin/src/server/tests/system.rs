@@ -46,13 +46,14 @@ async fn requests_above_the_limit_are_rejected() {
         .body(Body::empty())
         .unwrap();
     let waiting = tokio::spawn(api.router.clone().oneshot(request));
-    while api.get("/health").await.0 == 200 {
+    while api.get("/version").await.0 == 200 {
         tokio::task::yield_now().await;
     }
-    assert_eq!(api.get("/health").await.0, 429);
+    assert_eq!(api.get("/version").await.0, 429);
+    assert_eq!(api.get("/health").await.0, 200);
     drop(held);
     assert_eq!(waiting.await.unwrap().unwrap().status(), 200);
-    assert_eq!(api.get("/health").await.0, 200);
+    assert_eq!(api.get("/version").await.0, 200);
 }
 
 #[tokio::test]

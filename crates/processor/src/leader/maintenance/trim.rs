@@ -94,12 +94,28 @@ impl Trimming {
             self.first = first.min(sequencer.committed()).max(self.first);
             self.trim(state, sequencer, tasks);
         } else if let Some(point) = point {
-            self.trim_to(point, options.trim_records_min, state, sequencer, tasks);
+            let is_large = options.trim_bytes_min <= self.bytes_until(point, state);
+            let records_min = if is_large {
+                1
+            } else {
+                options.trim_records_min
+            };
+            // The next record of a quiet partition can be far away.
+            if self.trim_to(point, records_min, state, sequencer, tasks) && is_large {
+                tell_log_servers(state);
+            }
         }
         if before < self.first {
             self.last_periodic = Some((self.first, followers));
         }
         Ok(())
+    }
+
+    /// The approximate size of the records that a trim up to the record `last` would delete.
+    fn bytes_until(&self, last: Lsn, state: &LeaderState<'_>) -> u64 {
+        let records = self.first..last.next();
+        let local = state.context.log.local().filter(|_| !records.is_empty());
+        local.map_or(0, |local| local.stored_bytes(state.partition, records))
     }
 
     /// Checks that the effects of the records which this leader has trimmed are stored elsewhere.

@@ -1,0 +1,150 @@
+//! Trimming frees disk space, and the server knows how much it would free.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::time::{Duration, Instant};
+
+use abide_log::{AppendOutcome, AppendRequest, LocalLog as _, ReadOutcome, ReadRequest, Record};
+use abide_log_server::{LogServer, LogServerOptions};
+use abide_types::{Epoch, Lsn, PartitionId};
+
+const LOG: PartitionId = PartitionId(1);
+const KIB: u64 = 1024;
+
+fn options() -> LogServerOptions {
+    LogServerOptions {
+        journal_file_bytes: 512 * KIB,
+        free_bytes_min: 1,
+        fatal: Arc::new(|error| panic!("fatal: {error}")),
+        ..LogServerOptions::default()
+    }
+}
+
+/// Appends a record that cannot be compressed, and trims the records before `trimmed`.
+fn append(
+    server: &LogServer,
+    log: PartitionId,
+    lsn: u64,
+    bytes: u64,
+    trimmed: u64,
+) -> AppendOutcome {
+    let mut state = lsn;
+    let payload = (0..bytes / 8).flat_map(|_| {
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        state.to_le_bytes()
+    });
+    let record = Record::new(log, Epoch(1), Lsn(lsn), payload.collect());
+    let request = AppendRequest {
+        partition: log,
+        epoch: Epoch(1),
+        base: Lsn(1),
+        first: Lsn(lsn),
+        committed: Lsn(lsn),
+        trimmed: Lsn(trimmed),
+        probe: true,
+        records: Arc::new([record]),
+    };
+    let (reply, answer) = channel();
+    server.append(request, Box::new(move |it| reply.send(it).unwrap()));
+    answer.recv().unwrap().outcome
+}
+
+/// A server with 40 records of 100 KiB in its files.
+fn filled(directory: &Path) -> Arc<LogServer> {
+    let server = LogServer::open(directory, options()).unwrap();
+    for lsn in 1..=40 {
+        append(&server, LOG, lsn, 100 * KIB, 0);
+    }
+    server.compact();
+    server
+}
+
+fn size_of(directory: &Path) -> u64 {
+    let files = std::fs::read_dir(directory).unwrap();
+    let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
+    sizes.sum()
+}
+
+/// Polls, because a task of the server deletes the files.
+fn wait_until_smaller(directory: &Path, bytes: u64) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while bytes <= size_of(directory) {
+        assert!(Instant::now() < deadline, "{} bytes", size_of(directory));
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn a_trim_frees_the_space_without_further_writes() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = filled(directory.path());
+    append(&server, PartitionId(2), 1, 100 * KIB, 0);
+    let database = directory.path().join("db");
+    assert!(4000 * KIB < size_of(&database));
+    append(&server, LOG, 41, 8, 39);
+    wait_until_smaller(&database, 1000 * KIB);
+    drop(server);
+
+    let server = LogServer::open(directory.path(), options()).unwrap();
+    for (partition, from, count) in [(LOG, 39, 3), (PartitionId(2), 1, 1)] {
+        let reply = server.read_blocking(&ReadRequest {
+            partition,
+            epoch: Epoch(1),
+            from: Lsn(from),
+            end: Some(Lsn(from + count)),
+            bytes_max: 1 << 20,
+        });
+        let ReadOutcome::Records { records, .. } = reply.outcome else {
+            panic!("{:?}", reply.outcome);
+        };
+        assert_eq!(records.len() as u64, count);
+    }
+}
+
+#[test]
+fn the_size_of_records_is_known_before_and_after_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = filled(directory.path());
+    append(&server, LOG, 41, 200 * KIB, 0);
+    let hundreds = |server: &LogServer, from, end| {
+        (server.stored_bytes(LOG, Lsn(from)..Lsn(end)) + 50 * KIB) / (100 * KIB)
+    };
+    assert_eq!(hundreds(&server, 41, 42), 2);
+    drop(server);
+    let server = LogServer::open(directory.path(), options()).unwrap();
+    assert_eq!(hundreds(&server, 11, 31), 20);
+    append(&server, LOG, 42, 8, 6);
+    assert_eq!(hundreds(&server, 1, 31), 25);
+    assert_eq!(hundreds(&server, 1, 3), 0);
+}
+
+#[test]
+fn a_full_disk_does_not_prevent_trimming() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(filled(directory.path()));
+    let options = LogServerOptions {
+        free_bytes_min: u64::MAX,
+        ..options()
+    };
+    let server = LogServer::open(directory.path(), options).unwrap();
+    let outcome = append(&server, LOG, 41, 8, 40);
+    assert!(matches!(outcome, AppendOutcome::Refused(_)), "{outcome:?}");
+    assert_eq!(server.tail(LOG).trimmed, Lsn(40));
+    wait_until_smaller(&directory.path().join("db"), 1000 * KIB);
+}
+
+#[test]
+fn records_that_exceed_a_journal_file_leave_no_files_behind() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = LogServer::open(directory.path(), options()).unwrap();
+    for lsn in 1..=20 {
+        // Each is too large for the files of the earlier ones.
+        append(&server, LOG, lsn, (512 + 8 * lsn) * KIB, 0);
+    }
+    drop(server);
+    let files = std::fs::read_dir(directory.path().join("journal")).unwrap();
+    assert!(files.count() <= 3);
+}
