@@ -19,6 +19,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// If most instances of a service are silent, the network is a likelier cause than the instances. They stay listed for
 /// this time after the end of their leases.
 const PRESERVED: Duration = Duration::from_secs(600);
+/// An instance counts as silent after this time, in which it has missed a heartbeat. Instances that fall silent together
+/// reach the ends of their leases one by one, because their last heartbeats were up to ten seconds apart.
+const SILENT_AFTER: Duration = Duration::from_secs(15);
+/// They also return one by one. The last ones have this time after most have returned.
+const RETURN_TIME: Duration = Duration::from_secs(12);
 /// Services with fewer instances lose silent ones at once: two instances can fail together.
 const PRESERVED_MIN: usize = 3;
 
@@ -32,8 +37,8 @@ pub(crate) struct Leases {
 #[derive(Default)]
 struct Service {
     instances: BTreeMap<String, Lease>,
-    /// Whether silent instances stay listed at present.
-    preserves: bool,
+    /// Until when silent instances stay listed.
+    preserves_until: Option<Instant>,
 }
 
 struct Lease {
@@ -122,10 +127,14 @@ impl Service {
     fn expire(&mut self, name: &str, now: Instant) -> Option<ChangeInstances> {
         let silent_for = |lease: &Lease, time: Duration| lease.heartbeat + time < now;
         let silent = self.instances.values();
-        let silent = silent.filter(|lease| silent_for(lease, LEASE)).count();
+        let silent = silent
+            .filter(|lease| silent_for(lease, SILENT_AFTER))
+            .count();
         let all = self.instances.len();
-        let preserves = PRESERVED_MIN <= all && all < 2 * silent;
-        if preserves && !self.preserves {
+        let has_expired = self.instances.values().any(|it| silent_for(it, LEASE));
+        let most_are_silent = has_expired && PRESERVED_MIN <= all && all < 2 * silent;
+        let preserved = self.preserves_until.is_some_and(|until| now < until);
+        if most_are_silent && !preserved {
             tracing::warn!(
                 service = name,
                 silent,
@@ -133,7 +142,10 @@ impl Service {
                 "keeps silent instances, because most of them are silent"
             );
         }
-        self.preserves = preserves;
+        if most_are_silent {
+            self.preserves_until = Some(now + RETURN_TIME);
+        }
+        let preserves = most_are_silent || preserved;
         let patience = LEASE + if preserves { PRESERVED } else { Duration::ZERO };
         let expired = self.instances.iter();
         let expired = expired.filter(|(_, lease)| silent_for(lease, patience));
@@ -202,8 +214,23 @@ mod tests {
         let mut leases = leases(start, &[0, 0, 40]);
         assert!(expired(&mut leases, start, 45).is_empty());
         leases.renew("s", "1", start + Duration::from_secs(46));
-        assert_eq!(expired(&mut leases, start, 47), ["0"]);
+        assert!(expired(&mut leases, start, 47).is_empty());
+        leases.renew("s", "2", start + Duration::from_secs(50));
+        assert_eq!(expired(&mut leases, start, 58), ["0"]);
         // Not forever.
         assert_eq!(expired(&mut leases, start, 700).len(), 3);
+    }
+
+    #[test]
+    fn instances_that_fall_silent_and_return_one_by_one_stay_listed() {
+        let start = abide_clock::now();
+        let mut leases = leases(start, &[0, 2, 4, 6, 8]);
+        for second in 10..130 {
+            if 100 <= second && second % 2 == 0 {
+                let id = (second % 10 / 2).to_string();
+                leases.renew("s", &id, start + Duration::from_secs(second));
+            }
+            assert!(expired(&mut leases, start, second).is_empty(), "{second}");
+        }
     }
 }
