@@ -4,6 +4,7 @@
 //! returns [`Effects`] in the order in which the endpoint produced them; the last one is terminal.
 //! The invoker stores nothing: effects count only after the leader has committed them.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_schema::Retention;
@@ -91,6 +92,9 @@ pub enum ToAttempt {
         /// The value, if there is one.
         value: Option<Bytes>,
     },
+    /// The queue is full, and further messages are lost. The attempt ends its request, so that the handler finishes its step
+    /// and suspends. The next attempt finds the notifications in the journal.
+    Overflow,
 }
 
 /// Controls a running attempt. Dropping it aborts the attempt and resets its stream.
@@ -99,8 +103,7 @@ pub struct AttemptHandle {
     /// Aborts on drop. If it is disarmed first, the attempt ends without more effects, but the handler has some time to
     /// finish its step. Dropped before `sender`, so that the attempt can tell the difference.
     pub guard: tokio_util::sync::DropGuard,
-    /// Messages to the attempt. If the queue is full, the leader aborts the attempt and starts
-    /// another one.
+    /// Messages to the attempt. The last place in the queue is for [`ToAttempt::Overflow`].
     pub sender: mpsc::Sender<ToAttempt>,
 }
 
@@ -144,6 +147,8 @@ pub enum Effect {
         /// The name of the state entry.
         name: Bytes,
     },
+    /// The deployment is unreachable. Precedes `Failed`.
+    Unreachable(Demand),
     /// Terminal: the handler is suspended.
     Suspended {
         /// The condition for the next attempt, an encoded `abide_service_protocol::Await`.
@@ -161,6 +166,10 @@ impl Effect {
         matches!(self, Self::Suspended { .. } | Self::End | Self::Failed(_))
     }
 }
+
+/// Shows that work waits for an unreachable deployment. The leader keeps it while it retries the invocation.
+#[derive(Debug, Clone, Default)]
+pub struct Demand(pub(crate) Arc<()>);
 
 /// The callee of a Call or OneWayCall.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -205,8 +214,13 @@ pub struct RelatedCommand {
 pub enum Retry {
     /// Retry according to the policy, and count the attempt.
     Policy,
-    /// Retry after exactly this delay, without counting the attempt.
+    /// Retry after this delay, without counting the attempt.
     After(Duration),
+    /// The handler has not run, or other invocations had the memory for its message. Retry after the intervals of the
+    /// policy, without counting the attempt.
+    NotStarted,
+    /// Only the stream has failed: it was refused, or closed as idle. Retry at once, without counting or recording the attempt.
+    Resend,
     /// Pause until an operator resumes the invocation.
     Pause,
     /// Do not retry: the failure is the invocation's result.

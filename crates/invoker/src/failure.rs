@@ -5,6 +5,8 @@ use std::time::Duration;
 use abide_service_protocol::{ErrorCode, Failure, invocation_code};
 
 use crate::api::{AttemptFailure, RelatedCommand, Retry};
+use crate::connection::error::ExchangeError;
+use crate::lambda::LambdaError;
 
 /// Why an attempt failed. The deployment is added by
 /// [`into_attempt_failure`](Self::into_attempt_failure). Boxed to keep results small on the path of
@@ -70,6 +72,18 @@ impl AttemptError {
         self
     }
 
+    /// The handler has not run.
+    pub(crate) fn not_started(mut self) -> Self {
+        self.0.retry = Retry::NotStarted;
+        self.not_counted()
+    }
+
+    /// Only the stream has failed.
+    pub(crate) fn resending(mut self) -> Self {
+        self.0.retry = Retry::Resend;
+        self.not_counted()
+    }
+
     pub(crate) fn pausing(mut self) -> Self {
         self.0.retry = Retry::Pause;
         self
@@ -97,6 +111,26 @@ impl AttemptError {
             deployment,
             retry: details.retry,
             bumps_retry_count: details.bumps_retry_count,
+        }
+    }
+}
+
+impl From<&ExchangeError> for AttemptError {
+    fn from(error: &ExchangeError) -> Self {
+        let failure = Self::coded(ErrorCode::Rt0010, error.to_string());
+        match error {
+            ExchangeError::Refused(_) | ExchangeError::Stale(_) => failure.resending(),
+            ExchangeError::Connect(_)
+            | ExchangeError::IdToken(_)
+            | ExchangeError::Function(LambdaError::Credentials(_) | LambdaError::Role { .. }) => {
+                failure.not_started()
+            }
+            ExchangeError::Function(LambdaError::Rejected { status, .. })
+                if matches!(status.as_u16(), 429 | 503) =>
+            {
+                failure.not_started()
+            }
+            ExchangeError::Broken(_) | ExchangeError::Function(_) => failure,
         }
     }
 }

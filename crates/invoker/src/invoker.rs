@@ -14,6 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{Attempt, AttemptHandle, Effect, Effects};
 use crate::attempt;
+use crate::attempt::idle_limits::IdleLimits;
 use crate::attempt::shared::Shared;
 use crate::attempt::slots::{MEMORY_UNIT, Slots, memory_units};
 use crate::attempt::unfinished::Unfinished;
@@ -21,9 +22,11 @@ use crate::auth::identity::RELOAD_INTERVAL;
 use crate::failure::AttemptError;
 use crate::metrics::Metrics;
 use crate::options::InvokerOptions;
+use crate::outages::{Outage, Outages};
 use crate::registry::balancer::{Balancers, NoInstance};
 use crate::registry::instances::{InstanceSource, RegistryUri};
 use crate::transport::pool::Pool;
+use crate::transport::sockets::Sockets;
 
 /// The error of an invocation that came from the backup of another cluster.
 const FOREIGN_HEADERS: &str =
@@ -57,16 +60,19 @@ impl Invoker {
     pub fn new(options: InvokerOptions, schema: watch::Receiver<Arc<Schema>>) -> Self {
         let options = Arc::new(options);
         let metrics = Arc::new(Metrics::new(options.concurrency_max));
+        let sockets = Arc::new(Sockets::new(options.sockets_max));
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new_cyclic(|shared| Shared {
                 slots: Slots::new(
                     options.concurrency_max,
                     options.memory_bytes_max - options.message_memory_bytes(),
                 ),
                 memory: Arc::new(Semaphore::new(memory_units(options.message_memory_bytes()))),
-                pool: Pool::new(options.clone(), metrics.clone()),
-                balancers: Balancers::new(options.clone(), metrics.clone()),
+                pool: Pool::new(options.clone(), metrics.clone(), sockets.clone()),
+                balancers: Balancers::new(options.clone(), metrics.clone(), sockets),
                 unfinished: Unfinished::default(),
+                idle_limits: IdleLimits::default(),
+                outages: Outages::new(shared.clone()),
                 _key_reloader: (options.identity.clone()).map(|identity| {
                     let reloads = identity.reload_on_change(RELOAD_INTERVAL);
                     let reloads = abide_supervisor::guard("request identity", reloads);
@@ -122,6 +128,12 @@ impl Invoker {
         }
     }
 
+    /// The deployments that this node cannot reach while invocations wait for them.
+    pub fn outages(&self) -> Vec<Outage> {
+        let schema = self.shared.schema.borrow().clone();
+        self.shared.outages.list(&schema)
+    }
+
     /// The options of this invoker.
     pub fn options(&self) -> &InvokerOptions {
         &self.shared.options
@@ -135,7 +147,7 @@ impl Invoker {
         mut attempt: Attempt,
         effects: mpsc::Sender<Effects>,
     ) -> AttemptHandle {
-        let (sender, messages) = mpsc::channel(self.shared.options.messages_max.max(1));
+        let (sender, messages) = mpsc::channel(self.shared.options.messages_max.max(2));
         let token = CancellationToken::new();
         let guard = token.clone().drop_guard();
         let shared = self.shared.clone();

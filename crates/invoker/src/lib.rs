@@ -4,7 +4,7 @@
 //! validates the frames of the response and converts them to [`api::Effects`]. It exchanges them
 //! through `transport`, which pools what `connection` opens, or calls a function with `lambda`.
 //! `registry` chooses among the instances of a service, `auth` signs requests, and `discovery` asks
-//! an endpoint for its services.
+//! an endpoint for its services. `outages` knows the deployments that this node cannot reach.
 //!
 //! **Invariant:** a leader receives only validated messages, and the memory that an endpoint can
 //! make this node use is limited.
@@ -20,6 +20,7 @@ mod invoker;
 mod lambda;
 mod metrics;
 mod options;
+mod outages;
 mod registry;
 mod transport;
 
@@ -32,5 +33,6 @@ pub use discovery::serdes::{SerdesError, SerdesOperation, SerdesRequest};
 pub use invoker::{Invoker, InvokerLoad};
 pub use lambda::{Environment, Lambda};
 pub use options::InvokerOptions;
+pub use outages::Outage;
 pub use registry::balancer::NoInstance;
 pub use registry::instances::{Instance, InstanceSource};

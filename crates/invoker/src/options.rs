@@ -35,7 +35,7 @@ pub struct InvokerOptions {
     /// Whether handlers can use scopes and limit keys in calls.
     pub scopes: bool,
     /// Maximum number of queued messages from the leader to one attempt. If the queue is full, the
-    /// leader starts another attempt.
+    /// handler is asked to suspend.
     pub messages_max: usize,
     /// How long a connection may take to open.
     pub connect_timeout: Duration,
@@ -44,6 +44,8 @@ pub struct InvokerOptions {
     /// Maximum number of connections per deployment with attempts. More attempts wait for a free
     /// stream or connection.
     pub connections_max: usize,
+    /// Maximum number of connections to all deployments together. More attempts share a connection or wait.
+    pub sockets_max: usize,
     /// How long a connection without streams stays open.
     pub idle_timeout: Duration,
     /// The interval of pings on connections with streams.
@@ -113,6 +115,7 @@ impl Default for InvokerOptions {
             connect_timeout: Duration::from_secs(10),
             streams_per_connection_max: 128,
             connections_max: 1024,
+            sockets_max: usize::MAX,
             idle_timeout: Duration::from_secs(300),
             keep_alive_interval: Duration::from_secs(40),
             keep_alive_timeout: Duration::from_secs(20),

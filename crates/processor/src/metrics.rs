@@ -213,14 +213,15 @@ impl Metrics {
                 Effect::Command { entry, .. } => self.entry(entry.ty),
                 Effect::End => metrics.ended.increment(1),
                 Effect::Suspended { .. } => metrics.suspended.increment(1),
-                Effect::Failed(failure) => {
-                    let ends = matches!(failure.retry, abide_invoker::api::Retry::Fail);
-                    match ends {
-                        true => metrics.failed.increment(1),
-                        false => metrics.failed_transiently.increment(1),
-                    }
-                }
-                Effect::RunProposal { .. } | Effect::Pinned(_) | Effect::ReadState { .. } => {}
+                Effect::Failed(failure) => match failure.retry {
+                    abide_invoker::api::Retry::Fail => metrics.failed.increment(1),
+                    abide_invoker::api::Retry::Resend => {}
+                    _ => metrics.failed_transiently.increment(1),
+                },
+                Effect::RunProposal { .. }
+                | Effect::Pinned(_)
+                | Effect::ReadState { .. }
+                | Effect::Unreachable(_) => {}
             }
         }
     }

@@ -7,7 +7,8 @@ use http::{HeaderMap, StatusCode, header};
 
 use crate::failure::AttemptError;
 
-/// Maximum delay of a `retry-after` header.
+/// Bounds of the delay of a `retry-after` header.
+const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Checks that the response is a stream of the expected protocol version.
@@ -26,7 +27,8 @@ pub(crate) fn check(
             let error = AttemptError::coded(
                 ErrorCode::Rt0023,
                 format!("the endpoint limits the rate: it answered {status}"),
-            );
+            )
+            .not_started();
             Err(match retry_after(headers, now) {
                 Some(delay) => error.after(delay),
                 None => error,
@@ -49,6 +51,21 @@ pub(crate) fn check(
         ))),
         _ => check_content_type(headers, version),
     }
+}
+
+/// Whether a status says that a proxy cannot reach the endpoint.
+pub(crate) fn is_unavailable(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 502..=504)
+}
+
+/// Whether a status says that a proxy has waited too long.
+pub(crate) fn is_timeout(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 408 | 504)
+}
+
+/// Whether a status rejects only this request, and says nothing about the instance that sent it.
+pub(crate) fn blames_request(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 400 | 413 | 414 | 431)
 }
 
 fn check_content_type(headers: &HeaderMap, version: ProtocolVersion) -> Result<(), AttemptError> {
@@ -75,7 +92,7 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
             .duration_since(now)
             .ok()?,
     };
-    Some(delay.min(RETRY_AFTER_MAX))
+    Some(delay.clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX))
 }
 
 #[cfg(test)]
@@ -129,19 +146,37 @@ mod tests {
             (204, &[], "RT0012 500 Policy"),
             (502, &[], "RT0010 500 Policy"),
             (504, &[], "RT0010 500 Policy"),
-            (429, &[], "RT0023 500 Policy"),
-            (503, &[("retry-after", "2")], "RT0023 500 After(2s)"),
+            (429, &[], "RT0023 500 NotStarted not counted"),
+            (
+                503,
+                &[("retry-after", "0")],
+                "RT0023 500 After(1s) not counted",
+            ),
+            (
+                503,
+                &[("retry-after", "18446744073709551615")],
+                "RT0023 500 After(86400s) not counted",
+            ),
+            (
+                503,
+                &[("retry-after", "2")],
+                "RT0023 500 After(2s) not counted",
+            ),
             (
                 429,
                 &[("retry-after", "Thu, 01 Jan 1970 00:00:07 GMT")],
-                "RT0023 500 After(7s)",
+                "RT0023 500 After(7s) not counted",
             ),
             (
                 429,
                 &[("retry-after", "Thu, 01 Jan 1960 00:00:07 GMT")],
-                "RT0023 500 Policy",
+                "RT0023 500 NotStarted not counted",
             ),
-            (429, &[("retry-after", "soon")], "RT0023 500 Policy"),
+            (
+                429,
+                &[("retry-after", "soon")],
+                "RT0023 500 NotStarted not counted",
+            ),
             (415, &[], "RT0015 415 Policy not counted"),
             (413, &[], "RT0019 500 Policy"),
             (404, &[], "RT0012 500 Policy"),

@@ -1,9 +1,11 @@
 //! Runs one attempt at an endpoint.
 //!
-//! `plan` decides where and how it runs, and `slots` limits how many run. `run` does the I/O, and
-//! `session` validates the frames without I/O. Start at [`run()`].
+//! `plan` decides where and how it runs, and `slots` limits how many run. `run` starts it, `driver` does
+//! the I/O, and `session` validates the frames without I/O. Start at [`run()`].
 
-mod head;
+mod driver;
+pub(crate) mod head;
+pub(crate) mod idle_limits;
 mod plan;
 mod run;
 mod session;

@@ -17,6 +17,11 @@ use crate::transport::pool::Remote;
 
 /// Longer timeouts could overflow an `Instant`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+/// With a shorter abort timeout, attempts would fail before the endpoint can answer.
+const ABORT_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+/// Headers with a longer value of a caller are left out, because servers and proxies would reject the request. The handler
+/// receives its key in the body.
+const HEADER_BYTES_MAX: usize = 4096;
 
 /// The deployment, protocol and timeouts of an attempt.
 pub(crate) struct Plan {
@@ -83,7 +88,7 @@ pub(crate) fn plan<'s>(
             || deployment.http_version == HttpVersion::Http11
             || settings.inactivity_timeout.is_zero(),
         inactivity_timeout: settings.inactivity_timeout.min(TIMEOUT_MAX),
-        abort_timeout: settings.abort_timeout.min(TIMEOUT_MAX),
+        abort_timeout: settings.abort_timeout.clamp(ABORT_TIMEOUT_MIN, TIMEOUT_MAX),
         preemptable: settings.preemptable,
         http_version: deployment.http_version,
     };
@@ -150,8 +155,10 @@ pub(crate) fn request(
     if let Ok(id) = HeaderValue::from_maybe_shared(id) {
         headers.insert("x-restate-invocation-id", id);
     }
-    if let Some(key) = &target.key {
-        headers.insert("x-restate-service-key", percent_encoded(key));
+    if let Some(key) = target.key.as_deref().map(percent_encoded)
+        && key.len() <= HEADER_BYTES_MAX
+    {
+        headers.insert("x-restate-service-key", key);
     }
     if let Some(trace) = &attempt.trace {
         put_trace(&trace.context, headers);
@@ -165,7 +172,11 @@ pub(crate) fn request(
 /// Adds the trace headers. `tracestate` is always present, even if it is empty.
 fn put_trace(context: &TraceContext, headers: &mut HeaderMap) {
     let value = |text: String| HeaderValue::from_maybe_shared(Bytes::from(text));
-    if let (Ok(parent), Ok(state)) = (value(context.parent()), value(context.state.clone())) {
+    let state = match context.state.len() <= HEADER_BYTES_MAX {
+        true => context.state.clone(),
+        false => String::new(),
+    };
+    if let (Ok(parent), Ok(state)) = (value(context.parent()), value(state)) {
         headers.insert("traceparent", parent);
         headers.insert("tracestate", state);
     }

@@ -1,42 +1,27 @@
-//! Runs one attempt: the exchange with the endpoint, the queues to and from the leader, and the
-//! timeouts. Start at [`run`].
+//! Runs one attempt, from the choice of its endpoint until its stream is closed. Start at [`run`].
 
 use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::Duration;
+use std::pin::pin;
+use std::task::Poll;
 
-use abide_clock::{Instant, Sleep, now, sleep_until, time_of_day, timeout};
-use abide_service_protocol::{
-    ErrorCode, Frame, FrameDecoder, FrameError, MessageType, ProtocolVersion, RawEntry, proto,
-};
+use abide_clock::{now, sleep_until, timeout};
+use abide_service_protocol::ErrorCode;
+use abide_types::InvocationId;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::api::{Attempt, Effect, Effects, ToAttempt};
-use crate::attempt::head;
-use crate::attempt::plan::{Plan, StartError, plan, request};
-use crate::attempt::session::{Limits, Session, frame_error};
+use crate::api::{Attempt, Demand, Effect, Effects, ToAttempt};
+use crate::attempt::driver::{Driver, Reporter, Started, StreamEnd};
+use crate::attempt::plan::{StartError, plan, request};
 use crate::attempt::shared::Shared;
-use crate::attempt::slots::{LongRunningAttempt, MEMORY_UNIT, QUIET_AFTER};
 use crate::attempt::trace::Recorder;
 use crate::connection::error::ExchangeError;
 use crate::failure::AttemptError;
 use crate::options::InvokerOptions;
+use crate::outages::Cause;
+use crate::registry::balancer::NoInstance;
 use crate::transport::exchange::Exchange;
-use crate::transport::outgoing::Outgoing;
-use crate::transport::pool::Remote;
 
-/// Limits of one batch of effects. Reading pauses until the leader has received it.
-const EFFECTS_BATCH_MAX: usize = 128;
-const EFFECT_BYTES_BATCH_MAX: usize = 1024 * 1024;
-/// How many bytes of the journal are encoded ahead of the endpoint.
-const REPLAY_AHEAD: usize = 64 * 1024;
-/// Messages of the leader stay in their queue while this many bytes are unsent.
-const MESSAGES_AHEAD: usize = 256 * 1024;
-/// Size of incomplete messages that does not count towards the common budget.
-const MEMORY_FREE_BYTES: usize = 64 * 1024;
 /// Instances to which an attempt tries to connect before it fails.
 const INSTANCES_MAX: u32 = 3;
 
@@ -58,10 +43,11 @@ pub(crate) async fn run(
     let cancelled = token.cancelled();
     let mut cancelled = pin!(cancelled);
     let mut recorder = Recorder::new(&shared.options.tracer, &attempt);
+    let mut demand = None;
     let started = async {
         shared.unfinished.reset(&attempt.invocation).await;
         let memory = shared.slots.reserve_memory(&attempt).await;
-        let started = start_exchange(shared, &mut attempt, &mut recorder).await;
+        let started = start_exchange(shared, &mut attempt, &mut recorder, &mut demand).await;
         (started, memory)
     };
     let (started, replay_memory) = tokio::select! {
@@ -72,19 +58,18 @@ pub(crate) async fn run(
     let started = match started {
         Ok(started) => started,
         Err((error, deployment)) => {
-            shared.count_failure();
-            let failed = Effect::Failed(error.into_attempt_failure(deployment));
+            let failed = shared.failed(error, deployment);
             if let Some(recorder) = &mut recorder {
                 recorder.record(&failed);
             }
+            let effects = demand.map(Effect::Unreachable).into_iter().chain([failed]);
             tokio::select! {
                 () = &mut cancelled => {}
-                _ = reporter.sender.send(reporter.effects(vec![failed])) => {}
+                _ = reporter.sender.send(reporter.effects(effects.collect())) => {}
             }
             return;
         }
     };
-    let drain_timeout = shared.options.drain_timeout;
     let mut driver = Driver::new(shared, attempt, started, reporter, messages, &token);
     driver.recorder = recorder;
     driver.replay_memory = replay_memory;
@@ -97,6 +82,17 @@ pub(crate) async fn run(
     })
     .await;
     drop(slot);
+    close(shared, invocation, driver, ended).await;
+}
+
+/// Closes the stream of an attempt that has ended.
+async fn close(
+    shared: &Shared,
+    invocation: InvocationId,
+    mut driver: Driver<'_>,
+    ended: StreamEnd,
+) {
+    let drain_timeout = shared.options.drain_timeout;
     match ended {
         StreamEnd::Drain => {
             let drained = timeout(drain_timeout, poll_fn(|cx| driver.poll_drain(cx))).await;
@@ -118,27 +114,28 @@ pub(crate) async fn run(
     }
 }
 
-/// An attempt whose request has been sent.
-struct Started {
-    exchange: Exchange,
-    plan: Plan,
-    remote: Arc<Remote>,
-}
-
+/// Sends the head of the request. Sets `demand` if the deployment is unreachable.
 async fn start_exchange(
     shared: &Shared,
     attempt: &mut Attempt,
     recorder: &mut Option<Recorder>,
+    demand: &mut Option<Demand>,
 ) -> Result<Started, StartError> {
     let schema = shared.schema.borrow().clone();
     let (plan, deployment) = plan(&schema, attempt)?;
     check_state(&shared.options, attempt).map_err(|error| (error, Some(plan.deployment)))?;
     let mut instances_left = INSTANCES_MAX;
+    let since = now();
     loop {
         let remote = shared.remote(&schema, deployment).await;
         let remote = remote.map_err(|error| {
-            let error = AttemptError::coded(ErrorCode::Rt0010, error.to_string());
-            (error, Some(plan.deployment))
+            let mut failure = AttemptError::coded(ErrorCode::Rt0010, error.to_string());
+            if !matches!(error, NoInstance::Address(_)) {
+                let cause = Cause::connection(error.to_string(), since);
+                *demand = Some(shared.outages.failed(plan.deployment, cause));
+                failure = failure.not_started();
+            }
+            (failure, Some(plan.deployment))
         })?;
         if let Some(recorder) = recorder {
             let id = plan.deployment.to_string();
@@ -155,13 +152,17 @@ async fn start_exchange(
             }
             Err(error) => error,
         };
-        remote.health.on_error(&error, now());
+        if let Some(health) = &remote.health {
+            health.on_error(&error, now());
+        }
         shared.metrics.unanswered(plan.request_type());
         instances_left -= 1;
         // Nothing was sent, so that another instance can run the attempt.
         let has_others = remote.uri() != deployment.uri && instances_left > 0;
         if !has_others || !matches!(error, ExchangeError::Connect(_)) {
-            return Err((exchange_error(&error), Some(plan.deployment)));
+            let cause = Cause::of_error(&error, since);
+            *demand = cause.map(|cause| shared.outages.failed(plan.deployment, cause));
+            return Err(((&error).into(), Some(plan.deployment)));
         }
     }
 }
@@ -175,613 +176,4 @@ fn check_state(options: &InvokerOptions, attempt: &Attempt) -> Result<(), Attemp
     let key = String::from_utf8_lossy(key);
     let what = format!("the state {key:?} has {} bytes", value.len());
     Err(options.exceeds_memory(&what))
-}
-
-fn exchange_error(error: &ExchangeError) -> AttemptError {
-    let failure = AttemptError::coded(ErrorCode::Rt0010, error.to_string());
-    match error {
-        // The endpoint closed an idle connection. The next attempt uses another one.
-        ExchangeError::Stale(_) => failure.after(Duration::ZERO).not_counted(),
-        ExchangeError::Connect(_)
-        | ExchangeError::Broken(_)
-        | ExchangeError::Function(_)
-        | ExchangeError::IdToken(_) => failure,
-    }
-}
-
-/// Sends effects of one attempt to the leader.
-struct Reporter {
-    invocation: abide_types::InvocationId,
-    attempt: crate::api::AttemptId,
-    sender: mpsc::Sender<Effects>,
-}
-
-impl Reporter {
-    fn effects(&self, effects: Vec<Effect>) -> Effects {
-        Effects {
-            invocation: self.invocation,
-            attempt: self.attempt,
-            effects,
-            memory: None,
-        }
-    }
-}
-
-#[derive(Clone, Copy)]
-enum StreamEnd {
-    /// The last effect was delivered. Wait for the end of the response.
-    Drain,
-    /// The handler has not ended, but may finish its step. Wait for the end of the response, or for the next attempt.
-    Unfinished,
-    /// The leader aborted the attempt, or the stream has failed. Reset it.
-    Aborted,
-}
-
-/// The state of the request's body.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    /// Sending Start and the journal.
-    Replaying,
-    /// Sending messages of the leader.
-    Open,
-    /// The body has ended.
-    Closed,
-}
-
-type Reserving = Pin<
-    Box<dyn Future<Output = Result<mpsc::OwnedPermit<Effects>, mpsc::error::SendError<()>>> + Send>,
->;
-
-struct Driver<'a> {
-    shared: &'a Shared,
-    reporter: Reporter,
-    messages: mpsc::Receiver<ToAttempt>,
-    aborted: &'a CancellationToken,
-    exchange: Exchange,
-    remote: Arc<Remote>,
-    session: Session,
-    plan: Plan,
-    decoder: FrameDecoder,
-    journal: std::vec::IntoIter<RawEntry>,
-    outgoing: Outgoing,
-    /// Whether messages are left in the leader's queue because too many bytes are unsent.
-    more_messages: bool,
-    phase: Phase,
-    has_head: bool,
-    /// Effects that are not delivered yet. Reading pauses until they are.
-    effects: Vec<Effect>,
-    effect_bytes: usize,
-    /// Whether the last effect is terminal.
-    terminal: bool,
-    /// How the stream ends after the last effect.
-    after_last_effect: StreamEnd,
-    reserving: Option<Reserving>,
-    /// For incomplete messages, and for effects that are not delivered yet.
-    memory: Option<OwnedSemaphorePermit>,
-    /// For the journal and the state, until the endpoint has read them.
-    replay_memory: Option<OwnedSemaphorePermit>,
-    /// Set when the attempt has not ended soon after the endpoint has read the journal.
-    long_running: Option<LongRunningAttempt<'a>>,
-    recorder: Option<Recorder>,
-    /// When a message was last sent or received; during replay, when the endpoint last read bytes.
-    active_at: Instant,
-}
-
-/// The first message of the request.
-fn start_message(attempt: Attempt, known_entries: usize, version: ProtocolVersion) -> proto::Start {
-    proto::Start {
-        id: attempt.invocation.into(),
-        debug_id: attempt.invocation.to_string(),
-        known_entries: u32::try_from(known_entries).unwrap_or(u32::MAX),
-        state_map: attempt
-            .state
-            .into_iter()
-            .map(|(key, value)| proto::start::StateEntry { key, value })
-            .collect(),
-        partial_state: attempt.partial_state,
-        key: attempt.target.key.unwrap_or_default(),
-        retry_count_since_last_stored_entry: attempt.retry_count,
-        duration_since_last_stored_entry: u64::try_from(attempt.since_last_entry.as_millis())
-            .unwrap_or(u64::MAX),
-        random_seed: attempt.random_seed,
-        scope: attempt.scope.filter(|_| version >= ProtocolVersion::V7),
-        limit_key: attempt.limit_key.filter(|_| version >= ProtocolVersion::V7),
-        idempotency_key: attempt
-            .idempotency_key
-            .filter(|_| version >= ProtocolVersion::V7),
-    }
-}
-
-impl<'a> Driver<'a> {
-    fn new(
-        shared: &'a Shared,
-        mut attempt: Attempt,
-        started: Started,
-        reporter: Reporter,
-        messages: mpsc::Receiver<ToAttempt>,
-        aborted: &'a CancellationToken,
-    ) -> Self {
-        let Started {
-            exchange,
-            mut plan,
-            remote,
-        } = started;
-        let session = Session::new(
-            &attempt.target,
-            plan.version,
-            plan.unpinned.take(),
-            &attempt.journal,
-            shared.schema.clone(),
-            Limits {
-                await_depth_max: shared.options.await_depth_max,
-                scopes: shared.options.scopes,
-            },
-            shared.options.secret_headers.clone(),
-        );
-        let mut outgoing = Outgoing::default();
-        let journal = std::mem::take(&mut attempt.journal);
-        let start = start_message(attempt, journal.len(), plan.version);
-        outgoing.put_message(MessageType::Start, &start);
-        Self {
-            shared,
-            reporter,
-            messages,
-            aborted,
-            exchange,
-            remote,
-            session,
-            plan,
-            decoder: FrameDecoder::new(shared.options.payload_bytes_max()),
-            journal: journal.into_iter(),
-            outgoing,
-            more_messages: false,
-            phase: Phase::Replaying,
-            has_head: false,
-            effects: Vec::new(),
-            effect_bytes: 0,
-            terminal: false,
-            after_last_effect: StreamEnd::Drain,
-            reserving: None,
-            memory: None,
-            replay_memory: None,
-            long_running: None,
-            recorder: None,
-            active_at: now(),
-        }
-    }
-
-    fn deadline(&self) -> Instant {
-        self.active_at
-            + match self.phase {
-                Phase::Open if self.long_running.is_none() => {
-                    self.plan.inactivity_timeout.min(QUIET_AFTER)
-                }
-                Phase::Open => self.plan.inactivity_timeout,
-                Phase::Replaying | Phase::Closed => self.plan.abort_timeout,
-            }
-    }
-
-    /// Makes as much progress as possible without waiting. Drains every source, so that frames that
-    /// arrive together are delivered together.
-    fn poll(&mut self, cx: &mut Context<'_>, mut sleep: Pin<&mut Sleep>) -> Poll<StreamEnd> {
-        loop {
-            if self.effects.is_empty() {
-                self.poll_read(cx);
-            }
-            let phase = self.phase;
-            if let Some(attempt) = &self.long_running
-                && attempt.poll_asked(cx)
-                && phase == Phase::Open
-            {
-                self.end_request();
-            }
-            loop {
-                if !self.poll_messages(cx) {
-                    return Poll::Ready(self.end_without_effects());
-                }
-                self.poll_write(cx);
-                if !self.more_messages || self.outgoing.len() >= MESSAGES_AHEAD {
-                    break;
-                }
-            }
-            if phase != self.phase {
-                sleep.as_mut().reset(self.deadline());
-                self.replay_memory = None;
-            }
-            if !self.effects.is_empty() {
-                match self.poll_deliver(cx) {
-                    Poll::Ready(Ok(())) if self.terminal => {
-                        return Poll::Ready(self.after_last_effect);
-                    }
-                    // Poll again: the stream only wakes this task after it has returned pending.
-                    Poll::Ready(Ok(())) => continue,
-                    Poll::Ready(Err(())) => return Poll::Ready(StreamEnd::Aborted),
-                    Poll::Pending => return Poll::Pending,
-                }
-            }
-            if sleep.as_mut().poll(cx).is_pending() {
-                return Poll::Pending;
-            }
-            if self.phase == Phase::Open && self.long_running.is_none() {
-                self.long_running = Some(self.shared.slots.add_long_running());
-                self.note_activity();
-            } else if now() >= self.deadline() {
-                self.on_timeout();
-            }
-            sleep.as_mut().reset(self.deadline());
-        }
-    }
-
-    /// Reads available frames into `effects`, up to the limits of a batch.
-    fn poll_read(&mut self, cx: &mut Context<'_>) {
-        if let Err(error) = self.try_read(cx) {
-            self.fail(error);
-        }
-    }
-
-    fn try_read(&mut self, cx: &mut Context<'_>) -> Result<(), AttemptError> {
-        if !self.has_head {
-            let Poll::Ready(response) = self.exchange.poll_head(cx) else {
-                return Ok(());
-            };
-            let ty = self.plan.request_type();
-            let response = response.map_err(|error| {
-                self.shared.metrics.unanswered(ty);
-                self.broken(&error)
-            })?;
-            self.has_head = true;
-            self.shared.metrics.answered(ty, response.status());
-            head::check(
-                response.status(),
-                response.headers(),
-                self.plan.version,
-                time_of_day(),
-            )?;
-            self.remote.health.on_success();
-        }
-        loop {
-            while let Some(frame) = self
-                .decoder
-                .next_frame()
-                .map_err(|error| self.frame_error(&error))?
-            {
-                self.active_at = now();
-                self.effect_bytes += frame.payload.len();
-                if frame.payload.len() >= self.shared.options.message_bytes_warn {
-                    self.warn_large_message(&frame);
-                }
-                let before = self.effects.len();
-                self.session.on_frame(frame, &mut self.effects)?;
-                self.note_activity();
-                if let Some(recorder) = &mut self.recorder {
-                    for effect in &self.effects[before..] {
-                        recorder.record(effect);
-                    }
-                }
-                if self.effects.last().is_some_and(Effect::is_terminal) {
-                    self.end();
-                    return Ok(());
-                }
-                if self.effects.len() >= EFFECTS_BATCH_MAX
-                    || self.effect_bytes >= EFFECT_BYTES_BATCH_MAX
-                {
-                    return Ok(());
-                }
-            }
-            self.reserve_memory()?;
-            match self.exchange.poll_data(cx) {
-                Poll::Ready(Some(Ok(data))) => {
-                    self.shared
-                        .metrics
-                        .received_bytes
-                        .increment(data.len() as u64);
-                    self.decoder.push(data);
-                }
-                Poll::Ready(Some(Err(error))) => return Err(self.broken(&error)),
-                Poll::Ready(None) => {
-                    (self.decoder.finish()).map_err(|error| self.frame_error(&error))?;
-                    return Err(AttemptError::incomplete());
-                }
-                Poll::Pending => return Ok(()),
-            }
-        }
-    }
-
-    /// Notes since when the handler only waits, in case that others need its slot.
-    fn note_activity(&self) {
-        if let Some(attempt) = &self.long_running {
-            let can_suspend = self.plan.preemptable
-                && self.phase == Phase::Open
-                && !self.session.is_running_step();
-            attempt.set_active_at(can_suspend.then_some(self.active_at));
-        }
-    }
-
-    #[cold]
-    fn warn_large_message(&self, frame: &Frame) {
-        let ty = MessageType::from_code(frame.ty).map_or("unknown", MessageType::name);
-        tracing::warn!(
-            invocation = %self.reporter.invocation,
-            deployment = %self.plan.deployment,
-            ty,
-            bytes = frame.payload.len(),
-            "received a large message"
-        );
-    }
-
-    fn frame_error(&self, error: &FrameError) -> AttemptError {
-        let options = &self.shared.options;
-        match error {
-            FrameError::TooLong { length, .. } if *length <= options.message_bytes_max => {
-                options.exceeds_memory(&format!("a message has {length} bytes"))
-            }
-            error => frame_error(error),
-        }
-    }
-
-    /// Reserves memory of the common budget for incomplete messages.
-    fn reserve_memory(&mut self) -> Result<(), AttemptError> {
-        let buffered = self.decoder.buffered();
-        if buffered <= MEMORY_FREE_BYTES {
-            if self.effect_bytes <= MEMORY_FREE_BYTES {
-                self.memory = None;
-            }
-            return Ok(());
-        }
-        let needed = buffered.div_ceil(MEMORY_UNIT);
-        let held = self
-            .memory
-            .as_ref()
-            .map_or(0, OwnedSemaphorePermit::num_permits);
-        let Some(missing) = needed.checked_sub(held).filter(|missing| *missing > 0) else {
-            return Ok(());
-        };
-        let more = u32::try_from(missing)
-            .ok()
-            .and_then(|missing| {
-                self.shared
-                    .memory
-                    .clone()
-                    .try_acquire_many_owned(missing)
-                    .ok()
-            })
-            .ok_or_else(|| {
-                self.shared.metrics.memory_refused.increment(1);
-                AttemptError::coded(
-                    ErrorCode::Rt0001,
-                    "the memory budget for incomplete messages is exhausted",
-                )
-                .not_counted()
-            })?;
-        self.hold(Some(more));
-        Ok(())
-    }
-
-    fn hold(&mut self, more: Option<OwnedSemaphorePermit>) {
-        match (&mut self.memory, more) {
-            (Some(memory), Some(more)) => memory.merge(more),
-            (None, more) => self.memory = more,
-            (Some(_), None) => {}
-        }
-    }
-
-    /// Encodes messages of the leader while the request is open. Returns `false` if the leader has
-    /// dropped its handle.
-    fn poll_messages(&mut self, cx: &mut Context<'_>) -> bool {
-        self.more_messages = false;
-        if self.terminal {
-            return true;
-        }
-        while self.outgoing.len() < MESSAGES_AHEAD {
-            // Messages must follow the journal. The session drops notifications that the journal
-            // contains.
-            if self.phase == Phase::Replaying {
-                return !self.messages.is_closed() || !self.messages.is_empty();
-            }
-            match self.messages.poll_recv(cx) {
-                Poll::Ready(Some(message)) if self.phase == Phase::Open => {
-                    self.active_at = now();
-                    self.session.on_message(message, &mut self.outgoing);
-                    self.note_activity();
-                }
-                // The request has ended. The next attempt receives the message with the journal.
-                Poll::Ready(Some(_)) => {}
-                Poll::Ready(None) => return false,
-                Poll::Pending => return true,
-            }
-        }
-        self.more_messages = true;
-        true
-    }
-
-    fn poll_write(&mut self, cx: &mut Context<'_>) {
-        if self.phase == Phase::Replaying {
-            loop {
-                while self.outgoing.len() < REPLAY_AHEAD {
-                    let Some(entry) = self.journal.next() else {
-                        break;
-                    };
-                    self.outgoing.put_entry(entry);
-                }
-                let last = self.journal.len() == 0;
-                let unsent = self.outgoing.len();
-                let end = last && self.plan.request_response;
-                let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
-                let taken = unsent.saturating_sub(self.outgoing.len());
-                if 0 < taken {
-                    self.active_at = now();
-                    self.shared.metrics.sent_bytes.increment(taken as u64);
-                }
-                match sent {
-                    Poll::Ready(Ok(())) if last => {
-                        self.phase = match end {
-                            true => Phase::Closed,
-                            false => Phase::Open,
-                        };
-                        // Poll the leader's messages, which were ignored until now.
-                        self.more_messages = true;
-                        return;
-                    }
-                    Poll::Ready(Ok(())) => {}
-                    Poll::Ready(Err(_)) => {
-                        self.stop_sending();
-                        return;
-                    }
-                    Poll::Pending => return,
-                }
-            }
-        }
-        let end = self.phase == Phase::Closed;
-        let unsent = self.outgoing.len();
-        let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
-        let taken = unsent.saturating_sub(self.outgoing.len());
-        if 0 < taken {
-            self.shared.metrics.sent_bytes.increment(taken as u64);
-        }
-        if let Poll::Ready(Err(_)) = sent {
-            self.stop_sending();
-        }
-    }
-
-    /// Stops sending, because the endpoint has closed its side. Its response is still valid.
-    fn stop_sending(&mut self) {
-        self.outgoing.clear();
-        self.journal = Vec::new().into_iter();
-        self.phase = Phase::Closed;
-    }
-
-    /// Delivers the effects to the leader.
-    fn poll_deliver(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ()>> {
-        if let Some(reserving) = &mut self.reserving {
-            let permit = std::task::ready!(reserving.as_mut().poll(cx));
-            self.reserving = None;
-            let permit = permit.map_err(|_| ())?;
-            let effects = self.take_effects();
-            permit.send(effects);
-            return Poll::Ready(Ok(()));
-        }
-        let bytes = self.effect_bytes;
-        let effects = self.take_effects();
-        match self.reporter.sender.try_send(effects) {
-            Ok(()) => Poll::Ready(Ok(())),
-            Err(mpsc::error::TrySendError::Closed(_)) => Poll::Ready(Err(())),
-            Err(mpsc::error::TrySendError::Full(effects)) => {
-                self.effects = effects.effects;
-                self.effect_bytes = bytes;
-                self.hold(effects.memory);
-                self.reserving = Some(Box::pin(self.reporter.sender.clone().reserve_owned()));
-                self.poll_deliver(cx)
-            }
-        }
-    }
-
-    fn take_effects(&mut self) -> Effects {
-        // The time that the leader needed does not count as inactivity of the endpoint.
-        self.active_at = now();
-        let units = self.effect_bytes.div_ceil(MEMORY_UNIT);
-        self.effect_bytes = 0;
-        let effects = std::mem::take(&mut self.effects);
-        let memory = match &mut self.memory {
-            Some(memory) if !self.terminal => memory.split(units.min(memory.num_permits())),
-            memory => memory.take(),
-        };
-        Effects {
-            memory,
-            ..self.reporter.effects(effects)
-        }
-    }
-
-    /// Ends the request, so that the handler suspends when it needs more input.
-    fn end_request(&mut self) {
-        self.phase = Phase::Closed;
-        self.active_at = now();
-        self.note_activity();
-    }
-
-    /// A handler that has read its input may be in the middle of a step. The stream then stays open for the drain timeout, so
-    /// that the step can finish and the SDK suspends. Its messages are ignored. An endpoint that has not read its input has
-    /// not started the handler.
-    fn unfinished(&self) -> StreamEnd {
-        match self.phase {
-            Phase::Replaying => StreamEnd::Aborted,
-            Phase::Open | Phase::Closed => StreamEnd::Unfinished,
-        }
-    }
-
-    /// The leader has aborted the attempt, or let it finish its step.
-    fn end_without_effects(&mut self) -> StreamEnd {
-        if self.aborted.is_cancelled() {
-            return StreamEnd::Aborted;
-        }
-        let end = self.unfinished();
-        self.end();
-        end
-    }
-
-    fn on_timeout(&mut self) {
-        match self.phase {
-            Phase::Open => self.end_request(),
-            Phase::Replaying | Phase::Closed => {
-                self.after_last_effect = self.unfinished();
-                self.fail(AttemptError::coded(
-                    ErrorCode::Rt0001,
-                    format!(
-                        "the endpoint was inactive for {:?}",
-                        self.plan.abort_timeout
-                    ),
-                ));
-            }
-        }
-    }
-
-    fn broken(&mut self, error: &ExchangeError) -> AttemptError {
-        self.after_last_effect = StreamEnd::Aborted;
-        self.remote.health.on_error(error, now());
-        exchange_error(error)
-    }
-
-    fn fail(&mut self, error: AttemptError) {
-        self.shared.count_failure();
-        let failure = error.into_attempt_failure(Some(self.plan.deployment));
-        tracing::debug!(
-            invocation = %self.reporter.invocation,
-            code = failure.code,
-            error = %failure.failure,
-            "attempt failed"
-        );
-        let failed = Effect::Failed(failure);
-        if let Some(recorder) = &mut self.recorder {
-            recorder.record(&failed);
-        }
-        self.effects.push(failed);
-        self.end();
-    }
-
-    /// Ends the request, which makes the endpoint end its response.
-    fn end(&mut self) {
-        self.terminal = true;
-        self.outgoing.clear();
-        self.journal = Vec::new().into_iter();
-        self.phase = Phase::Closed;
-        self.replay_memory = None;
-    }
-
-    /// Reads and ignores the rest of the response.
-    fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if let Poll::Ready(Err(_)) = self.exchange.poll_send(cx, &mut self.outgoing, true) {
-            return Poll::Ready(());
-        }
-        if !self.has_head {
-            match std::task::ready!(self.exchange.poll_head(cx)) {
-                Ok(_) => self.has_head = true,
-                Err(_) => return Poll::Ready(()),
-            }
-        }
-        loop {
-            match std::task::ready!(self.exchange.poll_data(cx)) {
-                Some(Ok(_)) => {}
-                Some(Err(_)) | None => return Poll::Ready(()),
-            }
-        }
-    }
 }

@@ -40,6 +40,8 @@ pub(crate) struct Session {
     wants_ack: BTreeSet<u32>,
     /// Runs without a result.
     open_runs: usize,
+    /// Whether the endpoint has said what it waits for.
+    has_awaited: bool,
 }
 
 /// Configured limits for messages of endpoints.
@@ -91,12 +93,18 @@ impl Session {
             proposed: BTreeSet::new(),
             wants_ack: BTreeSet::new(),
             open_runs,
+            has_awaited: false,
         }
     }
 
     /// Whether the handler executes a step that it cannot interrupt.
     pub(crate) fn is_running_step(&self) -> bool {
         0 < self.open_runs
+    }
+
+    /// Whether a silent handler probably waits for a notification. It may also compute outside of a step.
+    pub(crate) fn may_wait(&self) -> bool {
+        !self.is_running_step() && (self.has_awaited || 1 < self.commands)
     }
 
     /// Validates a frame and appends its effects to `effects`. An error or a terminal effect ends
@@ -140,6 +148,7 @@ impl Session {
     pub(crate) fn on_message(&mut self, message: ToAttempt, out: &mut Outgoing) {
         match message {
             ToAttempt::Notification { index, .. } if index < self.replayed => {}
+            ToAttempt::Overflow => {}
             ToAttempt::Notification { entry, .. } => {
                 if let Some(completion_id) = self.ack_of(&entry) {
                     out.put_message(
@@ -378,8 +387,9 @@ impl Session {
         ))
     }
 
-    /// Validates a hint about awaited futures, which is not used otherwise.
-    fn on_awaiting(&self, frame: Frame) -> Result<(), AttemptError> {
+    /// Validates a hint about awaited futures.
+    fn on_awaiting(&mut self, frame: Frame) -> Result<(), AttemptError> {
+        self.has_awaited = true;
         if !self.version.has_await_trees() {
             return Err(self.too_new(MessageType::AwaitingOn));
         }

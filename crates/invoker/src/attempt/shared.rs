@@ -3,13 +3,18 @@
 use std::sync::Arc;
 
 use abide_schema::{Deployment, Schema};
+use abide_types::DeploymentId;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::api::{Effect, Retry};
+use crate::attempt::idle_limits::IdleLimits;
 use crate::attempt::slots::Slots;
 use crate::attempt::unfinished::Unfinished;
+use crate::failure::AttemptError;
 use crate::metrics::Metrics;
 use crate::options::InvokerOptions;
+use crate::outages::Outages;
 use crate::registry::balancer::{Balancers, NoInstance};
 use crate::registry::instances::RegistryUri;
 use crate::transport::pool::{Pool, Remote};
@@ -24,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) memory: Arc<Semaphore>,
     pub(crate) slots: Slots,
     pub(crate) unfinished: Unfinished,
+    pub(crate) idle_limits: IdleLimits,
+    pub(crate) outages: Outages,
     /// Reloads the signing key when its file changes.
     pub(crate) _key_reloader: Option<AbortOnDropHandle<()>>,
     pub(crate) metrics: Arc<Metrics>,
@@ -42,7 +49,11 @@ impl Shared {
         }
     }
 
-    pub(crate) fn count_failure(&self) {
-        self.metrics.failed();
+    /// Counts a failure and returns its effect.
+    pub(crate) fn failed(&self, error: AttemptError, deployment: Option<DeploymentId>) -> Effect {
+        if error.retry != Retry::Resend {
+            self.metrics.failed();
+        }
+        Effect::Failed(error.into_attempt_failure(deployment))
     }
 }

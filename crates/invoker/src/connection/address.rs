@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use abide_schema::{FunctionArn, FunctionArnError, IdToken};
 use http::uri::{Authority, PathAndQuery, Scheme};
@@ -44,6 +45,8 @@ pub(crate) struct Address {
     pub(crate) function: Option<Function>,
     /// Identifies the ID token of each request.
     pub(crate) id_token: Option<TokenKey>,
+    /// Counts connections, from a random start so that nodes begin with different addresses of the host.
+    turn: Arc<AtomicUsize>,
 }
 
 impl Address {
@@ -90,6 +93,7 @@ impl Address {
             proxy: None,
             function: None,
             id_token: None,
+            turn: Arc::new(AtomicUsize::new(abide_clock::random::bits() as usize)),
         })
     }
 
@@ -117,6 +121,17 @@ impl Address {
     pub(crate) fn through(mut self, proxy: Option<&Arc<Proxy>>) -> Self {
         self.proxy = proxy.filter(|proxy| proxy.is_for(self.host())).cloned();
         self
+    }
+
+    /// The host and port for messages, without credentials.
+    pub(crate) fn shown(&self) -> String {
+        let authority = self.authority.as_str();
+        authority.rsplit('@').next().unwrap_or_default().to_owned()
+    }
+
+    /// The number of the next connection.
+    pub(crate) fn next_turn(&self) -> usize {
+        self.turn.fetch_add(1, Ordering::Relaxed)
     }
 
     pub(crate) fn is_tls(&self) -> bool {

@@ -27,6 +27,9 @@ pub(crate) enum ExchangeError {
     Connect(#[from] ConnectError),
     #[error("connection failed: {0}")]
     Broken(String),
+    /// The endpoint has not processed the request, so that it can be sent again.
+    #[error("the endpoint refused the request: {0}")]
+    Refused(String),
     /// A reused connection failed before a response. The endpoint may have closed it while it was
     /// idle.
     #[error("the endpoint closed an idle connection: {0}")]

@@ -28,7 +28,7 @@ pub(crate) async fn wrap(
     TlsConnector::from(Arc::new(config))
         .connect(name, stream)
         .await
-        .map_err(|error| format!("TLS with {} failed: {error}", address.authority))
+        .map_err(|error| format!("TLS with {} failed: {error}", address.shown()))
 }
 
 /// The negotiated version. Endpoints without ALPN use HTTP/1.1.

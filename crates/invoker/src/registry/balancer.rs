@@ -19,6 +19,7 @@ use crate::options::InvokerOptions;
 use crate::registry::instances::{Instance, InstanceSource, RegistryUri};
 use crate::transport::health::Health;
 use crate::transport::pool::Remote;
+use crate::transport::sockets::Sockets;
 
 /// Why there is no instance for an attempt.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -38,6 +39,7 @@ pub enum NoInstance {
 pub(crate) struct Balancers {
     options: Arc<InvokerOptions>,
     metrics: Arc<Metrics>,
+    sockets: Arc<Sockets>,
     source: OnceLock<Arc<dyn InstanceSource>>,
     services: Mutex<HashMap<DeploymentId, Arc<Balancer>>>,
 }
@@ -61,10 +63,15 @@ struct Target {
 }
 
 impl Balancers {
-    pub(crate) fn new(options: Arc<InvokerOptions>, metrics: Arc<Metrics>) -> Self {
+    pub(crate) fn new(
+        options: Arc<InvokerOptions>,
+        metrics: Arc<Metrics>,
+        sockets: Arc<Sockets>,
+    ) -> Self {
         Self {
             options,
             metrics,
+            sockets,
             source: OnceLock::new(),
             services: Mutex::default(),
         }
@@ -141,8 +148,15 @@ impl Balancers {
         {
             return Ok(Arc::clone(known));
         }
-        let health = Arc::clone(&target.health);
-        let remote = Remote::new(uri, deployment, &self.options, &self.metrics, health)?;
+        let health = Some(Arc::clone(&target.health));
+        let remote = Remote::new(
+            uri,
+            deployment,
+            &self.options,
+            &self.metrics,
+            &self.sockets,
+            health,
+        )?;
         *known = Some(Arc::clone(&remote));
         Ok(remote)
     }

@@ -9,13 +9,21 @@ use abide_schema::HttpVersion;
 use bytes::Bytes;
 use h2::client::ResponseFuture;
 use h2::{Reason, RecvStream, SendStream};
-use http::{Request, Response};
+use http::{HeaderMap, Request, Response};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::connection::error::ExchangeError;
 use crate::transport::function::FunctionExchange;
 use crate::transport::http1::Http1;
+use crate::transport::http2_pool::Lease;
 use crate::transport::outgoing::{Outgoing, PIECE_MAX};
-use crate::transport::pool::{Lease, Remote};
+use crate::transport::pool::Remote;
+
+/// Servers close the whole connection if the headers of one request exceed their limit, which can be 8 KiB. A request
+/// that adds more than this to the headers of its deployment gets a connection of its own.
+const SHARED_HEADER_BYTES_MAX: usize = 4096;
+/// Connections that a request tries before it fails.
+const CONNECTIONS_MAX: u32 = 3;
 
 /// A request and its response, which can start before the request has ended. Dropping it resets the
 /// stream.
@@ -32,6 +40,7 @@ pub(crate) struct Http2 {
     response: Option<ResponseFuture>,
     body: Option<RecvStream>,
     _lease: Lease,
+    _own_connection: Option<OwnedSemaphorePermit>,
 }
 
 impl Exchange {
@@ -70,7 +79,7 @@ impl Exchange {
                 };
                 let response = ready!(Pin::new(response).poll(cx));
                 exchange.response = None;
-                let (parts, body) = response?.into_parts();
+                let (parts, body) = response.map_err(before_response)?.into_parts();
                 exchange.body = Some(body);
                 Poll::Ready(Ok(Response::from_parts(parts, ())))
             }
@@ -118,11 +127,19 @@ impl Http2 {
         remote: &std::sync::Arc<Remote>,
         request: Request<()>,
     ) -> Result<Self, ExchangeError> {
-        let mut attempts = 0;
+        let is_large =
+            size(&remote.address.headers) + SHARED_HEADER_BYTES_MAX < size(request.headers());
+        let own_connection = match is_large {
+            true => remote.own_connection().await,
+            false => None,
+        };
+        let mut connections = 0;
         loop {
-            let (sender, lease) = remote.stream().await?;
-            // Fails if the connection has just ended. Nothing was sent, so another one can be used.
-            let sent = match sender.ready().await {
+            let lease = match is_large {
+                true => remote.isolated_stream().await?,
+                false => remote.stream().await?,
+            };
+            let sent = match lease.sender().ready().await {
                 Ok(mut sender) => sender.send_request(clone_head(&request), false),
                 Err(error) => Err(error),
             };
@@ -134,15 +151,18 @@ impl Http2 {
                         response: Some(response),
                         body: None,
                         _lease: lease,
+                        _own_connection: own_connection,
                     });
                 }
-                Err(error) => {
+                // The connection has just ended. Nothing was sent, so another one can be used.
+                Err(error) if error.is_io() || error.is_go_away() => {
                     lease.retire_connection();
-                    attempts += 1;
-                    if attempts == 3 {
-                        return Err(error.into());
+                    connections += 1;
+                    if connections == CONNECTIONS_MAX {
+                        return Err(ExchangeError::Refused(error.to_string()));
                     }
                 }
+                Err(error) => return Err(error.into()),
             }
         }
     }
@@ -199,6 +219,23 @@ impl Http2 {
         }
         Poll::Ready(Ok(()))
     }
+}
+
+/// Recognizes streams that the endpoint has not processed (RFC 9113, section 8.7). The library reports a GOAWAY only to the
+/// streams after the last one that it names.
+fn before_response(error: h2::Error) -> ExchangeError {
+    let is_refused = error.is_go_away() || error.reason() == Some(Reason::REFUSED_STREAM);
+    match error.is_remote() && is_refused {
+        true => ExchangeError::Refused(error.to_string()),
+        false => error.into(),
+    }
+}
+
+fn size(headers: &HeaderMap) -> usize {
+    let sizes = headers.iter();
+    sizes
+        .map(|(name, value)| name.as_str().len() + value.len())
+        .sum()
 }
 
 fn clone_head(request: &Request<()>) -> Request<()> {

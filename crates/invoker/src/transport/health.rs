@@ -47,11 +47,20 @@ impl Health {
         let weight = match error {
             // Its process has probably ended.
             ExchangeError::Connect(_) => FAILURES_MAX,
-            ExchangeError::Broken(_) => 1,
+            ExchangeError::Broken(_) | ExchangeError::Refused(_) => 1,
             ExchangeError::Stale(_) | ExchangeError::Function(_) | ExchangeError::IdToken(_) => {
                 return;
             }
         };
+        self.add_failures(weight, now);
+    }
+
+    /// The instance has answered with an error status, or not at all.
+    pub(crate) fn on_failure(&self, now: Instant) {
+        self.add_failures(1, now);
+    }
+
+    fn add_failures(&self, weight: u32, now: Instant) {
         let failures = self.failures.fetch_add(weight, Ordering::Relaxed) + weight;
         if failures < FAILURES_MAX {
             return;

@@ -43,12 +43,12 @@ impl Http1 {
         remote: &Arc<Remote>,
         request: Request<()>,
     ) -> Result<Self, ExchangeError> {
-        let permit = remote.http1_exchange().await;
+        let permit = remote.own_connection().await;
         let idle = remote.idle_http1.take();
         let is_reused = idle.is_some();
         let connection = match idle {
             Some(connection) => connection,
-            None => Connection::open(&remote.address, remote.connect_timeout()).await?,
+            None => Connection::open(remote).await?,
         };
         let (pieces, body) = mpsc::channel::<Bytes>(1);
         let (mut parts, ()) = request.into_parts();
@@ -103,6 +103,8 @@ impl Http1 {
                 None => {
                     if self.request.is_none()
                         && let Some(connection) = self.connection.take()
+                        // Otherwise another request may wait for its socket.
+                        && !self.remote.sockets.is_exhausted()
                     {
                         self.remote.idle_http1.put(connection, self.keep);
                     }
@@ -149,7 +151,8 @@ async fn exchange(
             Ok(()) => connection.sender.try_send_request(request).await,
             Err(_) if is_reused => {
                 is_reused = false;
-                connection = Connection::open(&remote.address, remote.connect_timeout()).await?;
+                drop(connection);
+                connection = Connection::open(&remote).await?;
                 continue;
             }
             Err(error) => return Err(error.into()),
@@ -162,7 +165,8 @@ async fn exchange(
             Some(unsent) if is_reused => {
                 is_reused = false;
                 request = unsent;
-                connection = Connection::open(&remote.address, remote.connect_timeout()).await?;
+                drop(connection);
+                connection = Connection::open(&remote).await?;
             }
             _ if is_reused => return Err(ExchangeError::Stale(error.into_error().to_string())),
             _ => return Err(error.into_error().into()),

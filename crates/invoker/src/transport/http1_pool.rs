@@ -1,7 +1,7 @@
 //! HTTP/1.1 connections to one deployment.
 //!
 //! A connection carries one exchange at a time. Afterwards it waits in [`IdleConnections`] for the
-//! next one, until the endpoint closes it or it times out.
+//! next one, until the endpoint closes it, it times out, or its lifetime has ended.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -16,12 +16,14 @@ use hyper::body::{Body, Frame};
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::connection::address::Address;
 use crate::connection::connect::{Transport, connect};
 use crate::connection::error::{ConnectError, ExchangeError};
+use crate::transport::http2_pool::lifetime;
+use crate::transport::pool::Remote;
 
 /// Maximum number of idle connections per deployment.
 const IDLE_MAX: usize = 256;
@@ -51,10 +53,14 @@ impl IdleConnections {
         idle.pop().map(|entry| entry.connection)
     }
 
+    pub(crate) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
     pub(crate) fn put(&self, connection: Connection, keep: Duration) {
         let mut idle = self.0.lock();
         if idle.len() < IDLE_MAX && !connection.sender.is_closed() {
-            let until = Instant::now() + keep;
+            let until = (Instant::now() + keep).min(connection.expires_at);
             idle.push(IdleConnection { connection, until });
         }
     }
@@ -63,16 +69,20 @@ impl IdleConnections {
 /// An open connection, which carries one exchange at a time.
 pub(crate) struct Connection {
     pub(crate) sender: SendRequest<RequestBody>,
+    /// Afterwards a new connection is opened, which a load balancer can pass to another process.
+    expires_at: Instant,
     /// Sends and receives the bytes. Aborted with the connection.
     _driver: AbortOnDropHandle<()>,
 }
 
 impl Connection {
-    pub(crate) async fn open(address: &Address, limit: Duration) -> Result<Self, ExchangeError> {
+    pub(crate) async fn open(remote: &Remote) -> Result<Self, ExchangeError> {
+        let socket = remote.sockets.acquire().await?;
+        let (address, limit) = (&remote.address, remote.connect_timeout());
         let opening = async {
             match connect(address, &[HttpVersion::Http11]).await? {
-                Transport::Plain(stream) => Self::over(TokioIo::new(stream)).await,
-                Transport::Tls(stream) => Self::over(TokioIo::new(stream)).await,
+                Transport::Plain(stream) => Self::over(TokioIo::new(stream), socket).await,
+                Transport::Tls(stream) => Self::over(TokioIo::new(stream), socket).await,
             }
         };
         timeout(limit, opening)
@@ -80,7 +90,7 @@ impl Connection {
             .unwrap_or(Err(ConnectError::TimedOut(limit).into()))
     }
 
-    async fn over<T>(io: T) -> Result<Self, ExchangeError>
+    async fn over<T>(io: T, socket: OwnedSemaphorePermit) -> Result<Self, ExchangeError>
     where
         T: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     {
@@ -89,9 +99,11 @@ impl Connection {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "connection to a deployment ended");
             }
+            drop(socket);
         });
         Ok(Self {
             sender,
+            expires_at: Instant::now() + lifetime(),
             _driver: AbortOnDropHandle::new(driver),
         })
     }

@@ -5,5 +5,7 @@ mod function;
 pub(crate) mod health;
 pub(crate) mod http1;
 mod http1_pool;
+mod http2_pool;
 pub(crate) mod outgoing;
 pub(crate) mod pool;
+pub(crate) mod sockets;

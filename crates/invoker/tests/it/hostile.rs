@@ -485,7 +485,8 @@ async fn unexpected_heads_fail_the_attempt() {
         failed RT0012 [500] unexpected content type 'text/html', expected 'application/vnd.restate.invocation.v6'
         failed RT0012 [500] unexpected http status code: 404 Not Found
         failed RT0015 [415] the endpoint does not support service protocol v6: it answered 415 Unsupported Media Type not counted
-        failed RT0023 [500] the endpoint limits the rate: it answered 503 Service Unavailable After(7s)
+        unreachable
+        failed RT0023 [500] the endpoint limits the rate: it answered 503 Service Unavailable After(7s) not counted
         failed RT0012 [500] unexpected content type 'none', expected 'application/vnd.restate.invocation.v6'
     "#]].assert_eq(&transcript);
 }
@@ -553,6 +554,25 @@ async fn incomplete_messages_are_limited_by_the_budget() {
         failed RT0001 [500] the memory budget for incomplete messages is exhausted not counted
     "#]]
     .assert_eq(&leader.run("Plain", "h").await);
+}
+
+#[tokio::test]
+async fn an_attempt_does_not_count_if_others_have_the_memory() {
+    let uri = endpoint(|mut stream| async move {
+        stream.replay().await;
+        stream.accept();
+        stream.send(raw(0x0401, 800_000, b""));
+        stream.send_slowly(vec![0; 700_000].into()).await;
+        stream.finish().await;
+    })
+    .await;
+    let mut leader = Leader::with(&uri, "BIDI_STREAM", 6, HttpVersion::Http2, |options| {
+        options.memory_bytes_max = 1_000_000;
+    });
+    let (one, other) = (leader.attempt("Plain", "h"), leader.attempt("Plain", "h"));
+    let _handles = (leader.start(one).await, leader.start(other).await);
+    let failed = leader.transcript().await;
+    assert!(failed.ends_with("NotStarted not counted\n"), "{failed}");
 }
 
 #[tokio::test]

@@ -137,7 +137,7 @@ async fn a_reused_connection_that_is_closed_does_not_count_as_a_failed_attempt()
     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     let failed = run(&mut leader).await;
     assert!(
-        failed.starts_with("failed RT0010") && failed.ends_with("After(0ns) not counted\n"),
+        failed.starts_with("failed RT0010") && failed.ends_with("Resend not counted\n"),
         "{failed}"
     );
     assert_eq!(run(&mut leader).await, DONE);

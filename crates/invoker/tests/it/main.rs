@@ -3,11 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod attempts;
+mod connections;
 mod discovery;
 mod function;
 mod hostile;
 mod http1;
 mod identity;
+mod outages;
 mod sdk;
 mod secrets;
 mod support;

@@ -84,6 +84,27 @@ impl Stream {
         self.sender = Some(respond.send_response(head, end).unwrap());
     }
 
+    /// Resets the stream, before or after the head of the response.
+    pub fn abort(&mut self, reason: Reason) {
+        match (&mut self.sender, &mut self.respond) {
+            (Some(sender), _) => sender.send_reset(reason),
+            (_, respond) => respond.as_mut().unwrap().send_reset(reason),
+        }
+    }
+
+    /// Answers with a status and without a body.
+    pub fn reject(&mut self, status: u16) {
+        self.answer(Response::builder().status(status).body(()).unwrap(), true);
+    }
+
+    /// Reads the journal and completes the invocation.
+    pub async fn complete(&mut self) {
+        self.replay().await;
+        self.accept();
+        self.send(join([output("1"), end()]));
+        self.finish().await;
+    }
+
     /// Sends bytes in one piece.
     pub fn send(&mut self, bytes: impl Into<Bytes>) {
         let _ = self.sender.as_mut().unwrap().send_data(bytes.into(), false);
@@ -441,6 +462,7 @@ pub fn describe(effect: &Effect) -> String {
             format!("suspended on {}", leaves.join(", "))
         }
         Effect::ReadState { completion, name } => format!("read {completion} {name:?}"),
+        Effect::Unreachable(_) => "unreachable".into(),
         Effect::End => "end".into(),
         Effect::Failed(failure) => {
             let mut text = format!("failed {} {}", failure.code.unwrap_or("-"), failure.failure);

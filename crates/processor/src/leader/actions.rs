@@ -53,7 +53,7 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
         Action::CommandAck { id, command_index } => state
             .attempts
             .notify(&id, ToAttempt::CommandAck { command_index }),
-        Action::Stop { id } => state.attempts.pause(&id),
+        Action::Stop { id } => stop(state, &id),
         Action::RetryNow { id } => state.attempts.retry_now(&id),
         Action::Created {
             id,
@@ -148,6 +148,21 @@ fn cancel(state: &mut LeaderState<'_>, id: &InvocationId) {
     } else {
         state.attempts.cancel(id);
     }
+}
+
+/// Stops the attempts of an invocation. If its cancellation was committed just before the pause after a failure, it resumes:
+/// the same happens if they are committed in the other order.
+fn stop(state: &mut LeaderState<'_>, id: &InvocationId) {
+    let running = state.attempts.get(id);
+    if running.is_some_and(|running| running.is_pausing && running.missed_cancellation) {
+        let resume = state::Operate {
+            id: Bytes::from(id),
+            operation: state::Operation::Resume as i32,
+            ..Default::default()
+        };
+        (state.proposals).propose(Kind::Operate(resume), Callback::None);
+    }
+    state.attempts.pause(id);
 }
 
 /// Answers the clients that wait for the result of an invocation.

@@ -6,20 +6,29 @@
 use std::time::Duration;
 
 use abide_clock::probe::{self, Probe};
-use abide_invoker::api::{AttemptFailure, Effect, Effects, Retry};
+use abide_invoker::api::{AttemptFailure, Demand, Effect, Effects, Retry};
 use abide_partition_client::millis;
 use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
+use abide_service_protocol::Failure;
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, journal_event};
 use abide_types::{DeploymentId, InvocationId, Timestamp};
 use bytes::Bytes;
 
-use super::invoked::{Start, stored_failure};
+use super::invoked::{Running, Start, shorten_failure, stored_failure};
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
 use crate::leader::state::LeaderState;
+
+/// Retries in a row that may start without a delay. The minimum delay of further ones doubles from a millisecond up to
+/// [`DELAY_MIN`], so that no endpoint or policy causes a busy loop.
+const IMMEDIATE_RETRIES: u32 = 3;
+const DELAY_MIN: Duration = Duration::from_millis(100);
+const DELAY_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// Refused streams in a row that are sent again silently. Further ones are recorded and wait as the policy says.
+const RESENDS_MAX: u32 = 12;
 
 /// Handles what an attempt did. Effects of attempts that no longer run are ignored.
 pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Result<(), StoreError> {
@@ -45,11 +54,13 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
             Ok(effect) => proposed.push(effect),
             Err(NotStored::Failure(failed)) => failure = Some(failed),
             Err(NotStored::Read(read)) => reads.push(read),
+            Err(NotStored::Demand(demand)) => running.demand = Some(demand),
         }
     }
     if stored {
         // A failure after the entry counts from one.
         running.retry_count = 0;
+        running.streak = 0;
         running.last_entry = abide_clock::now();
     }
     if !proposed.is_empty() {
@@ -79,6 +90,7 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
 }
 
 /// What follows a failed attempt.
+#[derive(Debug, PartialEq, Eq)]
 enum Next {
     RetryAfter(Duration),
     Pause,
@@ -86,12 +98,12 @@ enum Next {
 }
 
 impl Next {
-    /// The command that stores it. `stored` is the stored form of `failure`.
+    /// The command that stores it. `result` is the complete failure if it ends the invocation.
     fn command(
         &self,
         id: &InvocationId,
         start: Start,
-        failure: &AttemptFailure,
+        result: Option<Failure>,
         stored: state::AttemptFailure,
     ) -> Kind {
         let id = Bytes::from(id);
@@ -116,7 +128,7 @@ impl Next {
             Self::Fail => Kind::Fail(state::Fail {
                 id,
                 incarnation,
-                failure: Some(failure.failure.clone().into()),
+                failure: result.map(Into::into),
                 start: start.number,
             }),
         }
@@ -127,14 +139,15 @@ fn on_failure(
     state: &mut LeaderState<'_>,
     id: InvocationId,
     start: Start,
-    failure: AttemptFailure,
+    mut failure: AttemptFailure,
 ) {
-    let row = read_invocation(state.store, &id).ok().flatten();
-    let row = row.unwrap_or_default();
-    let target = row.target.unwrap_or_default();
     let Some(running) = state.attempts.get_mut(&id) else {
         return;
     };
+    running.streak = running.streak.saturating_add(1);
+    let row = read_invocation(state.store, &id).ok().flatten();
+    let row = row.unwrap_or_default();
+    let target = row.target.unwrap_or_default();
     tracing::debug!(invocation = %id, code = failure.code, error = %failure.failure.message, "attempt failed");
     if failure.bumps_retry_count {
         running.retry_count = running.retry_count.saturating_add(1);
@@ -142,33 +155,25 @@ fn on_failure(
     running.deployment = failure.deployment.or(running.deployment);
     running.service.clone_from(&target.service);
     running.created_at = Timestamp(row.created_at);
-    let next = match failure.retry {
-        Retry::After(delay) => Next::RetryAfter(delay),
-        Retry::Pause => Next::Pause,
-        Retry::Fail => Next::Fail,
-        Retry::Policy => {
-            running.failures = running.failures.saturating_add(1);
-            let schema = state.context.schema.borrow();
-            let policy = retry_policy(&schema, failure.deployment, &target);
-            let delay = policy.delay(running.failures);
-            if delay.is_none() {
-                probe::reached(Probe::RetriesExhausted);
-            }
-            match (delay, policy.on_max_attempts) {
-                (Some(delay), _) => Next::RetryAfter(with_jitter(delay)),
-                (None, OnMaxAttempts::Pause) => Next::Pause,
-                (None, OnMaxAttempts::Kill) => Next::Fail,
-            }
-        }
-    };
+    let policy = retry_policy(&state.context.schema.borrow(), failure.deployment, &target);
+    let next = decide(running, failure.retry, &policy);
+    running.is_pausing = next == Next::Pause;
+    if let Next::RetryAfter(delay) = next
+        && failure.retry == Retry::Resend
+        && running.streak <= RESENDS_MAX
+    {
+        return state.attempts.back_off(&id, delay, abide_clock::now());
+    }
+    let result = (next == Next::Fail).then(|| failure.failure.clone());
+    shorten_failure(&mut failure);
     let stored = stored_failure(&failure);
     let is_repeated =
         (running.last_failure.as_ref()).is_some_and(|last| stored_failure(last) == stored);
-    let failure = running.last_failure.insert(failure);
+    running.last_failure = Some(failure);
     let command = match next {
         // The journal has this failure already.
         Next::RetryAfter(_) if is_repeated => None,
-        _ => Some(next.command(&id, start, failure, stored)),
+        _ => Some(next.command(&id, start, result, stored)),
     };
     if let Next::RetryAfter(delay) = next {
         state.attempts.back_off(&id, delay, abide_clock::now());
@@ -176,6 +181,50 @@ fn on_failure(
     if let Some(command) = command {
         state.proposals.propose(command, Callback::None);
     }
+}
+
+/// Decides what follows a failure, and counts it if the policy applies.
+fn decide(running: &mut Running, retry: Retry, policy: &RetryPolicy) -> Next {
+    let missed_cancellation = std::mem::take(&mut running.missed_cancellation);
+    let delay = match retry {
+        Retry::Fail => return Next::Fail,
+        // The handler may have to undo what it did.
+        _ if missed_cancellation => return Next::RetryAfter(Duration::ZERO),
+        Retry::Pause => return Next::Pause,
+        Retry::After(delay) => delay,
+        Retry::Resend if running.streak <= RESENDS_MAX => Duration::ZERO,
+        Retry::Resend => uncounted_delay(policy, running.streak - RESENDS_MAX),
+        Retry::NotStarted => {
+            running.failures = running.failures.saturating_add(1);
+            running.not_started = running.not_started.saturating_add(1);
+            uncounted_delay(policy, running.streak)
+        }
+        Retry::Policy => {
+            running.failures = running.failures.saturating_add(1);
+            let Some(delay) = policy.delay(running.failures - running.not_started) else {
+                probe::reached(Probe::RetriesExhausted);
+                return match policy.on_max_attempts {
+                    OnMaxAttempts::Pause => Next::Pause,
+                    OnMaxAttempts::Kill => Next::Fail,
+                };
+            };
+            with_jitter(delay)
+        }
+    };
+    let delay_min = match running.streak.saturating_sub(IMMEDIATE_RETRIES) {
+        0 => Duration::ZERO,
+        retries => Duration::from_millis(1 << (retries - 1).min(10)).min(DELAY_MIN),
+    };
+    Next::RetryAfter(delay.clamp(delay_min, DELAY_MAX))
+}
+
+/// The delay of a policy after `attempts` that do not count toward its maximum.
+fn uncounted_delay(policy: &RetryPolicy, attempts: u32) -> Duration {
+    let unlimited = RetryPolicy {
+        max_attempts: None,
+        ..*policy
+    };
+    with_jitter(unlimited.delay(attempts).unwrap_or(policy.max_interval))
 }
 
 /// The retry policy of a handler at the deployment that failed, or at its latest one.
@@ -196,13 +245,14 @@ fn retry_policy(
 
 /// Adds up to a third, so that invocations that failed together are not retried together.
 fn with_jitter(delay: Duration) -> Duration {
-    abide_clock::jittered(delay, 1.0..4.0 / 3.0)
+    abide_clock::jittered(delay.min(DELAY_MAX), 1.0..4.0 / 3.0)
 }
 
 /// An effect without a stored form.
 enum NotStored {
     Failure(Box<AttemptFailure>),
     Read(StateRead),
+    Demand(Demand),
 }
 
 /// The stored form of an effect, if it has one.
@@ -233,9 +283,94 @@ fn into_stored(effect: Effect) -> Result<state::AttemptEffect, NotStored> {
         Effect::Suspended { awaiting } => Kind::Suspended(awaiting),
         Effect::End => Kind::End(state::Empty {}),
         Effect::Failed(failure) => return Err(NotStored::Failure(Box::new(failure))),
+        Effect::Unreachable(demand) => return Err(NotStored::Demand(demand)),
         Effect::ReadState { completion, name } => {
             return Err(NotStored::Read(StateRead { completion, name }));
         }
     });
     Ok(stored)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use abide_invoker::api::{AttemptHandle, ToAttempt};
+    use tokio::sync::mpsc;
+    use tokio_util::sync::CancellationToken;
+
+    use super::super::invoked::{Attempts, Phase};
+    use super::*;
+
+    const ONE_ATTEMPT: RetryPolicy = RetryPolicy {
+        initial: Duration::from_secs(3),
+        factor: 2.0,
+        max_interval: Duration::from_secs(30),
+        max_attempts: Some(1),
+        on_max_attempts: OnMaxAttempts::Pause,
+    };
+
+    /// An invocation with a running attempt, whose queue has four places.
+    fn running() -> (Attempts, InvocationId, mpsc::Receiver<ToAttempt>) {
+        let id = InvocationId::from_bytes(&[1; 24]).unwrap();
+        let mut attempts = Attempts::new(abide_clock::now());
+        let start = Start {
+            incarnation: 1,
+            number: 1,
+        };
+        attempts.start(id, start, None, false, abide_clock::now());
+        let (sender, messages) = mpsc::channel(4);
+        let guard = CancellationToken::new().drop_guard();
+        let attempt = attempts.next_attempt();
+        let handle = AttemptHandle { guard, sender };
+        attempts.get_mut(&id).unwrap().phase = Phase::Running { attempt, handle };
+        (attempts, id, messages)
+    }
+
+    /// The delay after the last of `streak` failures in a row.
+    fn delay(retry: Retry, streak: u32) -> Duration {
+        let (mut attempts, id, _messages) = running();
+        let running = attempts.get_mut(&id).unwrap();
+        running.streak = streak;
+        match decide(running, retry, &ONE_ATTEMPT) {
+            Next::RetryAfter(delay) => delay,
+            next => panic!("{next:?}"),
+        }
+    }
+
+    #[test]
+    fn attempts_in_which_the_handler_has_not_run_do_not_count() {
+        assert_eq!(delay(Retry::Resend, 1), Duration::ZERO);
+        assert!((3..=4).contains(&delay(Retry::Resend, RESENDS_MAX + 1).as_secs()));
+        assert!((3..=4).contains(&delay(Retry::NotStarted, 1).as_secs()));
+        assert!((30..=40).contains(&delay(Retry::NotStarted, 1000).as_secs()));
+    }
+
+    #[test]
+    fn delays_of_endpoints_are_bounded() {
+        assert_eq!(delay(Retry::After(Duration::ZERO), 1), Duration::ZERO);
+        assert_eq!(delay(Retry::After(Duration::ZERO), u32::MAX), DELAY_MIN);
+        assert_eq!(delay(Retry::After(Duration::MAX), 1), DELAY_MAX);
+    }
+
+    #[test]
+    fn a_cancellation_during_the_last_attempt_causes_one_more() {
+        let (mut attempts, id, _messages) = running();
+        attempts.cancel(&id);
+        let running = attempts.get_mut(&id).unwrap();
+        let next = [(); 2].map(|()| decide(running, Retry::Policy, &ONE_ATTEMPT));
+        assert_eq!(next, [Next::RetryAfter(Duration::ZERO), Next::Pause]);
+    }
+
+    #[test]
+    fn an_attempt_with_too_many_notifications_keeps_running() {
+        let (mut attempts, id, mut messages) = running();
+        for command_index in 0..3000 {
+            attempts.notify(&id, ToAttempt::CommandAck { command_index });
+        }
+        let phase = &attempts.get(&id).unwrap().phase;
+        assert!(matches!(phase, Phase::Running { .. }));
+        let queued = std::iter::from_fn(|| messages.try_recv().ok());
+        let overflows: Vec<_> = queued.map(|it| matches!(it, ToAttempt::Overflow)).collect();
+        assert_eq!(overflows, [false, false, false, true]);
+    }
 }

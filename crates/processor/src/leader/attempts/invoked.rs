@@ -13,7 +13,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_clock::probe::{self, Probe};
 use abide_clock::random::HashMap;
-use abide_invoker::api::{AttemptFailure, AttemptHandle, AttemptId, ToAttempt};
+use abide_invoker::api::{AttemptFailure, AttemptHandle, AttemptId, Demand, ToAttempt};
 use abide_partition_client::scan::AttemptInfo;
 use abide_partition_client::summary::Listed;
 use abide_partition_store::PartitionStore;
@@ -22,7 +22,6 @@ use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto as state;
 use abide_types::{DeploymentId, InvocationId, QueueId, Timestamp};
 use bytes::Bytes;
-use tokio::sync::mpsc::error::TrySendError;
 
 use crate::leader::admission::concurrency::{Queue, Queues};
 use crate::leader::rows::{invoked_ids, read_invocation};
@@ -48,10 +47,20 @@ impl Start {
 pub(crate) struct Running {
     pub(crate) start: Start,
     pub(crate) phase: Phase,
-    /// Failed attempts that count for the retry policy, since the invocation was last started or resumed.
+    /// Failed attempts that were retried as the policy says, since the invocation was last started or resumed.
     pub(crate) failures: u32,
+    /// Those of them in which the handler has not run. They do not count toward the maximum.
+    pub(crate) not_started: u32,
     /// Failed attempts since an entry was stored.
     pub(crate) retry_count: u32,
+    /// Like `retry_count`, including the attempts in which the handler has not run.
+    pub(crate) streak: u32,
+    /// Set if the last attempt has not reached its deployment.
+    pub(crate) demand: Option<Demand>,
+    /// Whether it was cancelled after the last attempt had started, so that its handler may not know.
+    pub(crate) missed_cancellation: bool,
+    /// Whether the leader has proposed to pause it after a failure.
+    pub(crate) is_pausing: bool,
     /// When an entry was last stored, or else when the invocation was started.
     pub(crate) last_entry: Instant,
     /// Commands with effects of this start's attempts that are not applied. The next attempt waits for them: otherwise it
@@ -181,6 +190,8 @@ impl Attempts {
             return;
         };
         running.is_cancelled = true;
+        running.missed_cancellation |=
+            matches!(running.phase, Phase::Running { .. } | Phase::Ending);
         let Some(former) = running.queue.take() else {
             self.end_back_off(id);
             return;
@@ -220,7 +231,12 @@ impl Attempts {
                 start,
                 phase: Phase::Ready,
                 failures: 0,
+                not_started: 0,
                 retry_count: 0,
+                streak: 0,
+                demand: None,
+                missed_cancellation: false,
+                is_pausing: false,
                 last_entry: now,
                 unapplied,
                 last_failure: None,
@@ -424,7 +440,7 @@ impl Attempts {
         if self.end_back_off(id)
             && let Some(running) = self.running.get_mut(id)
         {
-            running.failures = 0;
+            (running.failures, running.not_started) = (0, 0);
         }
     }
 
@@ -443,16 +459,17 @@ impl Attempts {
     }
 
     /// Passes a message to the running attempt. Without one, the next attempt finds it in the journal. An attempt that does not
-    /// keep up is aborted, and the next one is queued.
-    pub(crate) fn notify(&mut self, id: &InvocationId, message: ToAttempt) {
-        if let Some(running) = self.running.get_mut(id)
+    /// keep up is asked to suspend: aborting it would repeat its step.
+    pub(crate) fn notify(&mut self, id: &InvocationId, mut message: ToAttempt) {
+        if let Some(running) = self.running.get(id)
             && let Phase::Running { handle, .. } = &running.phase
-            && let Err(TrySendError::Full(_)) = handle.sender.try_send(message)
         {
-            probe::reached(Probe::NotificationQueueFull);
-            running.phase = Phase::Ready;
-            self.release(id);
-            self.enqueue(*id);
+            if handle.sender.capacity() == 1 {
+                probe::reached(Probe::NotificationQueueFull);
+                message = ToAttempt::Overflow;
+            }
+            // Fails if the attempt has ended, or if the queue ends with an overflow.
+            let _ = handle.sender.try_send(message);
         }
     }
 
@@ -569,17 +586,23 @@ fn queue_of(row: &state::Invocation) -> Option<Queue> {
 const STORED_MESSAGE_BYTES_MAX: usize = 8 << 10;
 const STORED_STACKTRACE_BYTES_MAX: usize = 16 << 10;
 
+/// Truncates the texts of a failure that is not the result of its invocation.
+pub(crate) fn shorten_failure(failure: &mut AttemptFailure) {
+    shorten(&mut failure.failure.message, STORED_MESSAGE_BYTES_MAX);
+    if let Some(stacktrace) = &mut failure.failure.stacktrace {
+        shorten(stacktrace, STORED_STACKTRACE_BYTES_MAX);
+    }
+    if let Some(name) = &mut failure.related.name {
+        shorten(name, STORED_MESSAGE_BYTES_MAX);
+    }
+}
+
 /// The stored form of a failure.
 pub(crate) fn stored_failure(failure: &AttemptFailure) -> state::AttemptFailure {
     let related = &failure.related;
     let has_related = related.index.is_some() || related.name.is_some() || related.ty.is_some();
-    let mut stored = state::Failure::from(failure.failure.clone());
-    shorten(&mut stored.message, STORED_MESSAGE_BYTES_MAX);
-    if let Some(stacktrace) = &mut stored.stacktrace {
-        shorten(stacktrace, STORED_STACKTRACE_BYTES_MAX);
-    }
     state::AttemptFailure {
-        failure: Some(stored),
+        failure: Some(failure.failure.clone().into()),
         documented_code: failure.code.unwrap_or_default().to_owned(),
         related_command: has_related.then(|| state::RelatedCommand {
             index: related.index,
@@ -592,5 +615,6 @@ pub(crate) fn stored_failure(failure: &AttemptFailure) -> state::AttemptFailure 
 fn shorten(text: &mut String, bytes_max: usize) {
     if bytes_max < text.len() {
         text.truncate(text.floor_char_boundary(bytes_max));
+        text.shrink_to_fit();
     }
 }

@@ -68,7 +68,7 @@ impl Context {
         random: Arc<Random>,
     ) -> Option<Self> {
         let (head, mut request) = request.into_parts();
-        let content_type = &head.headers[header::CONTENT_TYPE];
+        let content_type = head.headers.get(header::CONTENT_TYPE)?;
         let name = header::CONTENT_TYPE.to_string();
         let headers = vec![(name, content_type.to_str().ok()?.to_owned())];
         let mut vm = CoreVM::new(headers, VMOptions::default()).expect("a supported version");

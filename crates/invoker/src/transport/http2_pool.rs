@@ -1,0 +1,310 @@
+//! HTTP/2 connections to one deployment. Start at [`Connections::take`].
+//!
+//! One address can stand for many processes, and a load balancer chooses among them once per connection. Streams are
+//! therefore spread over several connections, and each connection is replaced after a few seconds.
+
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::Poll;
+use std::time::Duration;
+
+use abide_clock::{Instant, jittered, now, sleep};
+use bytes::Bytes;
+use h2::client::SendRequest;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::connection::connect::handshake_with_settings;
+use crate::options::InvokerOptions;
+
+/// The number of connections over which a steady load is spread.
+const SPREAD: usize = 8;
+/// Another connection is opened when each one is busy or has had this many streams.
+const SPREAD_AFTER_STREAMS: usize = 4;
+/// A connection gets all new streams for this time, so that their messages share system calls.
+const TURN: Duration = Duration::from_millis(20);
+/// Its turn ends early when it has this many streams more than another connection.
+const TURN_LEAD_MAX: usize = 32;
+/// Long streams keep replaced connections open. Each time that there are this many more, connections live one
+/// lifetime longer.
+const DRAINING_STEP: usize = 32;
+/// The pause after a failure to open a connection for which no stream waits.
+const REOPEN_AFTER: Duration = Duration::from_secs(1);
+
+/// How long a new connection is used for new requests.
+pub(crate) fn lifetime() -> Duration {
+    jittered(Duration::from_secs(5), 1.0..2.0)
+}
+
+/// The connections of one deployment.
+#[derive(Default)]
+pub(crate) struct Connections {
+    open: Vec<Arc<Connection>>,
+    /// Connections that get no new streams. Each closes after its last one.
+    draining: Vec<Weak<Connection>>,
+    /// The connection that gets new streams, and until when.
+    turn: Option<(Weak<Connection>, Instant)>,
+    turns: u64,
+    failed_at: Option<Instant>,
+}
+
+impl Connections {
+    /// Reserves a stream, unless all connections have reached their limits.
+    pub(crate) fn take(&mut self, now: Instant) -> Option<Lease> {
+        loop {
+            self.drain(Connection::is_closed);
+            let lease = self.choose(now)?.lease();
+            // It may have been closed as idle before the stream was counted.
+            if !lease.0.is_closed() {
+                return Some(lease);
+            }
+        }
+    }
+
+    fn choose(&mut self, now: Instant) -> Option<Arc<Connection>> {
+        let with_room = self.open.iter().filter(|open| open.has_room());
+        let least_used = with_room
+            .min_by_key(|open| (open.streams(), open.last_turn.load(Ordering::Relaxed)))?;
+        if let Some((current, until)) = &self.turn
+            && now < *until
+            && let Some(current) = current.upgrade()
+            && !current.is_closed()
+            && current.has_room()
+            && current.streams() < least_used.streams() + TURN_LEAD_MAX
+        {
+            return Some(current);
+        }
+        self.turns += 1;
+        least_used.last_turn.store(self.turns, Ordering::Relaxed);
+        self.turn = Some((Arc::downgrade(least_used), now + TURN));
+        Some(Arc::clone(least_used))
+    }
+
+    /// Reserves a stream above the limit if there are `max` connections. It starts when another one has ended.
+    pub(crate) fn queue(&self, max: usize) -> Option<Lease> {
+        let least_used = self.open.iter().min_by_key(|open| open.streams())?;
+        (max <= self.open.len()).then(|| Arc::clone(least_used).lease())
+    }
+
+    /// Whether to open a connection to spread the load, or to replace an old one.
+    pub(crate) fn wants_another(&self, max: usize, now: Instant) -> bool {
+        let is_used = |open: &Arc<Connection>| {
+            0 < open.streams() || SPREAD_AFTER_STREAMS <= open.served.load(Ordering::Relaxed)
+        };
+        let grows = self.open.len() < SPREAD && self.open.iter().all(is_used);
+        let lifetimes = self.lifetimes();
+        let renews = self.open.iter().any(|open| open.is_old(lifetimes, now));
+        (grows || renews)
+            && self.open.len() < max
+            && self.failed_at.is_none_or(|at| at + REOPEN_AFTER <= now)
+    }
+
+    /// Adds a connection.
+    pub(crate) fn add(&mut self, connection: Arc<Connection>) {
+        self.draining.retain(|draining| 0 < draining.strong_count());
+        self.open.push(connection);
+    }
+
+    /// Gives old connections no more streams. They stay in use until a new one is open, in case that none can be opened.
+    pub(crate) fn retire_old(&mut self, now: Instant) {
+        let lifetimes = self.lifetimes();
+        self.drain(|open| open.is_old(lifetimes, now));
+    }
+
+    /// Closes the connections that have had streams, and have none now.
+    pub(crate) fn close_idle(&mut self) {
+        self.drain(|open| open.streams() == 0 && 0 < open.served.load(Ordering::Relaxed));
+    }
+
+    /// Notes that a connection could not be opened.
+    pub(crate) fn on_failure(&mut self, now: Instant) {
+        self.failed_at = Some(now);
+    }
+
+    /// The number of connections, and of their streams.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        let open = self.open.iter().map(|it| (it.is_closed(), it.streams()));
+        let draining = self.draining.iter().filter_map(Weak::upgrade);
+        open.chain(draining.map(|it| (true, it.streams())))
+            .filter(|(is_closed, streams)| !is_closed || 0 < *streams)
+            .fold((0, 0), |sum, (_, streams)| (sum.0 + 1, sum.1 + streams))
+    }
+
+    fn lifetimes(&self) -> u32 {
+        u32::try_from(1 + self.draining.len() / DRAINING_STEP).unwrap_or(u32::MAX)
+    }
+
+    fn drain(&mut self, is_done: impl Fn(&Connection) -> bool) {
+        for done in self.open.extract_if(.., |open| is_done(open)) {
+            done.closed.store(true, Ordering::SeqCst);
+            self.draining.push(Arc::downgrade(&done));
+        }
+    }
+}
+
+/// An open connection. It closes when the pool and all its streams have dropped it.
+pub(crate) struct Connection {
+    /// Cloned for every stream.
+    sender: Mutex<SendRequest<Bytes>>,
+    streams: AtomicUsize,
+    /// The limit of this node.
+    streams_max: usize,
+    /// The limit of the endpoint when the last stream started.
+    streams_allowed: AtomicUsize,
+    /// The number of streams so far.
+    served: AtomicUsize,
+    last_turn: AtomicU64,
+    /// Whether it takes no new streams.
+    closed: AtomicBool,
+    opened_at: Instant,
+    lifetime: Duration,
+    used_at: Mutex<Instant>,
+}
+
+impl Connection {
+    /// Starts HTTP/2 on a socket.
+    pub(crate) async fn over<T>(
+        stream: T,
+        socket: OwnedSemaphorePermit,
+        options: &Arc<InvokerOptions>,
+    ) -> Result<Arc<Self>, h2::Error>
+    where
+        T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let (sender, connection) = handshake_with_settings(stream).await?;
+        let shared = Arc::new(Self {
+            streams_allowed: AtomicUsize::new(sender.current_max_send_streams()),
+            sender: Mutex::new(sender),
+            streams: AtomicUsize::new(0),
+            streams_max: options.streams_per_connection_max,
+            served: AtomicUsize::new(0),
+            last_turn: AtomicU64::new(0),
+            closed: AtomicBool::new(false),
+            opened_at: now(),
+            lifetime: lifetime(),
+            used_at: Mutex::new(now()),
+        });
+        let driving = drive(connection, Arc::downgrade(&shared), options.clone());
+        tokio::spawn(async move {
+            driving.await;
+            drop(socket);
+        });
+        Ok(shared)
+    }
+
+    /// Reserves a stream, regardless of the limit.
+    pub(crate) fn lease(self: Arc<Self>) -> Lease {
+        self.streams.fetch_add(1, Ordering::SeqCst);
+        self.served.fetch_add(1, Ordering::Relaxed);
+        Lease(self)
+    }
+
+    fn streams(&self) -> usize {
+        self.streams.load(Ordering::SeqCst)
+    }
+
+    fn has_room(&self) -> bool {
+        let allowed = self.streams_allowed.load(Ordering::Relaxed);
+        self.streams() < allowed.min(self.streams_max).max(1)
+    }
+
+    fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::SeqCst)
+    }
+
+    fn is_old(&self, lifetimes: u32, now: Instant) -> bool {
+        self.lifetime.saturating_mul(lifetimes) <= now.saturating_duration_since(self.opened_at)
+    }
+}
+
+/// A reserved stream on a connection.
+pub(crate) struct Lease(Arc<Connection>);
+
+impl Lease {
+    /// The handle that opens the stream.
+    pub(crate) fn sender(&self) -> SendRequest<Bytes> {
+        let sender = self.0.sender.lock().clone();
+        let allowed = sender.current_max_send_streams();
+        self.0.streams_allowed.store(allowed, Ordering::Relaxed);
+        sender
+    }
+
+    /// Marks the connection as closed for new streams.
+    pub(crate) fn retire_connection(&self) {
+        self.0.closed.store(true, Ordering::SeqCst);
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if self.0.streams.fetch_sub(1, Ordering::SeqCst) == 1 {
+            *self.0.used_at.lock() = now();
+        }
+    }
+}
+
+/// Runs a connection until it ends, is idle for too long, or does not answer a ping.
+async fn drive<T>(
+    mut connection: h2::client::Connection<T, Bytes>,
+    shared: Weak<Connection>,
+    options: Arc<InvokerOptions>,
+) where
+    T: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut pings = connection.ping_pong();
+    let mut connection = pin!(connection);
+    let interval = options.keep_alive_interval.max(Duration::from_millis(1));
+    let mut tick = pin!(sleep(interval));
+    let mut unanswered: Option<Instant> = None;
+    let mut silence = pin!(sleep(Duration::ZERO));
+    poll_fn(|cx| {
+        if let Poll::Ready(ended) = connection.as_mut().poll(cx) {
+            if let Err(error) = ended {
+                tracing::debug!(%error, "connection to a deployment ended");
+            }
+            return Poll::Ready(());
+        }
+        if let (Some(pings), Some(_)) = (&mut pings, unanswered) {
+            match pings.poll_pong(cx) {
+                Poll::Ready(Ok(_)) => unanswered = None,
+                Poll::Ready(Err(_)) => return Poll::Ready(()),
+                Poll::Pending if silence.as_mut().poll(cx).is_ready() => {
+                    tracing::info!(
+                        "closing a connection to a deployment that does not answer pings"
+                    );
+                    return Poll::Ready(());
+                }
+                Poll::Pending => {}
+            }
+        }
+        while tick.as_mut().poll(cx).is_ready() {
+            tick.as_mut().reset(now() + interval);
+            let Some(shared) = shared.upgrade() else {
+                continue;
+            };
+            let streams = shared.streams.load(Ordering::SeqCst);
+            if streams == 0 && now() - *shared.used_at.lock() >= options.idle_timeout {
+                // The pool removes closed connections later.
+                shared.closed.store(true, Ordering::SeqCst);
+                if shared.streams.load(Ordering::SeqCst) == 0 {
+                    return Poll::Ready(());
+                }
+            }
+            if let (Some(pings), None, true) = (&mut pings, unanswered, streams > 0)
+                && pings.send_ping(h2::Ping::opaque()).is_ok()
+            {
+                unanswered = Some(now());
+                silence.as_mut().reset(now() + options.keep_alive_timeout);
+                cx.waker().wake_by_ref();
+            }
+        }
+        Poll::Pending
+    })
+    .await;
+    if let Some(shared) = shared.upgrade() {
+        shared.closed.store(true, Ordering::SeqCst);
+    }
+}

@@ -1,0 +1,80 @@
+//! Limits the connections to all deployments together, so that storage and clients keep their file descriptors. Start at
+//! [`Sockets::acquire`].
+
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use abide_clock::{Instant, now, timeout};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::connection::error::ConnectError;
+use crate::transport::pool::Remote;
+
+/// How often unused connections are closed while requests wait for a socket.
+const RECLAIM_INTERVAL: Duration = Duration::from_millis(100);
+
+/// One permit per open connection.
+pub(crate) struct Sockets {
+    permits: Arc<Semaphore>,
+    max: usize,
+    remotes: Mutex<Vec<Weak<Remote>>>,
+    reclaimed_at: Mutex<Option<Instant>>,
+}
+
+impl Sockets {
+    pub(crate) fn new(max: usize) -> Self {
+        let max = max.clamp(1, Semaphore::MAX_PERMITS);
+        Self {
+            permits: Arc::new(Semaphore::new(max)),
+            max,
+            remotes: Mutex::default(),
+            reclaimed_at: Mutex::default(),
+        }
+    }
+
+    /// Adds a remote whose unused connections can be closed.
+    pub(crate) fn add(&self, remote: &Arc<Remote>) {
+        let mut remotes = self.remotes.lock();
+        remotes.retain(|remote| 0 < remote.strong_count());
+        remotes.push(Arc::downgrade(remote));
+    }
+
+    /// Waits until another connection may be opened.
+    pub(crate) async fn acquire(&self) -> Result<OwnedSemaphorePermit, ConnectError> {
+        let mut permit = pin!(self.permits.clone().acquire_owned());
+        loop {
+            if self.is_exhausted() {
+                self.reclaim();
+            }
+            if let Ok(permit) = timeout(RECLAIM_INTERVAL, permit.as_mut()).await {
+                return permit.map_err(|_| ConnectError::Aborted);
+            }
+        }
+    }
+
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.permits.available_permits() == 0
+    }
+
+    /// Whether there are enough for connections that no request needs.
+    pub(crate) fn has_plenty(&self) -> bool {
+        self.max / 2 < self.permits.available_permits()
+    }
+
+    fn reclaim(&self) {
+        let now = now();
+        {
+            let mut reclaimed_at = self.reclaimed_at.lock();
+            if reclaimed_at.is_some_and(|at| now < at + RECLAIM_INTERVAL) {
+                return;
+            }
+            *reclaimed_at = Some(now);
+        }
+        let remotes = self.remotes.lock().clone();
+        for remote in remotes.iter().filter_map(Weak::upgrade) {
+            remote.release_sockets(now);
+        }
+    }
+}
