@@ -2,9 +2,10 @@
 
 use abide_state_machine::proto::ScheduleTimes;
 use abide_types::Timestamp;
-use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule};
-use jiff::tz::TimeZone;
+use croner::{Cron, JobType};
+use jiff::SignedDuration;
+use jiff::tz::{TimeZone, TimeZoneTransition};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::local_time::LocalTime;
@@ -94,8 +95,9 @@ impl Calendar {
                     zone: zone.clone(),
                 };
                 let next = expressions.iter().filter_map(|expression| {
-                    let found = expression.find_next_occurrence(&after, false).ok()?;
-                    u64::try_from(found.at.as_millisecond()).ok()
+                    let found = expression.find_next_occurrence(&after, false).ok()?.at;
+                    let found = skipped_before(expression, &after, found).unwrap_or(found);
+                    u64::try_from(found.as_millisecond()).ok()
                 });
                 next.min()?
             }
@@ -113,6 +115,35 @@ impl Calendar {
         let delay = random % self.jitter.saturating_add(1);
         Timestamp(nominal.0.saturating_add(delay))
     }
+}
+
+/// The first moment between `after` and `found` at which the clocks skip a fixed time of the expression. `croner` misses it if
+/// the skipped hour ends on a day that does not match, as in Greenland.
+fn skipped_before(
+    expression: &Cron,
+    after: &LocalTime,
+    found: jiff::Timestamp,
+) -> Option<jiff::Timestamp> {
+    if expression.determine_job_type() != JobType::FixedTime {
+        return None;
+    }
+    let skips = |change: &TimeZoneTransition<'_>| {
+        let at = change
+            .timestamp()
+            .checked_sub(SignedDuration::from_secs(1))
+            .ok()?;
+        let offset = after.zone.to_offset(at);
+        let gap = change.offset().duration_since(offset);
+        let zone = TimeZone::fixed(offset);
+        let unchanged = expression
+            .find_next_occurrence(&LocalTime { at, zone }, false)
+            .ok()?;
+        Some(unchanged.at.duration_since(change.timestamp()) < gap)
+    };
+    let changes = after.zone.following(after.at);
+    let mut changes = changes.take_while(|change| change.timestamp() < found);
+    let change = changes.find(|change| skips(change) == Some(true))?;
+    Some(change.timestamp())
 }
 
 fn cron(times: &ScheduleTimes) -> Result<Rule, CalendarError> {

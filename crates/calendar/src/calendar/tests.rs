@@ -6,6 +6,8 @@ use chrono_tz::Tz;
 
 use super::*;
 
+mod time_zones;
+
 fn calendar(expression: &str, time_zone: &str) -> Calendar {
     let times = ScheduleTimes {
         cron: vec![expression.to_owned()],
