@@ -6,11 +6,11 @@ mod apply;
 mod requests;
 mod show;
 
-use abide_terminal::{Answer, confirm, json_lines};
+use abide_terminal::{Answer, confirm};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use self::requests::{all, delete, get, post, put};
+use self::requests::{Schedule, all, delete, get, post, put};
 use crate::call::{check_json, name_and_value, parts, text_or_stdin};
 use crate::cli::{Cli, Schedules, SchedulesCommand as Command, SetSchedule};
 use crate::failure::Failure;
@@ -40,9 +40,9 @@ pub(crate) async fn run(
             Ok(done(resumed, format!("{name} resumed"), cli.json))
         }
         Command::Trigger { name } => {
-            let run = post(server, name, "trigger", None).await?;
+            let run: Value = post(server, name, "trigger", None).await?;
             let id = run["invocation_id"].as_str().unwrap_or_default().to_owned();
-            Ok(done(run, id, cli.json))
+            Ok(done(run.into(), id, cli.json))
         }
         Command::Backfill { name, from, until } => {
             let body = json!({ "from": from, "until": until });
@@ -63,9 +63,9 @@ pub(crate) async fn run(
     }
 }
 
-fn done(response: Value, text: String, json: bool) -> String {
+fn done(response: Schedule, text: String, json: bool) -> String {
     match json {
-        true => json_lines([response]),
+        true => response.json_line(),
         false => format!("{text}\n"),
     }
 }
@@ -78,14 +78,14 @@ async fn details(server: &Server, name: &str, json: bool) -> Result<String, Fail
     let mut schedule = get(server, name).await?;
     let next: Times = server.get(&route(&["schedules", name, "times"])).await?;
     if json {
-        schedule["next_times"] = json!(next.times);
-        return Ok(json_lines([schedule]));
+        schedule.fields["next_times"] = json!(next.times);
+        return Ok(schedule.json_line());
     }
     Ok(show::details(&schedule, &next.times))
 }
 
 /// The request that creates a schedule from the command line.
-fn definition(options: &SetSchedule) -> Result<Value, Failure> {
+fn definition(options: &SetSchedule) -> Result<Schedule, Failure> {
     let target = parts(&options.target)?;
     let (service, key, handler) = match target[..] {
         [service, key, handler] => (service, Some(key), handler),
@@ -97,7 +97,7 @@ fn definition(options: &SetSchedule) -> Result<Value, Failure> {
             check_json(&text, "input")?;
             serde_json::from_str(&text).unwrap_or_default()
         }
-        None => Value::Null,
+        None => None,
     };
     let mut headers = Map::new();
     for header in &options.headers {
@@ -108,7 +108,6 @@ fn definition(options: &SetSchedule) -> Result<Value, Failure> {
         "service": service,
         "handler": handler,
         "key": key,
-        "payload": payload,
         "headers": headers,
         "cron": options.cron,
         "time_zone": options.time_zone,
@@ -125,5 +124,8 @@ fn definition(options: &SetSchedule) -> Result<Value, Failure> {
         // The server has the defaults.
         fields.retain(|_, value| !value.is_null());
     }
-    Ok(body)
+    Ok(Schedule {
+        fields: body,
+        payload,
+    })
 }

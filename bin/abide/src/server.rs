@@ -8,8 +8,8 @@ use abide_terminal::root_cause;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use reqwest::{Client, Method, RequestBuilder, Response, Url};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::cli::{TOKEN_VARIABLE, Target};
@@ -98,6 +98,16 @@ impl Server {
         method: Method,
         path: &str,
         body: Option<&Value>,
+    ) -> Result<Response, Failure> {
+        self.admin_with(method, path, body).await
+    }
+
+    /// Like [`Self::admin`], with a body of any type.
+    pub(crate) async fn admin_with(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&impl Serialize>,
     ) -> Result<Response, Failure> {
         let url = format!("{}{path}", self.admin);
         let mut request = self.http.request(method, url).timeout(ADMIN_TIMEOUT);

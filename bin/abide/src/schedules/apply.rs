@@ -8,7 +8,7 @@ use std::fs;
 use abide_terminal::{Answer, confirm, count, json_lines, note, report};
 use serde_json::{Value, json};
 
-use super::requests::{all, delete, get, put};
+use super::requests::{Schedule, all, delete, get, put};
 use crate::call::text_or_stdin;
 use crate::cli::{Apply, Cli};
 use crate::failure::Failure;
@@ -37,10 +37,10 @@ const FIELDS: [&str; 15] = [
 #[derive(Debug)]
 enum Change {
     Create {
-        request: Value,
+        request: Schedule,
     },
     Update {
-        request: Value,
+        request: Schedule,
         differences: Vec<Difference>,
     },
     Delete {
@@ -142,16 +142,16 @@ async fn compare(
         Err(failure) if failure.has_status(404) => None,
         Err(failure) => return Err(failure),
     };
-    let mut request = definition.clone();
-    request["dry_run"] = true.into();
+    let mut request = Schedule::from(definition.clone());
+    request.fields["dry_run"] = true.into();
     // The server writes values in its own format.
     let wanted = put(server, name, &request).await?;
-    request["dry_run"] = false.into();
+    request.fields["dry_run"] = false.into();
     let Some(existing) = existing else {
-        request["expected_version"] = 0.into();
+        request.fields["expected_version"] = 0.into();
         return Ok(Some(Change::Create { request }));
     };
-    request["expected_version"] = existing["version"].clone();
+    request.fields["expected_version"] = existing.fields["version"].clone();
     let differences = differences(&existing, &wanted);
     let is_same = differences.is_empty();
     Ok((!is_same).then_some(Change::Update {
@@ -160,13 +160,19 @@ async fn compare(
     }))
 }
 
-fn differences(existing: &Value, wanted: &Value) -> Vec<Difference> {
-    let fields = FIELDS.into_iter();
-    let fields = fields.filter(|field| existing[field] != wanted[field]);
+fn differences(existing: &Schedule, wanted: &Schedule) -> Vec<Difference> {
+    let fields = FIELDS.into_iter().filter(|field| match *field {
+        "payload" => existing.payload_text() != wanted.payload_text(),
+        field => existing.fields[field] != wanted.fields[field],
+    });
+    let value = |schedule: &Schedule, field: &str| match (field, &schedule.payload) {
+        ("payload", Some(json)) => serde_json::from_str(json.get()).unwrap_or_default(),
+        _ => schedule.fields[field].clone(),
+    };
     let difference = |field| Difference {
         field,
-        from: existing[field].clone(),
-        to: wanted[field].clone(),
+        from: value(existing, field),
+        to: value(wanted, field),
     };
     fields.map(difference).collect()
 }
@@ -260,8 +266,8 @@ mod tests {
         let existing = json!({"service": "Greeter", "interval": "1h", "jitter": "5s", "runs": 7});
         let wanted = json!({"service": "Greeter", "interval": "30m", "payload": 1, "runs": 0});
         let change = Change::Update {
-            request: Value::Null,
-            differences: differences(&existing, &wanted),
+            request: Schedule::default(),
+            differences: differences(&existing.into(), &wanted.into()),
         };
         expect![[r#"
             updated x

@@ -1,11 +1,49 @@
 //! Requests to the admin API about schedules.
 
 use reqwest::Method;
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::failure::Failure;
 use crate::server::{Server, decode, route};
+
+/// The JSON of a schedule, or of a request for one.
+#[derive(Debug, Clone, Default, Deserialize, Serialize)]
+pub(super) struct Schedule {
+    /// All fields except for the payload.
+    #[serde(flatten)]
+    pub(super) fields: Value,
+    /// As text, because a [`Value`] would round its numbers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) payload: Option<Box<RawValue>>,
+}
+
+impl Schedule {
+    /// The payload on one line. JSON has line breaks only between its tokens.
+    pub(super) fn payload_text(&self) -> Option<String> {
+        Some(one_line(self.payload.as_ref()?.get()))
+    }
+
+    /// The output for `--json`.
+    pub(super) fn json_line(&self) -> String {
+        // The fields are an object, so that this does not fail.
+        one_line(&serde_json::to_string(self).unwrap_or_default()) + "\n"
+    }
+}
+
+impl From<Value> for Schedule {
+    fn from(mut fields: Value) -> Self {
+        let payload = fields.as_object_mut().and_then(|it| it.remove("payload"));
+        let payload = payload.and_then(|it| serde_json::value::to_raw_value(&it).ok());
+        Self { fields, payload }
+    }
+}
+
+fn one_line(json: &str) -> String {
+    json.replace(['\n', '\r'], " ")
+}
 
 /// All schedules, without their payloads.
 pub(super) async fn all(server: &Server) -> Result<Vec<Value>, Failure> {
@@ -18,25 +56,25 @@ pub(super) async fn all(server: &Server) -> Result<Vec<Value>, Failure> {
 }
 
 /// One schedule.
-pub(super) async fn get(server: &Server, name: &str) -> Result<Value, Failure> {
+pub(super) async fn get(server: &Server, name: &str) -> Result<Schedule, Failure> {
     let found = server.get(&route(&["schedules", name])).await;
     found.map_err(|failure| advise(failure, name))
 }
 
 /// Creates or replaces a schedule. Returns it.
-pub(super) async fn put(server: &Server, name: &str, body: &Value) -> Result<Value, Failure> {
+pub(super) async fn put(server: &Server, name: &str, body: &Schedule) -> Result<Schedule, Failure> {
     let path = route(&["schedules", name]);
-    let written = server.admin(Method::PUT, &path, Some(body)).await;
+    let written = server.admin_with(Method::PUT, &path, Some(body)).await;
     decode(written.map_err(|failure| advise(failure, name))?).await
 }
 
 /// Runs an action on a schedule, such as `pause`.
-pub(super) async fn post(
+pub(super) async fn post<T: DeserializeOwned>(
     server: &Server,
     name: &str,
     action: &str,
     body: Option<&Value>,
-) -> Result<Value, Failure> {
+) -> Result<T, Failure> {
     let path = route(&["schedules", name, action]);
     let changed = server.admin(Method::POST, &path, body).await;
     decode(changed.map_err(|failure| advise(failure, name))?).await
@@ -64,6 +102,19 @@ fn advise(mut failure: Failure, name: &str) -> Failure {
             "the options of `abide schedules set --help` are the fields of a schedule".to_owned()
         })
         .advise(409, || {
-            "another change was made at the same time; try again".to_owned()
+            "another change is in progress; try again".to_owned()
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_payload_keeps_its_numbers() {
+        let json = r#"{"name":"x","payload":[51.248178375505404, 100000000000000000001, 1e999]}"#;
+        let schedule: Schedule = serde_json::from_str(json).expect("a schedule");
+        assert_eq!(schedule.fields["name"], "x");
+        assert_eq!(schedule.json_line(), format!("{json}\n"));
+    }
 }

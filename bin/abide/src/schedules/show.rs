@@ -5,6 +5,8 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::Value;
 
+use super::requests::Schedule;
+
 /// The schedules as a table or as JSON lines.
 pub(super) fn list(schedules: Vec<Value>, json: bool) -> String {
     if json {
@@ -29,7 +31,8 @@ pub(super) fn list(schedules: Vec<Value>, json: bool) -> String {
 }
 
 /// A schedule with its next times.
-pub(super) fn details(schedule: &Value, next: &[Timestamp]) -> String {
+pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
+    let (payload, schedule) = (schedule.payload_text(), &schedule.fields);
     let option = |name: &str| match &schedule[name] {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),
@@ -38,7 +41,7 @@ pub(super) fn details(schedule: &Value, next: &[Timestamp]) -> String {
     let lines = [
         ("name", option("name")),
         ("handler", Some(target(schedule))),
-        ("payload", schedule.get("payload").map(Value::to_string)),
+        ("payload", payload),
         ("times", Some(times(schedule))),
         ("offset", option("offset")),
         ("start", option("start")),
@@ -153,7 +156,11 @@ fn reason(run: &Value) -> Option<&str> {
 
 fn backfill(schedule: &Value) -> Option<String> {
     let until = time(&schedule["backfill"]["until"])?;
-    Some(format!("until {}", local(until, &zone(schedule))))
+    let until = local(until, &zone(schedule));
+    Some(match schedule["queued_backfills"].as_array() {
+        Some(queued) => format!("until {until}, then {} more", queued.len()),
+        None => format!("until {until}"),
+    })
 }
 
 fn paused(schedule: &Value) -> Option<String> {
@@ -225,6 +232,6 @@ mod tests {
             Fri 2027-01-29 09:00:00 UTC  failed   inv_1       no coffee
             Thu 2027-01-28 09:00:00 UTC  skipped  -           no leader was available in time
         "#]]
-        .assert_eq(&details(&schedule, &[]));
+        .assert_eq(&details(&schedule.into(), &[]));
     }
 }
