@@ -122,6 +122,8 @@ pub(crate) trait Engine: Send + Sync {
     fn membership(&self) -> Option<Membership>;
     /// Whether all nodes support a feature.
     fn has_feature(&self, name: &str) -> bool;
+    /// The version of the state machine that all nodes support.
+    fn state_machine(&self) -> u32;
 }
 
 /// The engine of the cluster that this node belongs to.
@@ -242,9 +244,8 @@ impl Engine for ClusterEngine {
         expected_version: Option<u64>,
         change: Change,
     ) -> Result<ScheduleOutcome, RouteError> {
-        let cluster = self.metadata.view().cluster.clone();
         // Leaders of an older version do not understand the request.
-        if cluster.is_none_or(|cluster| cluster.state_machine_in_force() < SCHEDULES_SINCE) {
+        if self.state_machine() < SCHEDULES_SINCE {
             return Ok(ScheduleOutcome::Unsupported);
         }
         let changed = self
@@ -289,5 +290,10 @@ impl Engine for ClusterEngine {
     fn has_feature(&self, name: &str) -> bool {
         let view = self.metadata.view();
         (view.cluster.as_ref()).is_some_and(|cluster| cluster.features.contains(name))
+    }
+
+    fn state_machine(&self) -> u32 {
+        let view = self.metadata.view();
+        (view.cluster.as_ref()).map_or(0, |cluster| cluster.state_machine_in_force())
     }
 }

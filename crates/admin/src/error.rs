@@ -139,6 +139,8 @@ pub(crate) enum AdminError {
     Rules(#[from] PreconditionFailed),
     #[error("the rule needs a newer version on some nodes: upgrade all nodes of the cluster")]
     RulesUnsupported,
+    #[error("limits on state need a newer version on some nodes: upgrade all nodes of the cluster")]
+    StateLimitsUnsupported,
     #[error(transparent)]
     Schedule(#[from] ScheduleError),
     #[error("Batch size {0} exceeds maximum allowed size of {BATCH_MAX}")]
@@ -187,6 +189,10 @@ pub(crate) enum ScheduleError {
         expected: u64,
         actual: u64,
     },
+    #[error(
+        "schedule '{0}' cannot queue another backfill: try again when the earlier ones have ended"
+    )]
+    Busy(String),
     #[error("schedules need a newer version on some nodes: upgrade all nodes of the cluster")]
     Unsupported,
 }
@@ -270,7 +276,7 @@ impl AdminError {
             | Self::CannotMove(_)
             | Self::StillRunning(_)
             | Self::Rules(_)
-            | Self::Schedule(ScheduleError::Conflict { .. })
+            | Self::Schedule(ScheduleError::Conflict { .. } | ScheduleError::Busy(_))
             | Self::Operator(OperatorError::Conflict(_))
             | Self::CompletedCannotResume(_) => StatusCode::CONFLICT,
             Self::NotStarted(_) | Self::RestartTooEarly(_) => StatusCode::TOO_EARLY,
@@ -305,6 +311,7 @@ impl AdminError {
             Self::Unavailable(_)
             | Self::NeedsForce
             | Self::RulesUnsupported
+            | Self::StateLimitsUnsupported
             | Self::Schedule(ScheduleError::Unsupported) => StatusCode::NOT_IMPLEMENTED,
         }
     }

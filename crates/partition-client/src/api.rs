@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use abide_schema::Retention;
 pub use abide_service_protocol::Outcome;
-pub use abide_state_machine::{OperateOutcome, RestartOutcome, ScheduleOutcome};
+pub use abide_state_machine::{
+    OperateOutcome, RestartOutcome, STATE_LIMITS_SINCE, ScheduleOutcome,
+};
 use abide_types::{
     ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, ServiceKind,
     SubscriptionId, Timestamp, TraceContext,

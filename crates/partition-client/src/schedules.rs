@@ -5,13 +5,13 @@
 use std::ops::ControlFlow;
 
 use abide_schema::{ResolveError, ResolvedHandler, Retention, Schema};
-pub use abide_state_machine::SCHEDULES_SINCE;
 use abide_state_machine::keys::{self, Table};
 pub use abide_state_machine::proto::change_schedule::Change;
 pub use abide_state_machine::proto::{
     Backfill, Empty, Overlap, Pair, Schedule, ScheduleDefinition, ScheduleRun, ScheduleTimes,
     SkipReason,
 };
+pub use abide_state_machine::{BACKFILL_QUEUE_SINCE, SCHEDULES_SINCE};
 use abide_state_machine::{proto as state, schedule_id};
 use abide_types::{HandlerKind, InvocationId, InvocationTarget, PartitionId};
 use bytes::Bytes;

@@ -4,6 +4,7 @@
 //! functions, so that a test can run a partition in memory.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use abide_invoker::Invoker;
 use abide_invoker::api::{Attempt, AttemptHandle, Effects};
@@ -30,6 +31,9 @@ pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Returns the time of day. Timers and retention depend on it; intervals use the monotonic clock.
 pub(crate) type Clock = fn() -> Timestamp;
+
+/// A stored time that is further in the future comes from a wrong clock, and not from that of another healthy leader.
+pub(crate) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(30);
 
 /// Runs the attempts of invocations.
 pub trait RunAttempts: Send + Sync {
@@ -98,6 +102,12 @@ impl Context {
     /// The time of day.
     pub(crate) fn now(&self) -> Timestamp {
         (self.now)()
+    }
+
+    /// The time by which retention is measured. Earlier than [`Self::now`] while the clock is in doubt.
+    pub(crate) fn expiry(&self) -> Timestamp {
+        self.now()
+            .min(Timestamp::from_system(abide_clock::times().expiry))
     }
 
     /// Sends a message to the leader of a partition. Nothing reports a lost message: the sender repeats it.

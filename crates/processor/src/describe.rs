@@ -162,6 +162,7 @@ fn of_effects(effects: &AttemptEffects) -> Value {
         Some(Effect::RunProposal(run)) => entry("run-proposal", run),
         Some(Effect::Suspended(_)) => json!({ "effect": "suspended" }),
         Some(Effect::End(_)) => json!({ "effect": "end" }),
+        Some(Effect::ExpireState(_)) => json!({ "effect": "expire-state" }),
         None => json!({ "effect": "unknown" }),
     });
     json!({
@@ -271,6 +272,7 @@ mod tests {
         };
         let record = proto::Batch {
             at: 5,
+            expiry: None,
             commands: [Kind::Invoke(invoke), Kind::AttemptEffects(effects)]
                 .map(|kind| Command { kind: Some(kind) })
                 .to_vec(),

@@ -232,4 +232,6 @@ pub enum ScheduleOutcome {
     Conflict(u64),
     /// A node of the cluster does not support schedules.
     Unsupported,
+    /// Too many backfills wait already.
+    Busy,
 }

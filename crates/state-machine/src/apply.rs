@@ -17,7 +17,9 @@ use crate::keys::{self, Table};
 use crate::position::OutboxPosition;
 use crate::proto::{self, command::Kind};
 use crate::store::{Store, StoreError};
-use crate::term::{RULES_SINCE, SCHEDULES_SINCE, STATE_LIMITS_SINCE, TERMS_SINCE, Term, VERSION};
+use crate::term::{
+    EXPIRY_SINCE, RULES_SINCE, SCHEDULES_SINCE, STATE_LIMITS_SINCE, TERMS_SINCE, Term, VERSION,
+};
 use crate::waits::Waits;
 
 /// Why a record could not be applied. The partition stops at this record; other partitions
@@ -83,6 +85,11 @@ impl StateMachine {
         }
     }
 
+    /// The leases that the keeper has announced, as of the last record that this has applied.
+    pub fn keeper_leases(&self) -> Option<proto::KeeperLeases> {
+        self.term?.keeper_leases
+    }
+
     /// Decodes a record's payload.
     pub fn decode(lsn: Lsn, payload: Bytes) -> Result<proto::Batch, ApplyError> {
         proto::Batch::decode(payload).map_err(|source| ApplyError::Decode { lsn, source })
@@ -107,6 +114,7 @@ impl StateMachine {
             store,
             lsn,
             at: Timestamp(batch.at),
+            expiry: batch.expiry.map(Timestamp),
             next_index: 0,
             span: 0,
             state_limits: proto::StateLimits::default(),
@@ -147,6 +155,7 @@ pub(crate) struct Transaction<'a> {
     pub(crate) store: &'a mut dyn Store,
     pub(crate) lsn: Lsn,
     pub(crate) at: Timestamp,
+    expiry: Option<Timestamp>,
     next_index: u32,
     /// The span of the attempt whose effects are being applied, or 0 without tracing.
     pub(crate) span: u64,
@@ -213,6 +222,16 @@ impl Transaction<'_> {
     /// Whether rules for invocations without a scope are in force.
     pub(crate) fn has_rules(&self) -> bool {
         RULES_SINCE <= self.term.version
+    }
+
+    /// Whether the behaviour of [`EXPIRY_SINCE`] is in force.
+    pub(crate) fn has_expiry(&self) -> bool {
+        EXPIRY_SINCE <= self.term.version
+    }
+
+    /// The time by which retention is measured. Earlier than `at` while the clock is in doubt.
+    pub(crate) fn expiry(&self) -> Timestamp {
+        self.expiry.filter(|_| self.has_expiry()).unwrap_or(self.at)
     }
 
     /// Returns a number that is unique within this partition, except among rows that a recovery of

@@ -81,6 +81,9 @@ impl Transaction<'_> {
                     self.record_state_use(&invocation)?;
                     return self.complete(&id, invocation, outcome);
                 }
+                Some(Kind::ExpireState(used_before)) => {
+                    self.expire_state_of(&id, &invocation, used_before)?;
+                }
                 None => {}
             }
         }

@@ -62,10 +62,13 @@ pub use journal::{is_notification, read_journal};
 pub use journal_commands::attach_target_id;
 pub use lifecycle::{expires_at, is_forgotten, listed_status};
 pub use mutations::{StateVersion, state_version};
-pub use object_state::last_state_use;
+pub use object_state::{has_expired_state, last_state_use};
 pub use position::OutboxPosition;
 pub use retention::journal_expires_at;
 pub use schedules::schedule_id;
 pub use store::{Store, StoreError};
-pub use term::{INSTANCES_SINCE, RULES_SINCE, SCHEDULES_SINCE, VERSION, WAITS_SINCE};
+pub use term::{
+    BACKFILL_QUEUE_SINCE, EXPIRY_SINCE, INSTANCES_SINCE, KEEPER_LEASES_SINCE, RULES_SINCE,
+    SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
+};
 pub use trace::context_of;

@@ -39,7 +39,7 @@ impl Transaction<'_> {
         id: &InvocationId,
     ) -> Result<Option<Invocation>, StoreError> {
         let row = self.load(id)?;
-        Ok(row.filter(|invocation| !is_forgotten(invocation, self.at)))
+        Ok(row.filter(|invocation| !is_forgotten(invocation, self.expiry())))
     }
 
     pub(crate) fn save(&mut self, id: &InvocationId, invocation: &mut Invocation) {
@@ -92,7 +92,7 @@ impl Transaction<'_> {
             }));
         }
         if let Some(existing) = self.load(&id)? {
-            if !is_forgotten(&existing, self.at) || is_same_request(&existing, &invoke) {
+            if !is_forgotten(&existing, self.expiry()) || is_same_request(&existing, &invoke) {
                 return self.join(&id, existing, invoke);
             }
             self.forget(&id, existing)?;

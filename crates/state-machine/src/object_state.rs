@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use abide_types::Timestamp;
+use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
 
 use crate::action::Action;
@@ -13,6 +13,7 @@ use crate::apply::Transaction;
 use crate::journal_commands::{Object, object};
 use crate::keys;
 use crate::proto::{self, Invocation};
+use crate::retention::EXPIRED_ROWS_MAX;
 use crate::store::{Store, StoreError};
 
 impl Transaction<'_> {
@@ -126,14 +127,66 @@ impl Transaction<'_> {
             if is_locked || used.is_some_and(|used| unused.used_before < used.0) {
                 continue;
             }
-            if !self.delete_some(&keys::state_of(service, key), &mut rows)? {
+            if !self.delete_expired(service, key, &mut rows)? {
                 return Ok(());
             }
-            self.store.delete(keys::state_use(service, key));
-            self.actions.push(Action::StateExpired);
         }
         Ok(())
     }
+
+    /// Deletes expired state that the first attempt of an invocation would otherwise read.
+    pub(crate) fn expire_state_of(
+        &mut self,
+        id: &InvocationId,
+        invocation: &Invocation,
+        used_before: u64,
+    ) -> Result<(), StoreError> {
+        if self.has_expiry()
+            && has_expired_state(self.store, id, invocation, Timestamp(used_before))?
+            && let Some(object) = object(invocation)
+        {
+            self.delete_expired(&object.service, &object.key, &mut { EXPIRED_ROWS_MAX })?;
+        }
+        Ok(())
+    }
+
+    /// Deletes up to `rows` entries of an object. Returns whether all are deleted.
+    fn delete_expired(
+        &mut self,
+        service: &str,
+        key: &str,
+        rows: &mut usize,
+    ) -> Result<bool, StoreError> {
+        let is_complete = self.delete_some(&keys::state_of(service, key), rows)?;
+        if is_complete {
+            self.store.delete(keys::state_use(service, key));
+            self.actions.push(Action::StateExpired);
+        }
+        Ok(is_complete)
+    }
+}
+
+/// Whether the object of an invocation has state that was not used after `used_before`. State never expires under a handler
+/// that may have read it: this one, or another one that holds the key.
+pub fn has_expired_state(
+    store: &dyn Store,
+    id: &InvocationId,
+    invocation: &Invocation,
+    used_before: Timestamp,
+) -> Result<bool, StoreError> {
+    let Some(Object { service, key }) = object(invocation) else {
+        return Ok(false);
+    };
+    if invocation.pinned.is_some()
+        || last_state_use(store, &service, &key)?.is_some_and(|used| used_before < used)
+    {
+        return Ok(false);
+    }
+    let holder = store.get(&keys::lock(&service, &key))?;
+    Ok(
+        holder.is_none_or(|holder| holder.starts_with(&id.to_bytes()))
+            && !is_empty(store, &keys::state_of(&service, &key))?,
+    )
 }
 
 /// When an object was last used, if that was recorded.

@@ -52,7 +52,7 @@ impl Transaction<'_> {
                 _ => OperateOutcome::Appended,
             });
         }
-        if is_forgotten(&invocation, self.at) {
+        if is_forgotten(&invocation, self.expiry()) {
             return Ok(OperateOutcome::NotFound);
         }
         if self.has_terms() {

@@ -17,8 +17,8 @@ use crate::lifecycle::{expires_at, listed_status};
 use crate::proto::{self, Invocation, Status};
 use crate::store::StoreError;
 
-/// The number of rows that a timer deletes. It is set again for the rest.
-const EXPIRED_ROWS_MAX: usize = 10_000;
+/// The number of rows that a timer or an effect deletes. Another one deletes the rest.
+pub(crate) const EXPIRED_ROWS_MAX: usize = 10_000;
 /// No limit.
 const ALL: usize = usize::MAX;
 
@@ -47,7 +47,7 @@ impl Transaction<'_> {
             };
             if invocation.incarnation != expired.incarnation
                 || invocation.status() != Status::Completed
-                || self.at < due
+                || self.expiry() < due
             {
                 continue;
             }
@@ -141,7 +141,9 @@ impl Transaction<'_> {
         timer: TimerKey,
         mut invocation: Invocation,
     ) -> Result<(), StoreError> {
-        if invocation.status() != Status::Completed {
+        // If the clock is in doubt, the rows remain until the invocation is purged.
+        let is_early = self.has_expiry() && self.expiry() < timer.due;
+        if invocation.status() != Status::Completed || is_early {
             return Ok(());
         }
         if self.delete_workflow(&invocation, &mut { EXPIRED_ROWS_MAX })? {

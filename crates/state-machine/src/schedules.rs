@@ -7,7 +7,8 @@
 //! `history` has the latest runs.
 //!
 //! **Invariant:** `done_until` only increases while a schedule runs, and a step applies only to the
-//! position that its leader has read. Therefore each nominal time runs at most once.
+//! position that its leader has read. Therefore each nominal time runs at most once. The exception is
+//! a step that rewinds the schedule after a clock was corrected; then the id of a run detects a repetition.
 
 mod history;
 
@@ -26,6 +27,10 @@ use crate::proto::{
     self, Backfill, Operation, Overlap, Schedule, ScheduleRun, SkipReason, StepSchedule,
 };
 use crate::store::StoreError;
+use crate::term::BACKFILL_QUEUE_SINCE;
+
+/// The number of backfills that wait behind the one that runs. They are part of the row of the schedule.
+const QUEUED_BACKFILLS_MAX: usize = 100;
 
 /// The id of the schedule with this name. Its partition key determines the partition.
 pub fn schedule_id(name: &str) -> InvocationId {
@@ -75,6 +80,11 @@ impl Transaction<'_> {
             },
             _ => return Ok(ScheduleOutcome::NotFound),
         };
+        if matches!(change.change, Some(Change::Backfill(_)))
+            && QUEUED_BACKFILLS_MAX <= schedule.queued_backfills.len()
+        {
+            return Ok(ScheduleOutcome::Busy);
+        }
         self.apply_change(&id, schedule, change);
         Ok(ScheduleOutcome::Done)
     }
@@ -101,8 +111,16 @@ impl Transaction<'_> {
                 schedule.note.clear();
                 schedule.done_until = self.at.0;
             }
+            Some(Change::Backfill(wanted))
+                if schedule.backfill.is_some() && self.has_backfill_queue() =>
+            {
+                schedule.queued_backfills.push(Backfill {
+                    running: 0,
+                    ..wanted
+                });
+            }
             Some(Change::Backfill(wanted)) => {
-                // The rest of an earlier one is dropped, except for the run that has started.
+                // Without the queue, the rest of an earlier one is dropped, except for the run that has started.
                 let running = schedule.backfill.map_or(0, |backfill| backfill.running);
                 schedule.backfill = Some(Backfill { running, ..wanted });
             }
@@ -121,6 +139,10 @@ impl Transaction<'_> {
         let due = if schedule.paused { 0 } else { self.at.0 };
         self.arm_schedule(id, &mut schedule, due);
         self.save_schedule(id, &schedule);
+    }
+
+    fn has_backfill_queue(&self) -> bool {
+        BACKFILL_QUEUE_SINCE <= self.term.version
     }
 
     /// The last nominal time that a new definition does not run. A time that is due and has not run
@@ -145,6 +167,9 @@ impl Transaction<'_> {
         if schedule.position != step.position || schedule.paused {
             return Ok(());
         }
+        if step.rewinds && self.has_expiry() {
+            schedule.rewind(step.done_until);
+        }
         schedule.done_until = step.done_until.max(schedule.done_until);
         schedule.problem = step.problem;
         match step.run {
@@ -164,7 +189,14 @@ impl Transaction<'_> {
         if ended {
             schedule.queued = 0;
         }
-        self.arm_schedule(&id, &mut schedule, if ended { 0 } else { step.due });
+        let backfill_waits = self.has_backfill_queue()
+            && (schedule.backfill).is_some_and(|backfill| backfill.running == 0);
+        let due = match (backfill_waits, schedule.problem.is_empty()) {
+            (true, true) => self.at.0,
+            (false, _) if ended => 0,
+            _ => step.due,
+        };
+        self.arm_schedule(&id, &mut schedule, due);
         self.save_schedule(&id, &schedule);
         Ok(())
     }
@@ -187,7 +219,7 @@ impl Transaction<'_> {
         schedule.runs += 1;
     }
 
-    /// Starts the next run of a backfill, or ends it.
+    /// Starts the next run of a backfill, or ends it and begins the next one.
     fn continue_backfill(
         &mut self,
         id: &InvocationId,
@@ -200,7 +232,8 @@ impl Transaction<'_> {
                 backfill.running = step.nominal;
                 self.start_run(id, schedule, step.nominal, run, true);
             }
-            _ => schedule.backfill = None,
+            _ if schedule.queued_backfills.is_empty() => schedule.backfill = None,
+            _ => schedule.backfill = Some(schedule.queued_backfills.remove(0)),
         }
     }
 

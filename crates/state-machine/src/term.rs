@@ -4,12 +4,12 @@ use abide_types::{Epoch, Lsn};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use crate::keys::{self, Table};
-use crate::proto::AnnounceLeader;
+use crate::proto::{AnnounceLeader, KeeperLeases};
 use crate::store::{Store, StoreError};
 
 /// The version of the behaviour that this build implements. An announcement of a higher version
 /// stops the partition. The leader announces a version when all nodes support it.
-pub const VERSION: u32 = 5;
+pub const VERSION: u32 = 6;
 
 /// Since this version, commands can state that an invocation waits for capacity in its scope
 /// (`waits`).
@@ -29,11 +29,21 @@ pub const SCHEDULES_SINCE: u32 = 4;
 pub const INSTANCES_SINCE: u32 = 5;
 
 /// Since this version, the state of objects can have limits.
-pub(crate) const STATE_LIMITS_SINCE: u32 = 5;
+pub const STATE_LIMITS_SINCE: u32 = 5;
 
 /// Since this version, rules can limit invocations without a scope. Rows contain what the leader needs
 /// for this, and `waits` applies to these invocations too.
 pub const RULES_SINCE: u32 = 5;
+
+/// Since this version, retention is measured by `Batch.expiry`, schedules can be rewound, and expired
+/// state is deleted before a handler can read it.
+pub const EXPIRY_SINCE: u32 = 6;
+
+/// Since this version, a backfill waits for earlier ones instead of replacing them.
+pub const BACKFILL_QUEUE_SINCE: u32 = 6;
+
+/// Since this version, the leases of the keeper are stored with the term.
+pub const KEEPER_LEASES_SINCE: u32 = 6;
 
 /// The LSNs of two terms can overlap by fewer than this power of two. A recovery would have to lose
 /// more records.
@@ -49,6 +59,8 @@ pub(crate) struct Term {
     /// Increases with each leader. Unlike LSNs, terms are not reused after a recovery of the log.
     pub(crate) number: u64,
     epoch: u64,
+    /// The last leases that this leader or a former one has announced.
+    pub(crate) keeper_leases: Option<KeeperLeases>,
 }
 
 impl Term {
@@ -74,6 +86,9 @@ impl Term {
             version,
             number: self.number.saturating_add(passed),
             epoch: announce.epoch,
+            keeper_leases: (announce.keeper_leases)
+                .filter(|_| KEEPER_LEASES_SINCE <= version)
+                .or(self.keeper_leases),
         })
     }
 
@@ -87,10 +102,14 @@ impl Term {
     }
 
     pub(crate) fn to_bytes(self) -> Bytes {
-        let mut row = BytesMut::with_capacity(20);
+        let mut row = BytesMut::with_capacity(28);
         row.put_u32(self.version);
         row.put_u64(self.number);
         row.put_u64(self.epoch);
+        if let Some(leases) = self.keeper_leases {
+            row.put_u32(leases.start_ms);
+            row.put_u32(leases.keeper_ms);
+        }
         row.freeze()
     }
 
@@ -99,6 +118,13 @@ impl Term {
             version: row.try_get_u32().ok()?,
             number: row.try_get_u64().ok()?,
             epoch: row.try_get_u64().ok()?,
+            keeper_leases: match row.is_empty() {
+                true => None,
+                false => Some(KeeperLeases {
+                    start_ms: row.try_get_u32().ok()?,
+                    keeper_ms: row.try_get_u32().ok()?,
+                }),
+            },
         })
     }
 }
@@ -125,6 +151,26 @@ mod tests {
         let raised = announce(next, 7, 4).expect("version 4 has terms");
         assert_eq!((raised.number, raised.version), (next.number, 4));
         assert_eq!(Term::from_bytes(&raised.to_bytes()), Some(raised));
+    }
+
+    #[test]
+    fn a_successor_finds_the_leases_of_the_keeper() {
+        let keeper_leases = Some(KeeperLeases {
+            start_ms: 500,
+            keeper_ms: 1_400,
+        });
+        let with_leases = |state_machine_version| {
+            let term = Term::default().after(&AnnounceLeader {
+                state_machine_version,
+                keeper_leases,
+                ..Default::default()
+            });
+            term.expect("the version has terms")
+        };
+        assert_eq!(with_leases(5).keeper_leases, None);
+        let next = announce(with_leases(6), 2, 6).expect("version 6 has terms");
+        assert_eq!(next.keeper_leases, keeper_leases);
+        assert_eq!(Term::from_bytes(&next.to_bytes()), Some(next));
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! The rule book of limits, and the queues of invocations that wait under it.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use abide_metadata::keys;
 use abide_schema::{EXTENDED_RULES_FEATURE, Pattern, RuleBook, RuleChange};
@@ -81,7 +80,7 @@ async fn change(
     rules: &[RuleRequest],
     missing: Missing,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
-    let now = Timestamp::from_system(SystemTime::now());
+    let now = Timestamp::from_system(abide_clock::time_of_day());
     let (book, changes) = context
         .change_rules(|book| {
             let changes = rules.iter().map(|rule| rule.change(book, missing));

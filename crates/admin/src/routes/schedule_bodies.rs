@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use abide_partition_client::millis;
 use abide_partition_client::schedules::{
-    Overlap, Pair, Schedule, ScheduleDefinition, ScheduleRun, ScheduleTimes, SkipReason,
+    Backfill, Overlap, Pair, Schedule, ScheduleDefinition, ScheduleRun, ScheduleTimes, SkipReason,
 };
 use abide_sealing::shown;
 use abide_types::{InvocationId, Timestamp, duration};
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use serde_json::Value;
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::bodies::time;
@@ -29,9 +29,10 @@ pub(super) struct DefinitionBody {
     /// The key of the object. For a workflow, the beginning of the keys; its default is the name of the schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key: Option<String>,
-    /// The input of the handler, as JSON.
-    #[serde(default, skip_serializing_if = "Value::is_null")]
-    payload: Value,
+    /// The input of the handler, as JSON. The handler receives the same bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = serde_json::Value, required = false)]
+    payload: Option<Box<RawValue>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, String>,
     /// Cron expressions with five or six fields; the first of six is the second.
@@ -139,10 +140,7 @@ impl From<DefinitionBody> for ScheduleDefinition {
         let mut headers: BTreeMap<_, _> = headers
             .map(|(name, value)| (name.to_ascii_lowercase(), value))
             .collect();
-        let payload = match &body.payload {
-            Value::Null => Bytes::new(),
-            payload => payload.to_string().into(),
-        };
+        let payload = (body.payload).map_or_else(Bytes::new, |json| json.get().to_owned().into());
         if !payload.is_empty() {
             let content_type = headers.entry("content-type".to_owned());
             content_type.or_insert_with(|| "application/json".to_owned());
@@ -245,6 +243,9 @@ pub(super) struct ScheduleBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     backfill: Option<BackfillBody>,
+    /// Past times that run afterwards.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    queued_backfills: Vec<BackfillBody>,
     /// The last 20 runs and skipped times, the latest first. Not in lists.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     history: Vec<RunBody>,
@@ -310,15 +311,26 @@ struct BackfillBody {
     until: String,
 }
 
+impl From<&Backfill> for BackfillBody {
+    fn from(backfill: &Backfill) -> Self {
+        Self {
+            done_until: time(Timestamp(backfill.done_until)),
+            until: time(Timestamp(backfill.until)),
+        }
+    }
+}
+
 impl ScheduleBody {
     pub(super) fn new(schedule: Schedule, next_run_at: Option<String>) -> Self {
         Self {
             last_run: schedule.last_run().map(RunBody::from),
             last_skipped: schedule.last_skipped().map(RunBody::from),
-            backfill: schedule.backfill.map(|backfill| BackfillBody {
-                done_until: time(Timestamp(backfill.done_until)),
-                until: time(Timestamp(backfill.until)),
-            }),
+            backfill: schedule.backfill.as_ref().map(BackfillBody::from),
+            queued_backfills: schedule
+                .queued_backfills
+                .iter()
+                .map(BackfillBody::from)
+                .collect(),
             history: schedule.history.iter().rev().map(RunBody::from).collect(),
             name: schedule.name,
             version: schedule.version,

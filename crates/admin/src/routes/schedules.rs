@@ -2,13 +2,12 @@
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use abide_access::{Handler, Visible};
 use abide_calendar::{Calendar, text_of};
 use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
 use abide_partition_client::schedules::{
-    Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of,
+    BACKFILL_QUEUE_SINCE, Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of,
 };
 use abide_sealing::is_hidden;
 use abide_types::{Timestamp, check_name};
@@ -57,7 +56,7 @@ pub(crate) fn router() -> RouteTable {
 }
 
 fn now() -> Timestamp {
-    Timestamp::from_system(SystemTime::now())
+    Timestamp::from_system(abide_clock::time_of_day())
 }
 
 /// The next nominal times after `from`.
@@ -164,6 +163,7 @@ impl Context {
                 actual,
             },
             ScheduleOutcome::Unsupported => ScheduleError::Unsupported,
+            ScheduleOutcome::Busy => ScheduleError::Busy(name()),
         }
         .into())
     }
@@ -208,17 +208,19 @@ async fn write(
     let expected_version = wanted.expected_version;
     let is_dry = wanted.dry_run;
     let mut definition = ScheduleDefinition::from(wanted);
-    check(&context, &name, &definition).map_err(|reason| ScheduleError::Invalid {
-        name: name.clone(),
-        reason,
+    let existing = context.engine.schedule(&name).await?;
+    check(&context, &name, &definition, existing.as_ref()).map_err(|reason| {
+        ScheduleError::Invalid {
+            name: name.clone(),
+            reason,
+        }
     })?;
     for header in &mut definition.headers {
         let secret = &context.secret_headers;
         secret.seal_for_schedule(&header.key, &mut header.value);
     }
     if is_dry {
-        let schedule = context.engine.schedule(&name).await?;
-        let schedule = schedule.unwrap_or_else(|| Schedule {
+        let schedule = existing.unwrap_or_else(|| Schedule {
             name,
             ..Default::default()
         });
@@ -233,10 +235,17 @@ async fn write(
 }
 
 /// Checks what a run would fail at. The error is the reason.
-fn check(context: &Context, name: &str, definition: &ScheduleDefinition) -> Result<(), String> {
+fn check(
+    context: &Context,
+    name: &str,
+    definition: &ScheduleDefinition,
+    existing: Option<&Schedule>,
+) -> Result<(), String> {
     let times = definition.times.clone().unwrap_or_default();
     let calendar = Calendar::new(name, &times).map_err(|error| error.to_string())?;
-    if calendar.next(now()).is_none() {
+    // A schedule that has ended can be declared again.
+    let former = existing.and_then(|schedule| schedule.definition.as_ref()?.times.as_ref());
+    if former != Some(&times) && calendar.next(now()).is_none() {
         return Err("it has no time in the future".to_owned());
     }
     if definition.catch_up_ms < CATCH_UP_MIN_MS {
@@ -397,15 +406,15 @@ async fn trigger(
 
 /// Run past times
 ///
-/// The times of a range run one after the other, beside the regular runs. Times whose invocation is retained do not run
-/// again.
+/// The times of a range run one after the other, beside the regular runs and after earlier backfills. Times whose
+/// invocation is retained do not run again.
 #[utoipa::path(
     post, path = "/schedules/{name}/backfill", operation_id = "backfill_schedule", tag = "schedule",
     params(("name" = String, Path, description = "Name of the schedule.")),
     request_body = BackfillRequest,
     responses(
         (status = 200, description = "The schedule.", body = ScheduleBody),
-        BadRequest, NotFound, InvalidJson, ServerError, NotImplemented,
+        BadRequest, NotFound, Conflict, InvalidJson, ServerError, NotImplemented,
     ),
 )]
 async fn backfill(
@@ -443,7 +452,15 @@ async fn backfill(
         until: until.0,
         running: 0,
     });
-    context.change_schedule(&name, None, change).await?;
+    // An older state machine would replace an earlier backfill, also one that was requested just now.
+    let replaces = context.engine.state_machine() < BACKFILL_QUEUE_SINCE;
+    if replaces && schedule.backfill.is_some() {
+        return Err(ScheduleError::Busy(name).into());
+    }
+    let expected_version = replaces.then_some(schedule.version);
+    context
+        .change_schedule(&name, expected_version, change)
+        .await?;
     Ok(Json(body(context.schedule(&name).await?)))
 }
 

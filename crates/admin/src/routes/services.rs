@@ -1,9 +1,10 @@
 //! Services and their handlers. All routes show the latest revision.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use abide_invoker::{SerdesOperation, SerdesRequest};
+use abide_partition_client::api::STATE_LIMITS_SINCE;
 use abide_schema::{Schema, ServiceChanges, update_service};
 use abide_types::{Timestamp, duration};
 use axum::Json;
@@ -24,7 +25,7 @@ use crate::document_change::SchemaChange;
 use crate::error::AdminError;
 use crate::openapi::parameters::SerdesDirection;
 use crate::openapi::responses::{
-    BadRequest, InternalServerError, InvalidJson, NotFound, ServerError,
+    BadRequest, InternalServerError, InvalidJson, NotFound, NotImplemented, ServerError,
 };
 use crate::openapi::service::service_document;
 
@@ -259,7 +260,7 @@ impl From<UpdateBody> for ServiceChanges {
             state_retention: read(body.state_retention)
                 .map(|retention| (!retention.is_zero()).then_some(retention)),
             state_size_limit: body.state_size_limit.map(|size| (size > 0).then_some(size)),
-            at: Timestamp::from_system(SystemTime::now()),
+            at: Timestamp::from_system(abide_clock::time_of_day()),
         }
     }
 }
@@ -273,7 +274,7 @@ impl From<UpdateBody> for ServiceChanges {
     request_body = UpdateBody,
     responses(
         (status = 200, description = "The changed service.", body = ServiceBody),
-        BadRequest, NotFound, InvalidJson, ServerError,
+        BadRequest, NotFound, InvalidJson, ServerError, NotImplemented,
     ),
 )]
 async fn update(
@@ -282,6 +283,12 @@ async fn update(
     Json(body): Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
     let changes = ServiceChanges::from(body);
+    let limits_state =
+        changes.state_retention.flatten().is_some() || changes.state_size_limit.flatten().is_some();
+    // An older node would drop these settings when it changes the schema.
+    if limits_state && context.engine.state_machine() < STATE_LIMITS_SINCE {
+        return Err(AdminError::StateLimitsUnsupported);
+    }
     let schema = context
         .change_schema(|schema| {
             let next = update_service(schema, &name, &changes)?;

@@ -72,6 +72,7 @@ struct FakeEngine {
     /// Lists of invocations wait for a permit.
     gate: Arc<Semaphore>,
     schedules: Mutex<BTreeMap<String, Schedule>>,
+    state_machine: Arc<Mutex<u32>>,
 }
 
 #[async_trait]
@@ -235,6 +236,9 @@ impl Engine for FakeEngine {
             Change::Put(definition) => schedule.definition = Some(definition),
             Change::Pause(note) => (schedule.paused, schedule.note) = (true, note),
             Change::Resume(_) => schedule.paused = false,
+            Change::Backfill(wanted) if schedule.backfill.is_some() => {
+                schedule.queued_backfills.push(wanted)
+            }
             Change::Backfill(wanted) => schedule.backfill = Some(wanted),
             Change::Delete(_) => drop(schedules.remove(name)),
         }
@@ -294,6 +298,10 @@ impl Engine for FakeEngine {
     fn has_feature(&self, _: &str) -> bool {
         true
     }
+
+    fn state_machine(&self) -> u32 {
+        *self.state_machine.lock().unwrap()
+    }
 }
 
 /// Not valid UTF-8.
@@ -341,6 +349,8 @@ struct Api {
     restarted: Arc<Mutex<Result<RestartOutcome, Unsuitable>>>,
     asked: Arc<Mutex<Vec<String>>>,
     gate: Arc<Semaphore>,
+    /// The version that all nodes support.
+    state_machine: Arc<Mutex<u32>>,
 }
 
 fn api() -> Api {
@@ -383,6 +393,7 @@ fn with_all(options: AdminOptions, defaults: Defaults, ports: Ports) -> Api {
     let restarted = Arc::new(Mutex::new(Ok(RestartOutcome::Done)));
     let asked = Arc::new(Mutex::new(Vec::new()));
     let gate = Arc::new(Semaphore::new(1));
+    let state_machine = Arc::new(Mutex::new(u32::MAX));
     let fake = FakeEngine {
         services: services.clone(),
         documents: Mutex::default(),
@@ -394,6 +405,7 @@ fn with_all(options: AdminOptions, defaults: Defaults, ports: Ports) -> Api {
         asked: asked.clone(),
         gate: gate.clone(),
         schedules: Mutex::default(),
+        state_machine: state_machine.clone(),
     };
     let metrics: MetricsText = Arc::new(|| "up 1\n".to_owned());
     let mut context = Context::new(options, Box::new(fake), schema.clone(), metrics);
@@ -418,6 +430,7 @@ fn with_all(options: AdminOptions, defaults: Defaults, ports: Ports) -> Api {
         restarted,
         asked,
         gate,
+        state_machine,
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) fn outcome_to_wire(outcome: ScheduleOutcome) -> wire::ScheduleOutcome
         ScheduleOutcome::NotFound => Kind::NotFound(empty),
         ScheduleOutcome::Conflict(version) => Kind::Conflict(version),
         ScheduleOutcome::Unsupported => Kind::Unsupported(empty),
+        ScheduleOutcome::Busy => Kind::Busy(empty),
     };
     wire::ScheduleOutcome { kind: Some(kind) }
 }
@@ -25,6 +26,7 @@ pub(crate) fn outcome_from_wire(
         Some(Kind::NotFound(_)) => ScheduleOutcome::NotFound,
         Some(Kind::Conflict(version)) => ScheduleOutcome::Conflict(version),
         Some(Kind::Unsupported(_)) => ScheduleOutcome::Unsupported,
+        Some(Kind::Busy(_)) => ScheduleOutcome::Busy,
         None => return Err(Malformed("schedule outcome")),
     })
 }

@@ -17,7 +17,6 @@ use futures::future::OptionFuture;
 use tokio::sync::mpsc;
 
 use super::admission::budgets;
-use super::admission::keeper::{Keeper, LEASES};
 use super::attempts::effects;
 use super::attempts::start::start_ready;
 use super::clients::{replies, requests};
@@ -27,6 +26,7 @@ use super::maintenance::Maintenance;
 use super::metadata::{AppliedMetadata, announce};
 use super::proposals::Callback;
 use super::state::LeaderState;
+use super::time::rewind::Rewind;
 use super::{actions, registry};
 use crate::context::Context;
 use crate::error::PartitionError;
@@ -62,6 +62,7 @@ pub(crate) struct Leader<'a> {
     machine: StateMachine,
     metadata: AppliedMetadata,
     maintenance: Maintenance<'a>,
+    rewind: Rewind,
     /// Set when the announcement of this leader is applied. Before, the leader takes in nothing and does not act.
     active: bool,
     begun: Instant,
@@ -90,6 +91,7 @@ impl<'a> Leader<'a> {
             machine: StateMachine::new(state.partition, context.partitions),
             metadata: AppliedMetadata::default(),
             maintenance: Maintenance::new(&state, term.first),
+            rewind: Rewind::new(),
             state,
             active: false,
             begun: term.begun,
@@ -243,11 +245,13 @@ impl<'a> Leader<'a> {
             let begun = abide_clock::now();
             let waited = begun.saturating_duration_since(record.appended_at);
             metrics.committed(waited, &record.appended);
+            self.rewind.on_record(&record.batch);
             let applied = (self.machine).apply(self.state.store, lsn, record.batch)?;
             self.state.store.set_applied(lsn);
             metrics.took_to_apply(abide_clock::now() - begun);
-            if let Some(keeper) = &mut self.state.keeper {
+            if let Some((keeper, leases)) = &mut self.state.keeper {
                 keeper.confirm(record.appended_at);
+                leases.on_commit(waited, self.machine.keeper_leases().into());
             }
             for (reply, callback) in applied.replies.into_iter().zip(record.callbacks) {
                 replies::on_applied(&mut self.state, reply, callback)?;
@@ -274,7 +278,7 @@ impl<'a> Leader<'a> {
         self.active = true;
         let state = &mut self.state;
         if state.partition == budgets::KEEPER {
-            state.keeper = Some(Keeper::new(LEASES, appended, abide_clock::now()));
+            budgets::become_keeper(state, self.machine.keeper_leases().into(), appended);
         }
         state.load()?;
         state.context.statuses.report(state.partition, |status| {
@@ -306,6 +310,8 @@ impl<'a> Leader<'a> {
     fn work(&mut self) -> Result<(), PartitionError> {
         let now = abide_clock::now();
         // The time of day can have jumped.
+        let state = &mut self.state;
+        (self.rewind).run(state.context, state.store, &mut state.proposals)?;
         self.schedule(Deadline::Timers, now);
         // Nearly each pass has records or replies for the log.
         self.state.deadlines.touch(Deadline::Log);

@@ -93,7 +93,6 @@ pub(crate) struct Proposals<'a> {
     waiting: VecDeque<Proposal>,
     waiting_bytes: usize,
     in_flight: VecDeque<Record>,
-    last_at: Timestamp,
 }
 
 impl<'a> Proposals<'a> {
@@ -104,7 +103,6 @@ impl<'a> Proposals<'a> {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             in_flight: VecDeque::new(),
-            last_at: Timestamp::default(),
         }
     }
 
@@ -146,10 +144,11 @@ impl<'a> Proposals<'a> {
         while !self.waiting.is_empty() && self.in_flight.len() < self.options.records_in_flight_max
         {
             let (commands, callbacks) = self.take_record();
-            // Time must not go back when the clock does: the keys of timers sort by it.
-            self.last_at = self.last_at.max(clock());
+            let at = clock();
+            let expiry = Timestamp::from_system(abide_clock::times().expiry);
             let batch = state::Batch {
-                at: self.last_at.0,
+                at: at.0,
+                expiry: (expiry < at).then_some(expiry.0),
                 commands,
             };
             let payload = Bytes::from(batch.encode_to_vec());

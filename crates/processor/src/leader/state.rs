@@ -13,6 +13,7 @@ use abide_types::{Epoch, InvocationId, PartitionId};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::admission::keeper::Keeper;
+use super::admission::leases::LeaseControl;
 use super::attempts::invoked::Attempts;
 use super::clients::status_index::StatusIndex;
 use super::clients::waiters::Waiters;
@@ -52,7 +53,7 @@ pub(crate) struct LeaderState<'a> {
     pub(crate) leases: Leases,
     pub(crate) instance_changes: InstanceChanges,
     /// Grants starts to the leaders of all partitions, if this one is the keeper.
-    pub(crate) keeper: Option<Keeper>,
+    pub(crate) keeper: Option<(Keeper, LeaseControl)>,
     pub(crate) requests: Requests,
 }
 

@@ -51,6 +51,18 @@ impl Schedule {
         });
     }
 
+    /// Makes the times after `done_until` due again.
+    pub(super) fn rewind(&mut self, done_until: u64) {
+        self.done_until = done_until;
+        if done_until < self.queued {
+            self.queued = 0;
+        }
+        (self.history).retain(|run| !run.is_skipped() || run.nominal <= done_until);
+        for run in &mut self.history {
+            run.skipped_until = run.skipped_until.min(done_until);
+        }
+    }
+
     pub(super) fn end_run(&mut self, nominal: u64, failure: Option<Failure>) {
         let mut runs = self.history.iter_mut();
         let run = runs.find(|run| run.running && run.nominal == nominal);

@@ -27,6 +27,8 @@ pub struct World {
     next_lsn: Vec<u64>,
     epoch: u64,
     pub now: u64,
+    /// The earlier time by which retention is measured, while the clock is in doubt.
+    pub expiry: Option<u64>,
     names: BTreeMap<InvocationId, String>,
     /// The incarnation and the number of the last start.
     starts: BTreeMap<InvocationId, (u64, u32)>,
@@ -87,6 +89,7 @@ impl World {
             next_lsn: vec![1; usize::from(partitions)],
             epoch: 0,
             now: 1_000,
+            expiry: None,
             names: BTreeMap::new(),
             starts: BTreeMap::new(),
             listed: BTreeMap::new(),
@@ -153,6 +156,7 @@ impl World {
         self.next_lsn[index] += 1;
         let batch = state::Batch {
             at: self.now,
+            expiry: self.expiry,
             commands: vec![state::Command { kind: Some(kind) }],
         };
         // Encode and decode the batch, as the log does.

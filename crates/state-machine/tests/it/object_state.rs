@@ -132,3 +132,24 @@ fn limits_have_no_effect_before_all_nodes_support_them() {
         (1, 0)
     );
 }
+
+#[test]
+fn state_expires_before_a_first_attempt_unless_a_handler_may_have_read_it() {
+    let expiry = |used_before| state::AttemptEffect {
+        kind: Some(state::attempt_effect::Kind::ExpireState(used_before)),
+        ..Default::default()
+    };
+    let mut world = World::new(1);
+    world.state_limits = Some(EXPIRES);
+    call(&mut world, "k", vec![set("a", "1"), output(""), end()]);
+    let used = world.now;
+    let holder = call(&mut world, "k", vec![expiry(used - 1)]);
+    assert_eq!(world.rows(Table::State), 1, "it was used later");
+    let reader = world.invoke("Obj", Some("k"), "get");
+    world.effects(&reader, vec![expiry(used)]);
+    assert_eq!(world.rows(Table::State), 1, "another handler holds the key");
+    world.effects(&holder, vec![pin(5), expiry(used), output(""), end()]);
+    assert_eq!(world.rows(Table::State), 1, "the handler has begun");
+    call(&mut world, "k", vec![expiry(used)]);
+    assert_eq!(world.rows(Table::State) + world.rows(Table::StateUse), 0);
+}

@@ -157,3 +157,33 @@ fn rows_contain_the_times_of_status_changes_and_the_caller() {
         ("Obj", "add")
     );
 }
+
+#[test]
+fn nothing_expires_by_a_clock_that_is_in_doubt_since_version_6() {
+    for (version, is_kept) in [(6, true), (5, false)] {
+        let mut world = World::at_version(1, version);
+        let run = world.invoke("Wf", Some("k"), "run");
+        world.effects(&run, vec![set("a", "1"), output("one"), end()]);
+        let expired = state::Expired {
+            id: Bytes::from(run),
+            incarnation: world.incarnation(&run),
+            journal_only: false,
+        };
+        let purge = Kind::Purge(state::Purge {
+            expired: vec![expired],
+            rows_max: 0,
+        });
+        world.expiry = Some(world.now + 1);
+        world.pass_time(world.now + 365 * 24 * 3_600_000);
+        world.apply(PartitionId(0), purge.clone());
+        assert_eq!(world.rows(Table::State) == 1, is_kept);
+        let workflow = target("Wf", Some("k"), "run");
+        let (_, Reply::Invoked(again)) = world.invoke_as(&workflow, 50, 0, 1000) else {
+            panic!("expected the reply to an invoke");
+        };
+        assert_eq!(again.finished.is_some(), is_kept);
+        world.expiry = None;
+        world.apply(PartitionId(0), purge);
+        assert_eq!(world.rows(Table::State), 0);
+    }
+}

@@ -269,6 +269,98 @@ fn a_backfill_runs_one_time_after_the_other_beside_regular_runs() {
     assert_eq!(schedule.history.len(), 3);
 }
 
+fn range(from: u64, until: u64) -> Change {
+    Change::Backfill(state::Backfill {
+        done_until: from - 1,
+        until,
+        running: 0,
+    })
+}
+
+/// Leads while the schedule is due now, and ends each run. Returns the times that backfills have run.
+fn run_backfills(world: &mut World) -> Vec<u64> {
+    while let Some(schedule) = row(world).filter(|schedule| schedule.due == world.now) {
+        let backfill = schedule.backfill.expect("the reason for the wake-up");
+        let next = (backfill.done_until / 1_000 + 1) * 1_000;
+        let proposed = backfill_at(world, if next <= backfill.until { next } else { 0 });
+        step(world, proposed);
+        if let Some(id) = world.started.pop() {
+            finish(world, &id);
+        }
+    }
+    let history = row(world).unwrap().history;
+    history.iter().map(|run| run.nominal).collect()
+}
+
+#[test]
+fn a_second_backfill_waits_for_the_first_since_version_6() {
+    for (version, expected) in [
+        (6, &[1_000, 2_000, 3_000, 6_000, 7_000][..]),
+        (5, &[6_000, 7_000][..]),
+    ] {
+        let mut world = World::at_version(1, version);
+        world.now = 9_000;
+        put(&mut world, definition(Overlap::Skip));
+        for wanted in [range(1_000, 3_000), range(6_000, 7_000)] {
+            assert_eq!(change(&mut world, None, wanted), ScheduleOutcome::Done);
+        }
+        assert_eq!(run_backfills(&mut world), expected);
+        assert_eq!(row(&world).unwrap().backfill, None);
+    }
+}
+
+#[test]
+fn a_backfill_is_refused_while_too_many_wait() {
+    let mut world = World::new(1);
+    put(&mut world, definition(Overlap::Skip));
+    let outcomes = (0..200).map(|_| change(&mut world, None, range(1, 2)));
+    let outcomes: Vec<_> = outcomes.collect();
+    assert_eq!(outcomes[..101], [ScheduleOutcome::Done; 101]);
+    assert_eq!(outcomes[101..], [ScheduleOutcome::Busy; 99]);
+}
+
+#[test]
+fn the_backfill_of_an_ended_schedule_waits_for_its_service() {
+    let mut world = World::new(1);
+    let mut once = definition(Overlap::Allow);
+    once.runs_max = 1;
+    put(&mut world, once);
+    let only = run_at(&world, 2_000);
+    step(&mut world, only);
+    change(&mut world, None, range(1_000, 1_000));
+    let postponed = state::StepSchedule {
+        backfill: None,
+        problem: "unknown service".to_owned(),
+        ..backfill_at(&world, 0)
+    };
+    step(&mut world, postponed);
+    assert_eq!(row(&world).unwrap().due, 10_000);
+}
+
+#[test]
+fn a_rewound_schedule_forgets_the_times_that_a_wrong_clock_has_skipped() {
+    for (version, done_until) in [(6, 5_000), (5, 900_000)] {
+        let mut world = World::at_version(1, version);
+        put(&mut world, definition(Overlap::Skip));
+        let missed = state::StepSchedule {
+            run: None,
+            nominal: 2_000,
+            ..run_at(&world, 900_000)
+        };
+        step(&mut world, missed);
+        let rewind = state::StepSchedule {
+            run: None,
+            nominal: 0,
+            rewinds: true,
+            ..run_at(&world, 5_000)
+        };
+        step(&mut world, rewind);
+        let schedule = row(&world).unwrap();
+        assert_eq!(schedule.done_until, done_until);
+        assert_eq!(schedule.last_skipped().unwrap().skipped_until, done_until);
+    }
+}
+
 #[test]
 fn changes_compare_the_version() {
     use ScheduleOutcome::{Conflict, Done, NotFound};

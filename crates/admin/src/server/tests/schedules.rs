@@ -217,3 +217,57 @@ async fn invalid_schedules_are_rejected_with_the_reason() {
     let (status, _) = api.ask("PUT", "/schedules/a%20b", body).await;
     assert_eq!(status, 400);
 }
+
+#[tokio::test]
+async fn a_second_backfill_is_refused_until_all_nodes_can_queue_it() {
+    let api = api_with_service().await;
+    let body = json!({"service": "greeter", "handler": "greet", "interval": "1h"});
+    json_of(api.ask("PUT", "/schedules/hourly", body).await);
+    let range = json!({"from": "2026-01-01T00:00:00Z", "until": "2026-01-02T00:00:00Z"});
+    let backfill = async || {
+        api.ask("POST", "/schedules/hourly/backfill", range.clone())
+            .await
+    };
+    *api.state_machine.lock().unwrap() = 5;
+    json_of(backfill().await);
+    assert_eq!(backfill().await.0, 409);
+    *api.state_machine.lock().unwrap() = 6;
+    let shown = json_of(backfill().await);
+    assert_eq!(shown["queued_backfills"], json!([shown["backfill"]]));
+}
+
+#[tokio::test]
+async fn a_payload_keeps_its_bytes() {
+    let api = api_with_service().await;
+    let payload = r#"{"z": 51.248178375505404, "a": [100000000000000000001, 1.10, "\u00e9"]}"#;
+    let body =
+        format!(r#"{{"service":"greeter","handler":"greet","interval":"1h","payload":{payload}}}"#);
+    let json = [("content-type", "application/json")];
+    let (status, _, shown) = api.raw("PUT", "/schedules/exact", &json, body).await;
+    assert!(status == 200 && shown.contains(payload), "{status} {shown}");
+    let stored = api.context.engine.schedule("exact").await.unwrap().unwrap();
+    assert_eq!(stored.definition.unwrap().payload, payload);
+}
+
+#[tokio::test]
+async fn a_schedule_that_has_ended_can_be_declared_again() {
+    use abide_partition_client::schedules::{ScheduleDefinition, ScheduleTimes};
+    let api = api_with_service().await;
+    let ended = Change::Put(ScheduleDefinition {
+        times: Some(ScheduleTimes {
+            interval_ms: 3_600_000,
+            end: 86_400_000,
+            ..Default::default()
+        }),
+        ..Default::default()
+    });
+    api.context
+        .engine
+        .change_schedule("old", None, ended)
+        .await
+        .unwrap();
+    for (end, status) in [("1970-01-02T00:00:00Z", 200), ("1970-01-03T00:00:00Z", 400)] {
+        let body = json!({"service": "greeter", "handler": "greet", "interval": "1h", "end": end, "dry_run": true});
+        assert_eq!(api.ask("PUT", "/schedules/old", body).await.0, status);
+    }
+}

@@ -7,11 +7,14 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_partition_client::millis;
 use abide_rpc::proto::partition as wire;
+use abide_state_machine::KEEPER_LEASES_SINCE;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{Epoch, PartitionId};
 
-use super::keeper::{LEASES, Need};
+use super::keeper::{Keeper, Need};
+use super::leases::{LEASES, LeaseControl, Leases};
 use crate::leader::deadlines::Deadline;
+use crate::leader::metadata::propose_announcement;
 use crate::leader::proposals::Callback;
 use crate::leader::state::LeaderState;
 
@@ -19,7 +22,7 @@ use crate::leader::state::LeaderState;
 pub(crate) const KEEPER: PartitionId = PartitionId(0);
 /// When to report again to a keeper that has not received the new rules or epoch yet.
 const METADATA_WITHIN: Duration = Duration::from_millis(20);
-/// When a report counts as lost.
+/// When a request counts as lost, in addition to two round trips.
 const LOST_AFTER: Duration = Duration::from_millis(200);
 
 /// When [`ask`] has something to send.
@@ -60,13 +63,14 @@ pub(crate) fn ask(state: &mut LeaderState<'_>) {
         return;
     }
     let now = abide_clock::now();
+    let lost_at = now + LOST_AFTER + 2 * round_trip_to_keeper(state);
     let requests = &mut state.requests;
     requests.last += 1;
     if complete {
-        requests.report_at = Some(now + LOST_AFTER);
+        requests.report_at = Some(lost_at);
         requests.report = requests.last;
     }
-    let asked = (state.attempts.queues).ask(requests.last, complete, now);
+    let asked = (state.attempts.queues).ask(requests.last, complete, now, lost_at);
     let subjects = (asked.into_iter()).map(|(subject, wanted, running)| wire::WantedStarts {
         subject,
         wanted,
@@ -83,11 +87,42 @@ pub(crate) fn ask(state: &mut LeaderState<'_>) {
     (state.context).post(KEEPER, wire::post::Kind::AskForStarts(ask));
 }
 
+fn round_trip_to_keeper(state: &LeaderState<'_>) -> Duration {
+    let view = state.context.views.borrow();
+    let keeper = (view.partition_table.partitions.get(&KEEPER)).and_then(|entry| entry.leader);
+    keeper.map_or(Duration::ZERO, |keeper| {
+        state.context.fabric.round_trip(keeper.node)
+    })
+}
+
+/// Makes this leader the keeper. Its first record was appended at `appended`, and former keepers have `stored` their leases.
+pub(crate) fn become_keeper(state: &mut LeaderState<'_>, stored: Leases, appended: Instant) {
+    let now = abide_clock::now();
+    let keeper = Keeper::new(stored, appended, now);
+    state.keeper = Some((keeper, LeaseControl::new(stored, now)));
+}
+
+/// Fits the leases of the keeper to the network and the disks.
+fn adapt_leases(state: &mut LeaderState<'_>, now: Instant) {
+    // An older successor would not wait for longer leases.
+    let can_store = KEEPER_LEASES_SINCE <= state.version;
+    let Some((keeper, leases)) = state.keeper.as_mut().filter(|_| can_store) else {
+        return;
+    };
+    let to_store = leases.adapt(state.context.fabric.longest_round_trip(), now);
+    keeper.set_leases(leases.used(), now);
+    if let Some(leases) = to_store {
+        propose_announcement(state, Some(leases.into()));
+    }
+}
+
 /// Answers a leader that asks this one for starts.
 pub(crate) fn answer(state: &mut LeaderState<'_>, ask: wire::AskForStarts) {
+    let now = abide_clock::now();
+    adapt_leases(state, now);
     let (context, epoch) = (state.context, state.epoch.0);
     let book = state.attempts.queues.book();
-    let Some(keeper) = &mut state.keeper else {
+    let Some((keeper, leases)) = &mut state.keeper else {
         return;
     };
     let Ok(from) = u16::try_from(ask.from).map(PartitionId) else {
@@ -96,7 +131,6 @@ pub(crate) fn answer(state: &mut LeaderState<'_>, ask: wire::AskForStarts) {
     if !keeper.hear(from, ask.number) {
         return;
     }
-    let now = abide_clock::now();
     if ask.complete {
         // What it reports under rules that this node does not know yet is ignored.
         let rules = ask.rules.min(book.version());
@@ -143,6 +177,7 @@ pub(crate) fn answer(state: &mut LeaderState<'_>, ask: wire::AskForStarts) {
         subjects,
         keeper: if wait.is_zero() { epoch } else { 0 },
         report_again_ms: report_again.filter(|_| ask.complete).map(millis),
+        lease_ms: Some(millis(leases.used().start)),
     };
     context.post(from, wire::post::Kind::GrantStarts(answer));
     // If the queue is full, records follow anyway.
@@ -173,10 +208,11 @@ pub(crate) fn accept(state: &mut LeaderState<'_>, answer: &wire::GrantStarts) {
         }
         return;
     }
+    let lease = answer.lease_ms.map_or(LEASES.start, Duration::from_millis);
     for granted in &answer.subjects {
         let ask_again = Duration::from_millis(granted.ask_again_ms);
         let granted = (granted.subject.as_str(), granted.starts);
-        queues.grant(answer.number, granted, (LEASES.start, ask_again), now);
+        queues.grant(answer.number, granted, (lease, ask_again), now);
     }
     let requests = &mut state.requests;
     if answer.keeper > 0 {

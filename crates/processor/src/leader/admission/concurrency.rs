@@ -68,8 +68,6 @@ pub(crate) struct Queues {
 
 /// Attempts that a request to the keeper asks for at most.
 const WANTED_MAX: u64 = 10_000;
-/// When a request to the keeper counts as lost.
-const LOST_AFTER: Duration = Duration::from_millis(200);
 
 impl Queues {
     /// Empty queues. Other leaders may have started attempts until `now`.
@@ -283,12 +281,14 @@ impl Queues {
     }
 
     /// The subjects for which the keeper should grant starts, with the number of invocations that wait and of attempts that run.
-    /// `number` identifies the request. `complete` adds all subjects whose running attempts the keeper counts.
+    /// `number` identifies the request. `complete` adds all subjects whose running attempts the keeper counts. Without an
+    /// answer, it is repeated at `lost_at`.
     pub(crate) fn ask(
         &mut self,
         number: u64,
         complete: bool,
         now: Instant,
+        lost_at: Instant,
     ) -> Vec<(String, u32, u32)> {
         let mut asked = Vec::new();
         if complete {
@@ -302,8 +302,8 @@ impl Queues {
             let queues = (level.blocked.values()).filter(|queue| level.pause(queue, now).is_none());
             let queues = queues.filter_map(|queue| self.queues.get(queue));
             let wanted: u64 = queues.map(|waiting| waiting.entries.len() as u64).sum();
-            level.ask(number, now, now + LOST_AFTER);
-            self.alarms.insert((now + LOST_AFTER, name.clone()));
+            level.ask(number, now, lost_at);
+            self.alarms.insert((lost_at, name.clone()));
             let wanted = u32::try_from(wanted.min(WANTED_MAX)).unwrap_or(u32::MAX);
             asked.push((name, wanted, level.running));
         }

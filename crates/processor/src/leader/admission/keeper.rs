@@ -10,6 +10,7 @@
 //!   smaller than the burst by the number of starts in this time.
 //! - A keeper grants only for a limited time after it appended a record that is committed now. Its successor fences the log
 //!   first, waits for this time, and begins with empty buckets.
+//! - `leases` chooses both times. A keeper uses none that are longer than its successor would wait.
 //! - A leader tells how many attempts run whenever it asks, and when attempts end. Until then, granted starts count as running.
 //! - A new keeper lets further attempts run when all leaders have reported theirs, after the last start of a former keeper.
 //! - The same applies to a new rule: all leaders have to report after they have received it, because they did not ask before.
@@ -26,25 +27,11 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_clock::probe::{self, Probe};
-use abide_clock::{Bucket, Instant, Pace};
+use abide_clock::{Bucket, Instant};
 use abide_schema::{Limits, Rate};
 use abide_types::PartitionId;
 
-/// How long starts and keepers are valid. Higher values tolerate slower nodes. Lower ones leave more of the burst, and shorten
-/// the pause after a keeper has failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Leases {
-    /// From the time when a leader asks for a start until it can no longer use it.
-    pub(crate) start: Duration,
-    /// From the time when a keeper appends a record until it needs another one.
-    pub(crate) keeper: Duration,
-}
-
-/// The leases of all nodes.
-pub(crate) const LEASES: Leases = Leases {
-    start: Duration::from_millis(100),
-    keeper: Duration::from_millis(300),
-};
+use super::leases::{LEASES, Leases};
 
 /// The shortest and the longest time between two requests of a leader for the same subject.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
@@ -52,7 +39,7 @@ const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::fro
 const TOLD_WITHIN: Duration = Duration::from_millis(100);
 /// Up to this number, subjects that are not in use are not forgotten.
 const SUBJECTS_MIN: usize = 1024;
-/// A leader that does not ask again within this time after its turn loses its place.
+/// A leader that does not ask again within this time after its turn loses its place. Longer leases extend it.
 const PATIENCE: Duration = Duration::from_millis(200);
 
 /// The answer to a leader that asks for starts.
@@ -109,6 +96,8 @@ pub(crate) struct Keeper {
     leases: Leases,
     /// Former keepers have stopped at this time.
     begun: Instant,
+    /// The starts that they have granted are no longer valid at this time.
+    former_starts_end: Instant,
     /// When this leader appended the last record that is committed.
     confirmed: Instant,
     /// Whether a record is proposed that will confirm this leader.
@@ -121,17 +110,32 @@ pub(crate) struct Keeper {
 }
 
 impl Keeper {
-    /// A keeper whose first record was appended at `appended` and is committed at `now`.
+    /// A keeper whose first record was appended at `appended` and is committed at `now`. Former keepers have used at most
+    /// these `leases`.
     pub(crate) fn new(leases: Leases, appended: Instant, now: Instant) -> Self {
         Self {
             leases,
             begun: now + leases.keeper,
+            former_starts_end: now + leases.keeper + leases.start,
             confirmed: appended,
             proposed: false,
             subjects: BTreeMap::new(),
             subjects_max: SUBJECTS_MIN,
             leaders: BTreeMap::new(),
             next_place: 0,
+        }
+    }
+
+    /// Grants with other leases from now on.
+    pub(crate) fn set_leases(&mut self, leases: Leases, now: Instant) {
+        if self.leases == leases {
+            return;
+        }
+        self.leases = leases;
+        for subject in self.subjects.values_mut() {
+            if let (Some(bucket), Some((rate, burst))) = (&mut subject.bucket, subject.rate) {
+                *bucket = bucket.adjusted(leases.pace(rate, burst), now);
+            }
         }
     }
 
@@ -152,7 +156,7 @@ impl Keeper {
     /// How long starts that former keepers have granted can still be used. Reports about running attempts count if they are
     /// sent later.
     pub(crate) fn former_starts(&self, now: Instant) -> Duration {
-        (self.begun + self.leases.start).saturating_duration_since(now)
+        self.former_starts_end.saturating_duration_since(now)
     }
 
     /// Handles the number of a request from the leader of a partition. Returns false if the request is outdated.
@@ -214,7 +218,8 @@ impl Keeper {
             }
         });
         self.next_place += 1;
-        let grant = subject.grant(need, self.next_place, free, now);
+        let patience = PATIENCE + self.leases.start.saturating_sub(LEASES.start);
+        let grant = subject.grant(need, self.next_place, free, patience, now);
         let ended = before.unwrap_or(0).saturating_sub(need.running);
         let next = match free {
             Some(free) => subject.first_in_line(need.from, ended.min(free - grant.starts)),
@@ -235,18 +240,6 @@ impl Keeper {
         let (leases, begun) = (self.leases, self.begun);
         (self.subjects).retain(|_, subject| !subject.is_unused(leases, begun, now));
         self.subjects_max = SUBJECTS_MIN.max(2 * self.subjects.len());
-    }
-}
-
-impl Leases {
-    /// The pace of the keeper's bucket. Its burst is smaller: starts can be late by a lease, so that more of them can fall into
-    /// a period than were granted in it.
-    fn pace(self, rate: Rate, burst: Option<NonZeroU32>) -> Pace {
-        let burst = burst.unwrap_or_else(|| rate.default_burst());
-        let late = self.start.as_nanos() / rate.interval().as_nanos().max(1);
-        let late = u32::try_from(late).unwrap_or(u32::MAX);
-        let burst = NonZeroU32::new(burst.get().saturating_sub(late));
-        Pace::with_starts(rate.interval(), burst.unwrap_or(NonZeroU32::MIN))
     }
 }
 
@@ -281,7 +274,14 @@ impl Subject {
 
     /// Grants what is left after the leaders that came earlier get one start each. `free` is the number of further attempts that
     /// can run, if there is a limit.
-    fn grant(&mut self, need: Need, number: u64, free: Option<u32>, now: Instant) -> Grant {
+    fn grant(
+        &mut self,
+        need: Need,
+        number: u64,
+        free: Option<u32>,
+        patience: Duration,
+        now: Instant,
+    ) -> Grant {
         let Need { from, wanted, .. } = need;
         self.line.retain(|_, place| now < place.until);
         let place = self.line.get(&from).map_or(number, |place| place.number);
@@ -321,7 +321,7 @@ impl Subject {
         let ask_again = ask_again.clamp(ASK_AGAIN.0, ASK_AGAIN.1);
         let place = Place {
             number: place,
-            until: now + ask_again + PATIENCE,
+            until: now + ask_again + patience,
         };
         match starts < wanted {
             true => drop(self.line.insert(from, place)),
@@ -358,17 +358,22 @@ mod tests {
 
     /// The starts of each leader within ten seconds, if each always wants `wanted` and asks when it should.
     fn run(rate: &str, wanted: &[u32]) -> Vec<u32> {
+        run_with(Duration::from_millis(2), rate, wanted)
+    }
+
+    fn run_with(round_trip: Duration, rate: &str, wanted: &[u32]) -> Vec<u32> {
         let limits = limits(rate);
         let begun = abide_clock::now();
-        let mut keeper = Keeper::new(LEASES, begun, begun);
-        let first = begun + LEASES.keeper;
+        let leases = Leases::needed(round_trip, round_trip);
+        let mut keeper = Keeper::new(leases, begun, begun);
+        let first = begun + leases.keeper;
         let mut asks: BTreeSet<(Instant, usize)> =
             (0..wanted.len()).map(|leader| (first, leader)).collect();
         let mut starts = vec![0; wanted.len()];
         while let Some((now, leader)) = asks.pop_first()
             && now < first + Duration::from_secs(10)
         {
-            keeper.confirm(now);
+            keeper.confirm(now - round_trip);
             let from = PartitionId(u16::try_from(leader).unwrap());
             let need = Need {
                 from,
@@ -378,7 +383,7 @@ mod tests {
             let (grant, _) = keeper.answer("service:S", &limits, need, false, now);
             starts[leader] += grant.starts;
             // The answer and the next request take a while.
-            let again = now + grant.ask_again + Duration::from_millis(2);
+            let again = now + grant.ask_again + round_trip;
             asks.insert((again, leader));
         }
         starts
@@ -398,6 +403,35 @@ mod tests {
             let (least, most) = (starts.iter().min().unwrap(), starts.iter().max().unwrap());
             assert!(most - least <= most / 5 + 1, "{rate}: {starts:?}");
         }
+    }
+
+    #[test]
+    fn leaders_in_other_regions_get_most_of_the_rate() {
+        for leaders in [1, 3, 24] {
+            let starts = run_with(Duration::from_millis(300), "100/s", &vec![1_000; leaders]);
+            let sum: u32 = starts.iter().sum();
+            assert!((900..=1_000).contains(&sum), "{sum} {starts:?}");
+            assert!(!starts.contains(&0), "{starts:?}");
+        }
+    }
+
+    #[test]
+    fn a_successor_waits_for_the_leases_of_former_keepers_although_it_uses_shorter_ones() {
+        let begun = abide_clock::now();
+        let slow = Duration::from_millis(300);
+        let former = Leases::needed(slow, slow);
+        let mut keeper = Keeper::new(former, begun, begun);
+        keeper.set_leases(LEASES, begun);
+        assert_eq!(keeper.former_starts(begun), former.keeper + former.start);
+        let now = begun + former.keeper - Duration::from_millis(1);
+        keeper.confirm(now);
+        let need = Need {
+            from: PartitionId(3),
+            wanted: 5,
+            running: 0,
+        };
+        let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);
+        assert_eq!(grant.starts, 0);
     }
 
     #[test]

@@ -6,3 +6,4 @@
 pub(super) mod budgets;
 pub(super) mod concurrency;
 pub(super) mod keeper;
+pub(crate) mod leases;

@@ -1,17 +1,21 @@
 //! Starts attempts of the invocations that are ready, as far as the invoker has slots.
 
+use std::time::Duration;
+
 use abide_clock::probe::{self, Probe};
 use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
 use abide_partition_client::deployment_of;
 use abide_schema::{RuleBook, Schema, StateLimits};
-use abide_state_machine::proto::{self as state, Status};
-use abide_state_machine::{StoreError, keys, read_journal};
-use abide_types::{DeploymentId, InvocationTarget};
+use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
+use abide_state_machine::{EXPIRY_SINCE, StoreError, has_expired_state, keys, read_journal};
+use abide_types::{DeploymentId, InvocationId, InvocationTarget, Timestamp};
+use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::eager_state::{self, Preloaded};
 use super::invoked::Phase;
 use super::spans;
+use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
 use crate::leader::state::LeaderState;
 
@@ -52,12 +56,10 @@ fn start_next(
         return Ok(true);
     };
     let target = InvocationTarget::from(&row.target.clone().unwrap_or_default());
-    let pinned = row.pinned.as_ref().and_then(|pinned| {
-        Some(PinnedDeployment {
-            deployment: deployment_of(pinned)?,
-            protocol: u16::try_from(pinned.protocol).ok()?,
-        })
-    });
+    if expire_state_first(state, &id, &row, &target)? {
+        return Ok(true);
+    }
+    let pinned = row.pinned.as_ref().and_then(pinned_deployment);
     let deployment = match &pinned {
         Some(pinned) => Some(pinned.deployment),
         None => (state.context.schema.borrow())
@@ -111,6 +113,54 @@ fn start_next(
     running.started += 1;
     running.last_start_at = Some(state.context.now());
     running.deployment = deployment;
+    Ok(true)
+}
+
+fn pinned_deployment(pinned: &state::Pinned) -> Option<PinnedDeployment> {
+    Some(PinnedDeployment {
+        deployment: deployment_of(pinned)?,
+        protocol: u16::try_from(pinned.protocol).ok()?,
+    })
+}
+
+/// Proposes to delete the state of the invocation's object if it has expired, and returns whether it has. The attempt then
+/// waits until that is applied.
+fn expire_state_first(
+    state: &mut LeaderState<'_>,
+    id: &InvocationId,
+    row: &state::Invocation,
+    target: &InvocationTarget,
+) -> Result<bool, StoreError> {
+    if target.key.is_none() || state.version < EXPIRY_SINCE {
+        return Ok(false);
+    }
+    let expiry = (state.context.schema.borrow().service(&target.service).ok())
+        .and_then(|service| service.state_limits.expiry);
+    // State does not expire while its invocation waits for a slot or a retry.
+    let at = || Timestamp(row.running_at).min(state.context.expiry());
+    let Some(used_before) = expiry.and_then(|expiry| expiry.used_before(at())) else {
+        return Ok(false);
+    };
+    if !has_expired_state(state.store, id, row, used_before)? {
+        return Ok(false);
+    }
+    let Some(running) = state.attempts.get_mut(id) else {
+        return Ok(false);
+    };
+    running.unapplied += 1;
+    let effects = state::AttemptEffects {
+        id: Bytes::from(id),
+        incarnation: running.start.incarnation,
+        start: running.start.number,
+        effects: vec![state::AttemptEffect {
+            kind: Some(attempt_effect::Kind::ExpireState(used_before.0)),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let callback = Callback::Effects(*id, running.start);
+    (state.proposals).propose(Kind::AttemptEffects(effects), callback);
+    (state.attempts).back_off(id, Duration::ZERO, abide_clock::now());
     Ok(true)
 }
 

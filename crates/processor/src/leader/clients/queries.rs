@@ -33,7 +33,7 @@ pub(crate) fn answer(
     responder: Responder,
     leadership: Leadership,
 ) -> Result<(), StoreError> {
-    let now = state.context.now();
+    let expiry = state.context.expiry();
     let confirmed = leadership == Leadership::Confirmed;
     let response = match &request {
         Request::Attach(id) | Request::Output(id) => {
@@ -41,7 +41,7 @@ pub(crate) fn answer(
             match read_invocation(state.store, id)? {
                 // A client that waits may have sent its request before the result expired.
                 Some(row) if row.status() == Status::Completed => {
-                    Some(match !wait && is_forgotten(&row, now) {
+                    Some(match !wait && is_forgotten(&row, expiry) {
                         true => Response::NotFound,
                         false => Response::Finished(retained(&row)),
                     })
@@ -57,7 +57,7 @@ pub(crate) fn answer(
             }
         }
         Request::Get(id) => match read_invocation(state.store, id)? {
-            Some(row) if !is_forgotten(&row, now) => {
+            Some(row) if !is_forgotten(&row, expiry) => {
                 Some(Response::Infos(vec![describe(state, *id, &row)]))
             }
             _ => confirmed.then_some(Response::NotFound),

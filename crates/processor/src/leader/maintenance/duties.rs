@@ -27,6 +27,9 @@ use crate::leader::proposals::Callback;
 use crate::leader::state::LeaderState;
 use crate::status::SnapshotHealth;
 
+/// At most one of this many queued commands deletes.
+const COMMANDS_A_DELETION: usize = 64;
+
 /// The leader's periodic and requested maintenance.
 pub(crate) struct Maintenance<'a> {
     tasks: BackgroundTasks,
@@ -36,6 +39,8 @@ pub(crate) struct Maintenance<'a> {
     tickets: Tickets,
     retention: Sweep<'a>,
     state_expiry: Sweep<'a>,
+    /// The table whose sweep has waited longest for room.
+    next_to_delete: Option<Table>,
     /// When trimming and snapshots are considered again.
     next_check: Instant,
 }
@@ -47,11 +52,12 @@ impl<'a> Maintenance<'a> {
         Self {
             tasks: BackgroundTasks::default(),
             trimming: Trimming::new(first, now),
-            snapshots: SnapshotSchedule::new(now, context.now()),
+            snapshots: SnapshotSchedule::new(now),
             backup: Backup::default(),
             tickets: Tickets::default(),
             retention: Sweep::new(Table::Invocation, &context.options, now),
             state_expiry: Sweep::new(Table::State, &context.options, now),
+            next_to_delete: None,
             next_check: now + context.snapshots.options.check_interval,
         }
     }
@@ -67,11 +73,14 @@ impl<'a> Maintenance<'a> {
         now: Instant,
         state: &mut LeaderState<'_>,
     ) -> Result<(), StoreError> {
-        if is_deleting(state) {
+        if !self.retention.is_due(now, None) {
+            return Ok(());
+        }
+        if !self.may_delete(Table::Invocation, state) {
             self.retention.postpone(now);
             return Ok(());
         }
-        let time = state.context.now();
+        let time = state.context.expiry();
         if let Some(purge) = retention::step(&mut self.retention, state.store, time, now)? {
             probe::reached(Probe::RetentionPurged);
             state.proposals.propose(Kind::Purge(purge), Callback::None);
@@ -90,17 +99,33 @@ impl<'a> Maintenance<'a> {
         now: Instant,
         state: &mut LeaderState<'_>,
     ) -> Result<(), StoreError> {
-        if is_deleting(state) {
+        let schema = state.context.schema.borrow().clone();
+        if !(self.state_expiry).is_due(now, state_expiry::pause_max(&schema)) {
+            // The settings can change while it waits for its turn.
+            self.next_to_delete.take_if(|table| *table == Table::State);
+            return Ok(());
+        }
+        if !self.may_delete(Table::State, state) {
             self.state_expiry.postpone(now);
             return Ok(());
         }
-        let (schema, time) = (state.context.schema.borrow().clone(), state.context.now());
+        let time = state.context.expiry();
         let sweep = &mut self.state_expiry;
         if let Some(expire) = state_expiry::step(sweep, state.store, &schema, time, now)? {
             let command = Kind::ExpireState(expire);
             state.proposals.propose(command, Callback::None);
         }
         Ok(())
+    }
+
+    /// Whether the sweep of a table may propose a command. The sweeps take turns when there is no room for both.
+    fn may_delete(&mut self, table: Table, state: &LeaderState<'_>) -> bool {
+        let is_its_turn = *self.next_to_delete.get_or_insert(table) == table;
+        let may_delete = is_its_turn && has_room_to_delete(state);
+        if may_delete {
+            self.next_to_delete = None;
+        }
+        may_delete
     }
 
     /// When [`Self::archive`] is due.
@@ -241,12 +266,15 @@ impl<'a> Maintenance<'a> {
     }
 }
 
-/// Whether the command of an earlier step is not applied. Further steps would find the same rows, and on a slow log their
-/// commands would leave no room for requests.
-fn is_deleting(state: &LeaderState<'_>) -> bool {
-    state.proposals.commands().any(|command| match command {
+/// Whether few commands of earlier steps are not applied. Together they cover as many rows as a full queue can create, so that
+/// deleting keeps up in an overloaded partition. On a slow log, more of them would leave no room for requests.
+fn has_room_to_delete(state: &LeaderState<'_>) -> bool {
+    let options = &state.context.options;
+    let deleting = state.proposals.commands().filter(|command| match command {
         Kind::Purge(purge) => !purge.expired.is_empty(),
         Kind::ExpireState(_) => true,
         _ => false,
-    })
+    });
+    let deleting_max = options.proposals_max / options.cleanup_rows_max.max(COMMANDS_A_DELETION);
+    deleting.count() < deleting_max.max(1)
 }

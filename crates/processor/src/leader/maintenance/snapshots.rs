@@ -15,6 +15,7 @@ use abide_types::{Lsn, Timestamp, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::tickets::{Ticket, Tickets, to_json};
+use crate::context::CLOCK_SKEW_MAX;
 use crate::leader::state::LeaderState;
 use crate::snapshots::{SnapshotAuthor, SnapshotError, read_pointer};
 use crate::status::SnapshotHealth;
@@ -35,21 +36,21 @@ pub(super) struct SnapshotSchedule {
     trim_after: bool,
     /// The repository is not used before this time.
     not_before: Instant,
-    led_since: Timestamp,
+    led_since: Instant,
     /// Since when a snapshot is due, or the repository cannot be read.
     due_since: Option<Instant>,
     problem: Option<String>,
 }
 
 impl SnapshotSchedule {
-    pub(super) fn new(now: Instant, led_since: Timestamp) -> Self {
+    pub(super) fn new(now: Instant) -> Self {
         Self {
             retained: None,
             reading: false,
             taking: None,
             trim_after: false,
             not_before: now,
-            led_since,
+            led_since: now,
             due_since: None,
             problem: None,
         }
@@ -83,7 +84,7 @@ impl SnapshotSchedule {
         let Some(snapshots) = snapshots else {
             return;
         };
-        let due = self.is_due(state);
+        let due = self.is_due(now, state);
         match due {
             true => _ = self.due_since.get_or_insert(now),
             false => self.due_since = None,
@@ -105,7 +106,7 @@ impl SnapshotSchedule {
         }
     }
 
-    fn is_due(&self, state: &LeaderState<'_>) -> bool {
+    fn is_due(&self, now: Instant, state: &LeaderState<'_>) -> bool {
         let options = &state.context.snapshots.options;
         if self.retained.is_none() {
             // While the repository cannot be read, assume that a snapshot is due.
@@ -115,8 +116,10 @@ impl SnapshotSchedule {
         let newest = self.newest();
         let contained = newest.map_or(0, |newest| newest.lsn);
         let new_records = state.store.applied().0.saturating_sub(contained);
-        let since = newest.map_or(self.led_since, |newest| Timestamp(newest.created_at));
-        let age = state.context.now().since(since);
+        let age = match newest {
+            Some(newest) => assumed_age(Timestamp(newest.created_at), state.context.now()),
+            None => now.saturating_duration_since(self.led_since),
+        };
         let by_time = options.interval.map(|interval| interval <= age);
         let by_records = options.records.map(|records| records <= new_records);
         // Without new records the last snapshot stays up to date.
@@ -303,11 +306,32 @@ impl SnapshotSchedule {
     }
 }
 
+/// The age of a snapshot. One from the future was taken with a wrong clock, and can have any age.
+fn assumed_age(created_at: Timestamp, now: Timestamp) -> Duration {
+    match created_at.since(now) <= CLOCK_SKEW_MAX {
+        true => now.since(created_at),
+        false => Duration::MAX,
+    }
+}
+
 /// This leader, as the author of a snapshot.
 pub(super) fn author(state: &LeaderState<'_>) -> SnapshotAuthor {
     SnapshotAuthor {
         epoch: state.epoch,
         node: state.context.node.node.0,
         partitions: state.context.partitions,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_from_the_future_does_not_suppress_the_next_one() {
+        let now = Timestamp(1_000_000);
+        assert_eq!(assumed_age(Timestamp(999_000), now), Duration::from_secs(1));
+        assert_eq!(assumed_age(Timestamp(1_001_000), now), Duration::ZERO);
+        assert_eq!(assumed_age(Timestamp(9_000_000), now), Duration::MAX);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_schema::{Schema, StateExpiry};
@@ -10,6 +11,13 @@ use abide_state_machine::{Store, StoreError, keys, last_state_use};
 use abide_types::Timestamp;
 
 use super::sweep::Sweep;
+
+/// The longest pause between two searches: half of the shortest retention. Handlers never read expired state, but
+/// operators do until it is deleted.
+pub(super) fn pause_max(schema: &Schema) -> Option<Duration> {
+    let expiries = (schema.services()).filter_map(|service| service.state_limits.expiry);
+    expiries.map(|expiry| expiry.after / 2).min()
+}
 
 /// Examines the next rows of state, and returns the command that deletes the expired state among them. Reads nothing unless
 /// the state of a service expires.

@@ -1,6 +1,6 @@
 //! Walks over a table again and again, some rows at a time.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use abide_clock::Instant;
@@ -14,22 +14,30 @@ use crate::limits::ProcessorOptions;
 pub(super) const BYTES_A_STEP: usize = 1 << 20;
 /// When a new leader begins its first walk at the latest. Not after a whole interval, because leaders can change more often.
 const FIRST_WALK_AFTER: Duration = Duration::from_secs(30);
+/// The shortest pause between two walks that a retention can demand.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// How soon a sweep notices that its walks have to be more frequent.
+const SETTINGS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The position and the schedule of the walks over one table.
 pub(super) struct Sweep<'a> {
     table: Table,
     options: &'a ProcessorOptions,
     next_step: Instant,
+    /// When the last walk ended, and when the next one begins at the latest.
+    pause: Range<Instant>,
     /// Where the next step begins; `None` between two walks.
     at: Option<Bytes>,
 }
 
 impl<'a> Sweep<'a> {
     pub(super) fn new(table: Table, options: &'a ProcessorOptions, now: Instant) -> Self {
+        let first_walk = now + options.cleanup_interval.min(FIRST_WALK_AFTER);
         Self {
             table,
             options,
-            next_step: now + options.cleanup_interval.min(FIRST_WALK_AFTER),
+            next_step: first_walk.min(now + SETTINGS_WITHIN),
+            pause: now..first_walk,
             at: None,
         }
     }
@@ -37,6 +45,19 @@ impl<'a> Sweep<'a> {
     /// When the next step is due.
     pub(super) fn next_step(&self) -> Instant {
         self.next_step
+    }
+
+    /// Whether a walk continues or begins, if the pause between two walks is at most `pause_max`. Otherwise the next step is
+    /// due later.
+    pub(super) fn is_due(&mut self, now: Instant, pause_max: Option<Duration>) -> bool {
+        let regular = self.pause.end - self.pause.start;
+        let begins =
+            self.pause.start + pause_max.map_or(regular, |max| max.max(PAUSE_MIN).min(regular));
+        let is_due = self.at.is_some() || begins <= now;
+        if !is_due {
+            self.next_step = begins.min(now + SETTINGS_WITHIN);
+        }
+        is_due
     }
 
     /// The number of rows that the command of one step may delete.
@@ -79,12 +100,45 @@ impl<'a> Sweep<'a> {
     /// Skips the remaining rows.
     pub(super) fn end_walk(&mut self, now: Instant) {
         self.at = None;
-        self.next_step = now + self.options.cleanup_interval;
+        self.pause = now..now + self.options.cleanup_interval;
+        self.next_step = self.pause.end.min(now + PAUSE_MIN);
     }
 
     /// Whether a walk has begun and not ended.
     #[cfg(test)]
     pub(super) fn is_walking(&self) -> bool {
         self.at.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds in which walks begin during a minute. `pause_max` receives the current second.
+    fn walks(pause_max: impl Fn(u64) -> Option<u64>) -> Vec<u64> {
+        let (options, begun) = (ProcessorOptions::default(), abide_clock::now());
+        let mut sweep = Sweep::new(Table::State, &options, begun);
+        let mut walks = Vec::new();
+        while sweep.next_step() < begun + Duration::from_secs(60) {
+            let now = sweep.next_step();
+            let second = (now - begun).as_secs();
+            if sweep.is_due(now, pause_max(second).map(Duration::from_secs)) {
+                walks.push(second);
+                sweep.end_walk(now);
+            }
+        }
+        walks
+    }
+
+    #[test]
+    fn a_short_retention_makes_walks_more_frequent_as_soon_as_it_is_set() {
+        assert_eq!(walks(|_| None), [30]);
+        assert_eq!(walks(|_| Some(u64::MAX)), [30]);
+        assert_eq!(walks(|_| Some(20)), [20, 40]);
+        assert_eq!(
+            walks(|second| (52 <= second).then_some(0)),
+            [30, 56, 57, 58, 59]
+        );
     }
 }

@@ -2,6 +2,7 @@
 
 mod memory_log;
 mod memory_rows;
+mod services;
 mod world;
 
 use expect_test::{Expect, expect};
@@ -273,6 +274,65 @@ fn after_an_outage_only_times_within_the_catch_up_window_run() {
             2 k1@1970-01-01T01:16:30Z starts
             2 k1@1970-01-01T01:16:40Z starts
             3 k1@1970-01-01T01:16:50Z starts
+        "#]],
+    );
+}
+
+#[test]
+fn a_corrected_clock_leaves_no_trace_in_delays() {
+    check(
+        "set clock to 4600s; send a
+         set clock to 1000s; send b in 1800s
+         wait 1799s
+         wait 1s",
+        expect![[r#"
+            1 a starts
+            1 client 1 receives accepted
+            2 client 2 receives accepted
+            4 b starts
+        "#]],
+    );
+}
+
+#[test]
+fn a_schedule_runs_again_after_its_clock_was_corrected() {
+    check(
+        "set clock to 90000s; schedule every 10s
+         set clock to 1000s
+         wait 10s",
+        expect![[r#"
+            1 client 1 receives ScheduleOutcome(Done)
+            3 k1@1970-01-01T00:16:50Z starts
+        "#]],
+    );
+}
+
+#[test]
+fn a_new_leader_rewinds_a_schedule_that_is_in_the_future() {
+    check(
+        "set clock to 90000s; schedule every 10s
+         set clock to 1000s; reelect
+         wait 10s",
+        expect![[r#"
+            1 client 1 receives ScheduleOutcome(Done)
+            2 the peer is asked for its messages
+            3 k1@1970-01-01T00:16:50Z starts
+        "#]],
+    );
+}
+
+#[test]
+fn a_handler_does_not_read_expired_state() {
+    check(
+        "store state of k1
+         wait 99s; send a to k1
+         wait 1s; send b to k1",
+        expect![[r#"
+            1 client 1 receives Done
+            2 a starts with state
+            2 client 2 receives accepted
+            3 b starts
+            3 client 3 receives accepted
         "#]],
     );
 }

@@ -27,13 +27,8 @@ use abide_rpc::proto::partition::{
     archive_reply, archive_request, post,
 };
 use abide_rpc::{Fabric, FabricOptions, Identity};
-use abide_schema::{
-    Discovered, HttpVersion, Limits, Precondition, RegisterOptions, RuleBook, RuleChange, Schema,
-    register,
-};
-use abide_service_protocol::{
-    Failure, MessageType, Notification, RawEntry, manifest, proto as protocol,
-};
+use abide_schema::{Limits, Precondition, RuleBook, RuleChange};
+use abide_service_protocol::{Failure, MessageType, Notification, RawEntry, proto as protocol};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{StateMachine, VERSION};
 use abide_types::{
@@ -48,6 +43,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::memory_log::{MemoryChains, MemoryLog};
+use super::services::{schema, state_of};
 use crate::context::{Context, RunAttempts};
 use crate::event::{Event, Incoming, Notice, queues};
 use crate::inbox::Inbox;
@@ -84,6 +80,8 @@ struct Running {
     invocation: InvocationId,
     /// Entries in its journal besides the input.
     entries: usize,
+    /// Whether its object has state.
+    has_state: bool,
     attempt: AttemptId,
     effects: mpsc::Sender<Effects>,
     _messages: mpsc::Receiver<ToAttempt>,
@@ -112,6 +110,7 @@ impl RunAttempts for Handlers {
             name: (attempt.idempotency_key).unwrap_or_else(|| name(attempt.invocation)),
             invocation: attempt.invocation,
             entries: attempt.journal.len() - 1,
+            has_state: !attempt.state.is_empty(),
             attempt: attempt.attempt,
             effects,
             _messages: messages,
@@ -323,12 +322,9 @@ impl World {
                     ..Limits::default()
                 },
             ),
-            ["wait", time] => {
-                NOW.set(NOW.get().plus(seconds(time)));
-                // The leader's timers follow the monotonic clock. Any message makes it look at the time.
-                let kind = Some(post::Kind::Progress(Progress::default()));
-                self.context.inbox.post(NODE.node, Post { kind });
-            }
+            ["wait", time] => self.set_time(NOW.get().plus(seconds(time))),
+            ["set", "clock", "to", time] => self.set_time(Timestamp(0).plus(seconds(time))),
+            ["store", "state", "of", key] => self.propose(state_of(key)),
             ["stall", "log"] => self.log.stall(),
             ["resume", "log"] => self.log.resume(),
             ["resume", name] => self.ask(Request::Resume(id(name), DeploymentChoice::Keep)),
@@ -347,6 +343,13 @@ impl World {
             })),
             _ => panic!("unknown action '{step}'"),
         }
+    }
+
+    fn set_time(&self, time: Timestamp) {
+        NOW.set(time);
+        // The leader's timers follow the monotonic clock. Any message makes it look at the time.
+        let kind = Some(post::Kind::Progress(Progress::default()));
+        self.context.inbox.post(NODE.node, Post { kind });
     }
 
     fn invoke(&mut self, name: &str, target: &InvocationTarget, wait: bool, delay: Duration) {
@@ -561,6 +564,7 @@ impl World {
         for running in self.handlers.started.lock().drain(..) {
             let name = running.name.clone();
             lines.push(match running.entries {
+                0 if running.has_state => format!("{name} starts with state"),
                 0 => format!("{name} starts"),
                 entries => format!("{name} starts with {entries} entries"),
             });
@@ -682,36 +686,6 @@ fn view(epoch: Epoch) -> View {
     view.cluster = Some(Arc::new(cluster));
     view.partition_table = table(epoch);
     view
-}
-
-/// One object, whose handlers do not wait for each other.
-fn schema() -> Schema {
-    let body = r#"{"protocolMode":"BIDI_STREAM","minProtocolVersion":5,"maxProtocolVersion":7,"services":[
-        {"name":"Clock","ty":"VIRTUAL_OBJECT","handlers":[{"name":"tick","ty":"SHARED"}]}]}"#;
-    let manifest = manifest::read(manifest::Response {
-        content_type: Some("application/vnd.restate.endpointmanifest.v4+json"),
-        server: None,
-        body: body.as_bytes(),
-    });
-    let discovered = Discovered {
-        uri: "http://x/".to_owned(),
-        role: None,
-        id_token: None,
-        additional_headers: BTreeMap::new(),
-        metadata: BTreeMap::new(),
-        http_version: HttpVersion::Http2,
-        sdk_version: None,
-        manifest: manifest.expect("a valid manifest"),
-    };
-    let options = RegisterOptions {
-        id: DeploymentId(1),
-        at: Timestamp(1),
-        force: false,
-        breaking: false,
-        routing_headers: &[],
-    };
-    let registered = register(&Schema::default(), discovered, &options);
-    registered.expect("a valid deployment").0
 }
 
 /// Describes a message to the other partition.

@@ -1,4 +1,5 @@
 //! Fires the stored timers: those of sleeps, delayed invocations, expired workflows and schedules. Start at [`timers`].
 
+pub(crate) mod rewind;
 mod schedules;
 pub(super) mod timers;

@@ -16,7 +16,7 @@ use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::context::Context;
+use crate::context::{CLOCK_SKEW_MAX, Context};
 
 /// The pause before a run that cannot start is tried again.
 const RETRY_AFTER_MS: u64 = 5_000;
@@ -90,10 +90,14 @@ fn plan(
         done_until: schedule.done_until,
         ..Default::default()
     };
+    if is_in_future(schedule.done_until, now) {
+        step.rewinds = true;
+        step.done_until = now.0;
+    }
     let is_running = schedule.last_run().is_some_and(|last| last.running);
     let earliest = Timestamp(now.0.saturating_sub(definition.catch_up_ms));
-    let next = calendar.next(Timestamp(schedule.done_until));
-    if schedule.queued > 0 && !is_running {
+    let next = calendar.next(Timestamp(step.done_until));
+    if schedule.queued > 0 && !is_running && !step.rewinds {
         step.nominal = schedule.queued;
         step.run = Some(ScheduledRun::default());
     } else if let Some(next) = next.filter(|next| calendar.due(*next) <= now) {
@@ -122,6 +126,20 @@ fn plan(
             }
         });
     step
+}
+
+/// Whether a wrong clock has left times in a schedule that keep it from running.
+pub(super) fn is_ahead(schedule: &Schedule, now: Timestamp) -> bool {
+    // After a change or a problem, the timer is not for the next nominal time, but for the moment.
+    let is_due_soon =
+        schedule.next == 0 || !schedule.problem.is_empty() || schedule.due < schedule.next;
+    let waits = is_due_soon && is_in_future(schedule.due, now);
+    !schedule.paused && (waits || is_in_future(schedule.done_until, now))
+}
+
+/// Whether a time that should have passed comes from a wrong clock.
+pub(super) fn is_in_future(at: u64, now: Timestamp) -> bool {
+    CLOCK_SKEW_MAX < Timestamp(at).since(now)
 }
 
 /// The invocation of a run.

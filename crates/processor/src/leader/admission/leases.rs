@@ -1,0 +1,232 @@
+//! Fits the leases of the keeper to the round trips between nodes and to the time that a commit takes.
+//!
+//! The log stores leases for the successor, which waits until they have ended. Start at [`LeaseControl::adapt`].
+//!
+//! **Invariant:** no grant that is still valid has longer leases than the stored ones. Longer leases are stored before they
+//! are used, and shorter ones are used for a whole period before they are stored.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use abide_clock::{Instant, Pace};
+use abide_schema::Rate;
+use abide_state_machine::proto::KeeperLeases;
+
+/// How long starts and keepers are valid. Higher values tolerate slower nodes. Lower ones leave more of the burst, and shorten
+/// the pause after a keeper has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Leases {
+    /// From the time when a leader asks for a start until it can no longer use it.
+    pub(crate) start: Duration,
+    /// From the time when a keeper appends a record until it needs another one.
+    pub(crate) keeper: Duration,
+}
+
+/// The shortest leases, which suffice on a local network.
+pub(crate) const LEASES: Leases = Leases {
+    start: Duration::from_millis(100),
+    keeper: Duration::from_millis(300),
+};
+/// The longest leases.
+const LEASES_MAX: Leases = Leases {
+    start: Duration::from_secs(2),
+    keeper: Duration::from_secs(8),
+};
+/// Leases become shorter once in this time. All leases of the previous period end within it.
+const PERIOD: Duration = LEASES_MAX.start.saturating_add(LEASES_MAX.keeper);
+/// This many slow commits in a row make the leases longer.
+const COMMITS: usize = 3;
+
+/// Chooses the leases of one keeper.
+#[derive(Debug)]
+pub(crate) struct LeaseControl {
+    /// For new grants.
+    used: Leases,
+    /// A successor waits at least for these.
+    stored: Leases,
+    /// Those that are proposed and not applied.
+    proposed: Option<Leases>,
+    /// The longest that were needed in this period.
+    peak: Leases,
+    period_end: Instant,
+    /// How long the last commits took.
+    commits: [Duration; COMMITS],
+}
+
+impl LeaseControl {
+    /// Begins at `now` with the leases that former keepers have stored.
+    pub(crate) fn new(stored: Leases, now: Instant) -> Self {
+        Self {
+            used: stored,
+            stored,
+            proposed: None,
+            peak: LEASES,
+            period_end: now + PERIOD,
+            commits: [Duration::ZERO; COMMITS],
+        }
+    }
+
+    /// The leases for new grants.
+    pub(crate) fn used(&self) -> Leases {
+        self.used
+    }
+
+    /// A record is applied, after which these leases are stored. Its commit `took` this long.
+    pub(crate) fn on_commit(&mut self, took: Duration, stored: Leases) {
+        self.commits.rotate_left(1);
+        self.commits[COMMITS - 1] = took;
+        if self
+            .proposed
+            .take_if(|proposed| *proposed == stored)
+            .is_some()
+        {
+            self.stored = stored;
+        }
+    }
+
+    /// Changes the leases as far as that is safe. Returns leases that have to be proposed.
+    pub(crate) fn adapt(&mut self, round_trip: Duration, now: Instant) -> Option<Leases> {
+        let commit = self.commits.into_iter().min().unwrap_or_default();
+        let needed = Leases::needed(round_trip, commit);
+        self.peak = self.peak.max(needed);
+        self.used = self.used.max(needed.min(self.stored));
+        if self.proposed.is_some() {
+            return None;
+        }
+        let mut wanted = self.stored.max(needed);
+        if wanted == self.stored && self.period_end <= now {
+            // Within a period, the used leases only grow.
+            wanted = self.used;
+            self.used = self.used.min(self.peak);
+            (self.peak, self.period_end) = (needed, now + PERIOD);
+        }
+        self.proposed = (wanted != self.stored).then_some(wanted);
+        self.stored = self.stored.min(wanted);
+        self.proposed
+    }
+}
+
+impl Leases {
+    /// A start has to outlast the round trip of its request. A keeper renews its lease after half of it, with a record that
+    /// can wait for another commit. Both grow in steps, so that they rarely change.
+    pub(super) fn needed(round_trip: Duration, commit: Duration) -> Self {
+        let rounded_up = |time: Duration| {
+            let millis = time.as_millis().next_multiple_of(100);
+            u64::try_from(millis).map_or(Duration::MAX, Duration::from_millis)
+        };
+        let needed = Self {
+            start: rounded_up(round_trip * 3 / 2 + Duration::from_millis(40)),
+            keeper: rounded_up(round_trip.max(commit) * 4 + Duration::from_millis(140)),
+        };
+        needed.max(LEASES).min(LEASES_MAX)
+    }
+
+    /// The pace of the keeper's bucket. Its burst is smaller: starts can be late by a lease, so that more of them can fall into
+    /// a period than were granted in it. The default burst grows with the lease, because a leader asks only once in a round
+    /// trip.
+    pub(super) fn pace(self, rate: Rate, burst: Option<NonZeroU32>) -> Pace {
+        let late = self.start.as_nanos() / rate.interval().as_nanos().max(1);
+        let late = u32::try_from(late).unwrap_or(u32::MAX);
+        let default = || rate.default_burst().get().max(late.saturating_mul(2));
+        let burst = burst.map_or_else(default, NonZeroU32::get);
+        let burst = NonZeroU32::new(burst.saturating_sub(late));
+        Pace::with_starts(rate.interval(), burst.unwrap_or(NonZeroU32::MIN))
+    }
+
+    fn max(self, other: Self) -> Self {
+        Self {
+            start: self.start.max(other.start),
+            keeper: self.keeper.max(other.keeper),
+        }
+    }
+
+    fn min(self, other: Self) -> Self {
+        Self {
+            start: self.start.min(other.start),
+            keeper: self.keeper.min(other.keeper),
+        }
+    }
+}
+
+impl From<Option<KeeperLeases>> for Leases {
+    fn from(stored: Option<KeeperLeases>) -> Self {
+        stored.map_or(LEASES, |stored| Self {
+            start: Duration::from_millis(stored.start_ms.into()),
+            keeper: Duration::from_millis(stored.keeper_ms.into()),
+        })
+    }
+}
+
+impl From<Leases> for KeeperLeases {
+    fn from(leases: Leases) -> Self {
+        let millis = |lease: Duration| u32::try_from(lease.as_millis()).unwrap_or(u32::MAX);
+        Self {
+            start_ms: millis(leases.start),
+            keeper_ms: millis(leases.keeper),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const SLOW: Duration = Duration::from_millis(300);
+
+    #[test]
+    fn a_local_network_keeps_the_shortest_leases_despite_single_slow_commits() {
+        let now = abide_clock::now();
+        let mut control = LeaseControl::new(LEASES, now);
+        for took in [900, 900, 40, 900, 900, 2] {
+            control.on_commit(Duration::from_millis(took), LEASES);
+            assert_eq!(control.adapt(Duration::from_millis(40), now), None);
+            assert_eq!(control.used(), LEASES);
+        }
+    }
+
+    #[test]
+    fn leases_follow_a_slow_network_and_its_recovery() {
+        let now = abide_clock::now();
+        let mut control = LeaseControl::new(LEASES, now);
+        let long = control.adapt(SLOW, now).expect("longer leases");
+        assert!(SLOW < long.start && 2 * SLOW < long.keeper / 2);
+        control.on_commit(SLOW, long);
+        assert_eq!((control.adapt(SLOW, now), control.used()), (None, long));
+        let proposed = [1, 2, 3].map(|n| control.adapt(Duration::ZERO, now + PERIOD * n));
+        assert_eq!(
+            (proposed, control.used()),
+            ([None, None, Some(LEASES)], LEASES)
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn a_successor_waits_for_each_grant_whenever_it_takes_over(
+            former in 0..3_000u64,
+            steps in prop::collection::vec((0..6_000u64, 0..12u32, any::<bool>()), 1..200),
+        ) {
+            let mut now = abide_clock::now();
+            let former = Duration::from_millis(former);
+            let mut stored = Leases::needed(former, former);
+            let mut control = LeaseControl::new(stored, now);
+            let mut grants = vec![(now, stored)];
+            let mut proposed = None;
+            for (passed, delay, commits) in steps {
+                now += Duration::from_millis(passed);
+                let delay = Duration::from_millis(1 << delay);
+                if commits {
+                    stored = proposed.take().unwrap_or(stored);
+                    control.on_commit(delay, stored);
+                }
+                proposed = control.adapt(delay, now).or(proposed);
+                grants.push((now, control.used()));
+                grants.retain(|(at, leases)| now < *at + leases.keeper + leases.start);
+                // A record in flight may be in the log of the successor.
+                let found = stored.min(proposed.unwrap_or(stored));
+                prop_assert!(grants.iter().all(|(_, leases)| leases.max(found) == found));
+            }
+        }
+    }
+}

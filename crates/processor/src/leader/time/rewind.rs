@@ -1,0 +1,79 @@
+//! Wakes the schedules that a wrong clock has moved into the future. Their next step rewinds them.
+//!
+//! Their timers are in the future as well, so the leader searches for them: when it begins, and when the time goes back.
+//! Start at [`Rewind::run`].
+
+use std::ops::ControlFlow;
+
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::{Batch, Schedule, command::Kind};
+use abide_state_machine::{Store, StoreError, schedule_id};
+use prost::Message as _;
+
+use super::schedules::{self, is_ahead, is_in_future};
+use crate::context::Context;
+use crate::leader::proposals::{Callback, Proposals};
+
+/// Notices that the time has gone back.
+pub(crate) struct Rewind {
+    /// The latest time that schedules can have received since the last search.
+    latest: u64,
+}
+
+impl Rewind {
+    /// A former leader can have had any time.
+    pub(crate) fn new() -> Self {
+        Self { latest: u64::MAX }
+    }
+
+    /// Notes the times of a record that is applied now. The clock can have been corrected since they were read.
+    pub(crate) fn on_record(&mut self, batch: &Batch) {
+        let steps = batch
+            .commands
+            .iter()
+            .filter_map(|command| match &command.kind {
+                Some(Kind::StepSchedule(step)) => Some(step),
+                _ => None,
+            });
+        // Steps without a nominal time only repeat the stored one.
+        let read = steps
+            .filter(|step| step.nominal > 0)
+            .map(|step| step.done_until);
+        self.latest = read.fold(self.latest.max(batch.at), u64::max);
+    }
+
+    /// Proposes a step for each schedule that is ahead, if the time has gone back.
+    pub(crate) fn run(
+        &mut self,
+        context: &Context,
+        store: &dyn Store,
+        proposals: &mut Proposals<'_>,
+    ) -> Result<(), StoreError> {
+        let now = context.now();
+        if !is_in_future(self.latest, now) {
+            return Ok(());
+        }
+        self.latest = now.0;
+        let mut ahead = Vec::new();
+        let table = Table::Schedule;
+        store.scan(
+            &keys::table_start(table),
+            &keys::table_end(table),
+            &mut |_, row| {
+                // A damaged row is skipped here. It stops the partition when it is used.
+                if let Ok(schedule) = Schedule::decode(row.clone())
+                    && is_ahead(&schedule, now)
+                {
+                    ahead.push(schedule_id(&schedule.name));
+                }
+                ControlFlow::Continue(())
+            },
+        )?;
+        for id in ahead {
+            if let Some(step) = schedules::step(context, store, &id)? {
+                proposals.propose(step, Callback::None);
+            }
+        }
+        Ok(())
+    }
+}
