@@ -12,20 +12,28 @@ groups:
           description: "Run `abidectl status` on another node to check whether the node is down."
 
       - alert: AbideCriticalProblem
-        expr: max by (cluster_name) (abide_cluster_problems{severity="critical"}) > 0
-        for: 1m
+        expr: max by (cluster_name, code, advice) (abide_cluster_problem{severity="critical"}) > 0
+        for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "cluster {{ $labels.cluster_name }} has {{ $value }} critical problems"
-          description: "Run `abidectl status` for the problems and suggested fixes."
+          summary: "cluster {{ $labels.cluster_name }} has the critical problem {{ $labels.code }}"
+          description: "Next step: {{ $labels.advice }}. `abidectl status` has the details."
 
       - alert: AbideProblem
-        expr: max by (cluster_name) (abide_cluster_problems{severity="warning"}) > 0
+        expr: max by (cluster_name, code, advice) (abide_cluster_problem{severity="warning"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "cluster {{ $labels.cluster_name }} has {{ $value }} problems"
-          description: "Run `abidectl status` for the problems and suggested fixes."
+          summary: "cluster {{ $labels.cluster_name }} has the problem {{ $labels.code }}"
+          description: "Next step: {{ $labels.advice }}. `abidectl status` has the details."
+
+      - alert: AbideSurroundingsFail
+        expr: max by (cluster_name, code, advice) (abide_cluster_problem{severity="warning",code=~"link-broken|clock-.*|too-many-clients|deployment-unreachable|subscription-failing"}) > 0
+        for: 15s
+        labels: {severity: warning}
+        annotations:
+          summary: "work in cluster {{ $labels.cluster_name }} may wait because of {{ $labels.code }}"
+          description: "Next step: {{ $labels.advice }}. `abidectl status` has the details."
 
       - alert: AbidePanicked
         expr: increase(abide_panics_total[10m]) > 0

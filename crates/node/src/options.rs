@@ -379,9 +379,11 @@ pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
         headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         headers.push((name.clone(), value.clone()));
     }
-    let defaults = InvokerOptions::default();
+    let (defaults, sockets_max) = (InvokerOptions::default(), files::budget(config).services);
     Ok(InvokerOptions {
-        connections_max: (files::budget(config).services / 2).min(defaults.connections_max),
+        sockets_max,
+        // One deployment must not take all of them.
+        connections_max: (sockets_max / 2).min(defaults.connections_max),
         concurrency_max: invoker.concurrent_invocations_limit.get() as usize,
         memory_bytes_max: invoker.memory_limit.as_usize(),
         message_bytes_max: (config.invoker_message_bytes_max().as_usize())

@@ -132,6 +132,8 @@ pub(crate) struct Member {
     pub(crate) stores: Option<Weak<PartitionStores>>,
     pub(crate) processors: OnceLock<Arc<PartitionManager>>,
     pub(crate) invoker: OnceLock<Arc<Invoker>>,
+    /// Set on workers.
+    pub(crate) kafka: OnceLock<abide_ingress_kafka::Outages>,
     pub(crate) sql: OnceLock<Arc<dyn Sql>>,
 }
 

@@ -28,7 +28,7 @@ impl PartitionClient {
             0 => LIST_DEFAULT,
             limit => limit,
         };
-        let now = Timestamp::from_system(abide_clock::time_of_day());
+        let now = Timestamp::from_system(abide_clock::times().expiry);
         let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
         let request = ScanRequest {
             attempts: true,
@@ -100,7 +100,7 @@ impl PartitionClient {
             attempts: true,
             ..page_of(keys.collect())
         };
-        let now = Timestamp::from_system(abide_clock::time_of_day());
+        let now = Timestamp::from_system(abide_clock::times().expiry);
         let mut found = Vec::with_capacity(ids.len());
         self.for_each_row(partition, request, |row| {
             found.extend(read(partition, row, now)?);

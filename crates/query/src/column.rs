@@ -14,6 +14,11 @@ use datafusion::arrow::error::ArrowError;
 
 /// The time zone of all timestamps.
 const ZONE: &str = "+00:00";
+/// The latest time in a column, 2262-01-01. Expressions such as `x - now()` and `date_trunc` compute
+/// with nanoseconds, which overflow in that year, and one such row would fail the whole query.
+const MAX_TIME_MS: u64 = 9_214_646_400_000;
+/// The longest duration in a column, 200 years, for the same reason.
+const MAX_DURATION_MS: u64 = 200 * 365 * 86_400_000;
 
 /// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,18 +156,14 @@ fn array<R>(column: &Column<R>, rows: &[R]) -> ArrayRef {
         Ty::U64 => build!(UInt64Builder::new(), Cell::Number(number) => number),
         Ty::Bool => build!(BooleanBuilder::new(), Cell::Bool(is) => is),
         Ty::Time => build!(TimestampMillisecondBuilder::new().with_timezone(ZONE),
-            Cell::Number(millis) => signed(millis)),
+            Cell::Number(millis) => millis.min(MAX_TIME_MS).cast_signed()),
         Ty::Duration => build!(DurationMillisecondBuilder::new(),
-            Cell::Number(millis) => signed(millis)),
+            Cell::Number(millis) => millis.min(MAX_DURATION_MS).cast_signed()),
         Ty::U32s => build!(ListBuilder::new(UInt32Builder::new()),
             Cell::Numbers(numbers) => numbers.into_iter().map(Some)),
         Ty::Texts => build!(ListBuilder::new(LargeStringBuilder::new()),
             Cell::Texts(texts) => texts.into_iter().map(Some)),
     }
-}
-
-fn signed(millis: u64) -> i64 {
-    i64::try_from(millis).unwrap_or(i64::MAX)
 }
 
 impl<'a> From<&'a str> for Cell<'a> {

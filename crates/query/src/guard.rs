@@ -24,6 +24,8 @@ pub(crate) enum Guard<R: 'static> {
     Cluster,
     /// One for the service or handler that the row names. Can remove parts of the row.
     Row(fn(&mut R, &Visible) -> bool),
+    /// Like `Row`, but it also runs for grants without limits, because it masks credentials.
+    Masked(fn(&mut R, &Visible) -> bool),
     /// One for the handler of the invocation to which the row belongs.
     Invocation(fn(&R) -> InvocationId),
 }
@@ -43,7 +45,7 @@ impl<R> Guard<R> {
     pub(crate) fn check(&self, visible: &Visible) -> Result<()> {
         match self {
             Self::Cluster => visible.needs_everything().map_err(external),
-            Self::Row(_) | Self::Invocation(_) => Ok(()),
+            Self::Row(_) | Self::Masked(_) | Self::Invocation(_) => Ok(()),
         }
     }
 }
@@ -70,12 +72,14 @@ impl Gate {
         rows: &mut Vec<R>,
         partitions: &PartitionClient,
     ) -> Result<()> {
-        if !self.visible.is_limited() {
+        if !self.visible.is_limited() && !matches!(guard, Guard::Masked(_)) {
             return Ok(());
         }
         match guard {
             Guard::Cluster => return self.visible.needs_everything().map_err(external),
-            Guard::Row(is_visible) => rows.retain_mut(|row| is_visible(row, &self.visible)),
+            Guard::Row(is_visible) | Guard::Masked(is_visible) => {
+                rows.retain_mut(|row| is_visible(row, &self.visible));
+            }
             Guard::Invocation(id_of) => {
                 let ids: Vec<InvocationId> = rows.iter().map(id_of).collect();
                 self.look_up(ids, partitions).await;

@@ -9,7 +9,7 @@ use abide_types::{Generation, NodeId, NodeIncarnation};
 use expect_test::{Expect, expect};
 
 use super::*;
-use crate::cluster::{Budget, Health, Member, Rule};
+use crate::cluster::{Budget, Health, Member, Rule, Unfit};
 
 /// A simulated cluster that applies its plans.
 #[derive(Debug, Default)]
@@ -593,4 +593,23 @@ fn a_replica_moves_with_its_leader_if_no_other_can_move() {
         1 e3 N2:1 of N2 N3
     "#]]);
     test.check(expect![""]);
+}
+
+#[test]
+fn unfit_nodes_lead_only_if_no_fitter_replica_can() {
+    let mut test = TestCluster::new(6, 3);
+    test.step();
+    let mut led_with = |unfit: &[(u32, Unfit)]| {
+        test.cluster.unfit = unfit.iter().map(|(node, why)| (id(*node), *why)).collect();
+        test.step();
+        assert_eq!(test.step(), "", "the leaders move once");
+        test.led().into_values().collect::<Vec<_>>()
+    };
+    assert_eq!(led_with(&[(1, Unfit::WrongClock)]), [0, 3, 3]);
+    let partial = [(2, Unfit::PartlyReachable), (3, Unfit::CutOff)];
+    assert_eq!(led_with(&partial), [6, 0, 0]);
+    assert_eq!(
+        led_with(&[1, 2, 3].map(|it| (it, Unfit::WrongClock))),
+        [6, 0, 0]
+    );
 }

@@ -1,7 +1,7 @@
 //! Logs and counts the problems of the cluster, and records them in its history.
 //!
-//! Only the node that leads the metadata plane logs and counts, so that each problem is logged once in the cluster. Each
-//! node with an admin API has a history. Start at [`run`].
+//! Only the node that leads the metadata plane logs and counts, so that each problem is logged once in the cluster. Servers
+//! that reach no leader do it, too. Each node with an admin API has a history. Start at [`run`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use metrics::gauge;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::state::NodeState;
+use crate::state::{Member, NodeState};
 use crate::status::cluster;
 use crate::status::problems::report::Severity;
 
@@ -27,7 +27,6 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
         return;
     };
     let has_history = state.config.roles.contains(&Role::Admin);
-    count(&[]);
     let mut checks = interval_at(Instant::now() + FIRST_CHECK_AFTER, CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut logged: Vec<Problem> = Vec::new();
@@ -37,9 +36,9 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
             () = stop.cancelled() => return,
             _ = checks.tick() => {}
         }
-        let leads = (state.server.get()).is_some_and(|server| server.is_leader());
+        let leads = speaks_for_cluster(&state, member);
         if !leads {
-            count(&[]);
+            count(&logged, &[]);
             logged.clear();
         }
         if !leads && !has_history {
@@ -47,7 +46,7 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
         }
         let found = cluster::current(&state, member, false).await.problems;
         if leads {
-            count(&found);
+            count(&logged, &found);
             for_each_change(&logged, &found, log);
             logged.clone_from(&found);
         }
@@ -58,6 +57,15 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
             recorded = found;
         }
     }
+}
+
+fn speaks_for_cluster(state: &NodeState, member: &Member) -> bool {
+    let health = member.controller.health().borrow().clone();
+    state.server.get().is_some_and(|server| {
+        let leader = *server.leader().borrow();
+        let leader = leader.and_then(|leader| health.get(&leader));
+        server.is_leader() || leader.is_none_or(|health| health.is_dead())
+    })
 }
 
 /// Calls `change` for each problem that appeared, with `false`, and for each that is resolved, with `true`.
@@ -88,7 +96,19 @@ fn log(problem: &Problem, resolved: bool) {
     }
 }
 
-fn count(problems: &[Problem]) {
+fn count(former: &[Problem], problems: &[Problem]) {
+    for problem in former.iter().chain(problems) {
+        let Problem {
+            severity,
+            code,
+            advice,
+            ..
+        } = problem.clone();
+        let same = |it: &Problem| it.severity == severity && it.code == code && it.advice == advice;
+        let exists = problems.iter().any(same);
+        gauge!("abide_cluster_problem", "severity" => severity, "code" => code, "advice" => advice)
+            .set(f64::from(u8::from(exists)));
+    }
     for severity in Severity::ALL {
         let name = severity.name();
         let same = |problem: &&Problem| problem.severity == name;

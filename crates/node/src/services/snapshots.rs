@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use abide_metadata::keys;
 use abide_partition_client::PartitionClient;
@@ -171,7 +170,7 @@ impl Snapshots for SnapshotsService {
                 }
                 if !dry_run {
                     tracing::warn!(id, url, "an operator deletes a backup");
-                    let now = Timestamp::from_system(SystemTime::now());
+                    let now = Timestamp::from_system(abide_clock::time_of_day());
                     let deletion = tokio::time::timeout(DELETED_WITHIN, backups.delete(&id, now.0));
                     let deleted = deletion
                         .await

@@ -114,6 +114,7 @@ impl ClientServers<'_> {
             self.engine.schema.clone(),
             self.member.metadata.clone(),
         );
+        self.member.kafka.get_or_init(|| ingress.outages());
         let stop = self.running.clients.clone();
         self.spawn("kafka ingress", ingress.run(stop));
     }

@@ -142,6 +142,7 @@ impl<'a> MemberParts<'a> {
             stores: databases.partition_stores.as_ref().map(Arc::downgrade),
             processors: OnceLock::new(),
             invoker: OnceLock::new(),
+            kafka: OnceLock::new(),
             sql: OnceLock::new(),
         }
     }

@@ -4,11 +4,13 @@ use abide_clock::agreement::{self, ClockFault};
 use abide_metadata::{MetadataServer, ServerState};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{
-    ClockStatus, DiskStatus, LogStatus, MetadataServerStatus, NodeStatus, PanicStatus,
+    ClockStatus, DiskStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage,
+    PanicStatus, outage,
 };
 use abide_types::{NodeId, PartitionId};
 
 use super::{exposure, ready, replicas};
+use crate::listen::files;
 use crate::state::{Member, NodeState};
 
 /// The status without the load, which only `abidectl top` needs.
@@ -31,9 +33,38 @@ pub(crate) fn describe(state: &NodeState) -> NodeStatus {
         panics: Some(panics()),
         open_addresses: exposure::open_addresses(&state.config, &state.ports),
         clock: agreement::fault().map(clock),
-        outages: Vec::new(),
-        files: None,
+        outages: member.map(outages).unwrap_or_default(),
+        files: Some(file_status(state)),
     }
+}
+
+fn file_status(state: &NodeState) -> FileStatus {
+    let files = files::budget(&state.config);
+    FileStatus {
+        limit: files.limit,
+        refused_clients: files.ingress.refused_recently(),
+        clients_max: files.ingress.max() as u64,
+    }
+}
+
+fn outages(member: &Member) -> Vec<Outage> {
+    let deployments = member.invoker.get().into_iter().flat_map(|it| it.outages());
+    let deployments = deployments.map(|outage| Outage {
+        kind: outage::Kind::Deployment.into(),
+        id: outage.deployment.to_string(),
+        name: outage.address,
+        reason: outage.reason,
+        age_ms: replicas::millis(outage.age),
+    });
+    let subscriptions = member.kafka.get().into_iter().flat_map(|it| it.list());
+    let subscriptions = subscriptions.map(|outage| Outage {
+        kind: outage::Kind::Subscription.into(),
+        id: outage.subscription,
+        name: outage.source,
+        reason: outage.reason,
+        age_ms: replicas::millis(outage.age),
+    });
+    deployments.chain(subscriptions).collect()
 }
 
 fn clock(fault: ClockFault) -> ClockStatus {

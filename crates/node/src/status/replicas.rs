@@ -62,7 +62,7 @@ fn replica(
         tail: tail.0,
         problem: status.stopped.unwrap_or_default(),
         rule_book_version: status.rule_book_version,
-        uncommitted_ms: 0,
+        uncommitted_ms: (status.load.oldest_uncommitted).map_or(0, |since| millis(since.elapsed())),
         log_copies: match status.role {
             PartitionRole::Leader => log_copies(&status.log_copies),
             _ => Vec::new(),

@@ -3,7 +3,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use abide_partition_store::{OpenError, PartitionStores, StoreOptions};
 use abide_types::{Timestamp, error_chain};
@@ -36,7 +35,7 @@ fn move_aside(path: &Path) -> io::Result<PathBuf> {
     for old in earlier_copies(path)? {
         std::fs::remove_dir_all(old)?;
     }
-    let now = Timestamp::from_system(SystemTime::now());
+    let now = Timestamp::from_system(abide_clock::time_of_day());
     let aside = path.with_extension(format!("{DAMAGED}{}", now.0));
     std::fs::rename(path, &aside)?;
     Ok(aside)

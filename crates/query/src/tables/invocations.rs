@@ -2,7 +2,6 @@
 //! same rows with different columns.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use abide_access::{Handler, Visible};
 use abide_partition_client::scan::{AttemptInfo, ScanPage};
@@ -89,7 +88,7 @@ pub(super) fn is_visible(row: &mut Row, visible: &Visible) -> bool {
 }
 
 pub(super) fn read(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Row>, String> {
-    let now = Timestamp::from_system(SystemTime::now());
+    let now = Timestamp::from_system(abide_clock::times().expiry);
     let mut rows = Vec::with_capacity(page.rows.len());
     for row in page.rows {
         let id = keys::parse_invocation(&row.key).ok_or_else(|| malformed("invocation id"))?;

@@ -29,10 +29,11 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         }),
         sources.clone(),
     )
-    .guarded_by(Guard::Row(|deployment, visible| {
+    .guarded_by(Guard::Masked(|deployment, visible| {
+        visible.mask_credentials(&mut deployment.uri, &mut deployment.additional_headers);
         let services = &mut deployment.services;
         services.retain(|service, _| visible.covers_service(service));
-        !services.is_empty()
+        !visible.is_limited() || !services.is_empty()
     }));
     tables.insert("sys_deployment", Arc::new(deployments));
     let services = LocalTable::new(

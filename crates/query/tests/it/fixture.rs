@@ -285,7 +285,7 @@ fn registry() -> Schema {
     };
     let deployment = Deployment {
         id: DeploymentId(9),
-        uri: "http://endpoint/".to_owned(),
+        uri: "http://endpoint/?code=secret".to_owned(),
         role: None,
         id_token: None,
         protocol_type: ProtocolType::BidiStream,

@@ -109,6 +109,21 @@ async fn no_table_shows_anything_to_a_client_without_a_suitable_grant() {
 }
 
 #[tokio::test]
+async fn only_clients_that_register_deployments_read_their_credentials() {
+    let guess = "select count(*) from sys_deployment where endpoint like '%secret'";
+    for (grant, query, guessed) in [
+        ("developer", "code=secret", 1),
+        ("viewer", "***", 0),
+        ("developer on Counter", "***", 0),
+    ] {
+        let sql = sql_for(grant).await;
+        let rows = sql.rows("select endpoint from sys_deployment").await;
+        assert_eq!(rows[0]["endpoint"], format!("http://endpoint/?{query}"));
+        assert_eq!(sql.count(guess).await, guessed, "{grant}");
+    }
+}
+
+#[tokio::test]
 async fn callers_read_nothing() {
     let sql = sql_for("caller").await;
     assert_eq!(sql.count("select count(*) from sys_invocation").await, 0);

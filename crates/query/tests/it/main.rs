@@ -5,6 +5,7 @@
 
 mod cli;
 mod cluster;
+mod extremes;
 mod fixture;
 mod grants;
 mod instances;

@@ -31,7 +31,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
                     files.clients_max,
                     files.limit
                 ),
-                "raise the limit on open files of the process, add nodes, or let clients share connections",
+                "raise `ingress.max-connections` and the limit on open files (`ulimit -Hn`), or add nodes",
             );
         }
     }
@@ -130,12 +130,16 @@ fn check_outages(cluster: &ClusterStatus, report: &mut Report) {
         let (code, message, advice) = match kind {
             Kind::Deployment => (
                 "deployment-unreachable",
-                format!("{names} cannot reach deployment {id} at {name} for {age}: {reason}"),
+                format!(
+                    "deployment {id} at {name} has been unreachable from {names} for {age}: {reason}"
+                ),
                 "start the service, or check the network between these nodes and its address",
             ),
             Kind::Subscription => (
                 "subscription-failing",
-                format!("{names} cannot read subscription {id} from {name} for {age}: {reason}"),
+                format!(
+                    "subscription {id} to {name} has made no progress on {names} for {age}: {reason}"
+                ),
                 "check the brokers, the topic and the credentials; `abide invocations` shows whether its handler runs",
             ),
         };

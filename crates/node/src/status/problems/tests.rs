@@ -1,8 +1,8 @@
 //! Each test breaks a healthy cluster in one way.
 
 use abide_rpc::proto::cluster::{
-    ClusterStatus, DiskStatus, LogCopy, MetadataServerStatus, NodeEntry, NodeFailure, NodeStatus,
-    PanicStatus, PartitionEntry, ReplicaStatus, SnapshotState,
+    BrokenLink, ClockStatus, ClusterStatus, DiskStatus, LogCopy, MetadataServerStatus, NodeEntry,
+    NodeFailure, NodeStatus, Outage, PanicStatus, PartitionEntry, ReplicaStatus, SnapshotState,
 };
 
 use super::find;
@@ -405,4 +405,71 @@ fn nodes_that_anyone_can_control_are_reported_once() {
         message,
         "anyone who can reach N1 (n1), N3 (n3) can control the cluster"
     );
+}
+
+fn messages(cluster: &ClusterStatus) -> Vec<String> {
+    find::all(cluster)
+        .into_iter()
+        .map(|it| it.message)
+        .collect()
+}
+
+#[test]
+fn a_wrong_clock_and_a_broken_link_name_their_nodes() {
+    let mut cluster = healthy();
+    cluster.broken_links.push(BrokenLink { one: 1, other: 3 });
+    status(&mut cluster, 2).clock = Some(ClockStatus {
+        offset_ms: -(365 * 86_400_000 - 3),
+        ..ClockStatus::default()
+    });
+    let expected = ["warning link-broken: N1, N3", "warning clock-wrong: N2"];
+    assert_eq!(found(&cluster), expected);
+    assert!(messages(&cluster)[1].starts_with("the clock of N2 (n2) is 365 days behind"));
+}
+
+#[test]
+fn an_outage_is_reported_once_when_it_has_lasted() {
+    let mut cluster = healthy();
+    for (node, age_ms) in [(1, 9000), (2, 100), (3, 6000)] {
+        status(&mut cluster, node).outages.push(Outage {
+            id: "dp_1".to_owned(),
+            age_ms,
+            ..Outage::default()
+        });
+    }
+    assert_eq!(
+        found(&cluster),
+        ["warning deployment-unreachable: N1, N3, dp_1"]
+    );
+}
+
+#[test]
+fn records_that_wait_for_disks_name_the_slow_nodes() {
+    let mut cluster = healthy();
+    let leader = &mut status(&mut cluster, 1).replicas[0];
+    (leader.tail, leader.uncommitted_ms) = (9, 6000);
+    let copy = |(node, end)| LogCopy {
+        node,
+        end,
+        ..LogCopy::default()
+    };
+    leader.log_copies = [(1, 9), (2, 8), (3, 8)].map(copy).to_vec();
+    assert_eq!(
+        found(&cluster),
+        ["critical partitions-not-committing: partition 0"]
+    );
+    assert!(messages(&cluster)[0].starts_with("the log servers of N2 (n2), N3 (n3) do not"));
+}
+
+#[test]
+fn diverged_data_is_critical_until_its_witness_is_removed() {
+    let mut cluster = healthy();
+    let server = status(&mut cluster, 1).metadata_server.as_mut().unwrap();
+    server.diverged_from = vec![2, 7];
+    server.foreign_addresses = vec!["n9:5122".to_owned()];
+    let expected = [
+        "critical data-diverged: N1, N2",
+        "critical two-clusters: n9:5122",
+    ];
+    assert_eq!(found(&cluster), expected);
 }

@@ -300,6 +300,43 @@ export const zh: Messages = {
                 `${names} 的日志服务器缺少已提交的记录`,
                 "请检查该节点的磁盘、日志以及它与领导者之间的网络；在它补齐之前，部分分区的冗余会减少",
             ],
+            "link-broken": [
+                `${names} 之间的连接至少在一个方向上中断`,
+                "请检查防火墙、路由和 MTU：每个节点都必须能连接其他节点的节点端口",
+            ],
+            "clock-wrong": [
+                `${names} 的时钟与其他节点不一致，该节点改用它们的时间（${message}）`,
+                "请用 NTP 同步所有机器的时钟",
+            ],
+            "clock-disputed": [
+                `${names} 的时钟与另一节点不一致，且无多数可判定；数据暂不过期（${message}）`,
+                "请用 NTP 同步所有机器的时钟",
+            ],
+            "clock-jumped": [
+                `${names} 的时钟发生跳变，结果和状态暂按较早的时间过期（${message}）`,
+                "如果时钟有误，请校正；否则请稍候",
+            ],
+            "too-many-clients": [
+                `${names} 的连接过多，正在拒绝客户端`,
+                "请提高 `ingress.max-connections` 和打开文件数上限（`ulimit -Hn`），或增加节点",
+            ],
+            "deployment-unreachable": [
+                `节点无法连接部署（${names}）${cause}`,
+                "请启动该服务，或检查这些节点与服务地址之间的网络",
+            ],
+            "subscription-failing": [`订阅没有进展（${names}）${cause}`, "请检查 Kafka 代理、主题和凭据"],
+            "data-diverged": [
+                `集群已从较旧的数据副本继续运行，可能丢失了已确认的调用（${names}）`,
+                "请决定保留哪份数据，参见 docs/recovery.md",
+            ],
+            "two-clusters": [
+                `${names} 上运行着另一个集群`,
+                "请停止误建的集群并移走其数据，或更正 `metadata-client.addresses`",
+            ],
+            "partitions-not-committing": [
+                `${partitions}的记录无法提交，请求正在等待（${message}）`,
+                "请检查这些节点的磁盘以及它们与领导者之间的网络",
+            ],
             "node-unreachable": [`${names} 没有响应`, "请检查进程是否在运行，以及节点端口之间的网络是否连通"],
             "node-not-ready": [`${names} 尚未就绪`, "请稍候"],
             "node-draining": [`${names} 处于迁出状态`, "等所有副本迁出后，停止该节点并将其移除"],
