@@ -212,7 +212,10 @@ async fn a_certificate_for_another_name_is_rejected() {
     );
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 7);
     let transcript = leader.run("Plain", "h").await;
-    assert!(transcript.starts_with("failed RT0010"), "{transcript}");
+    assert!(
+        transcript.starts_with("unreachable\nfailed RT0010"),
+        "{transcript}"
+    );
 }
 
 #[tokio::test]
@@ -230,7 +233,7 @@ async fn an_untrusted_certificate_is_rejected() {
     let mut leader = Leader::new(&uri, "BIDI_STREAM", 7);
     let transcript = leader.run("Plain", "h").await;
     assert!(
-        transcript.starts_with("failed RT0010 [500] TLS with 127.0.0.1"),
+        transcript.starts_with("unreachable\nfailed RT0010 [500] TLS with 127.0.0.1"),
         "{transcript}"
     );
 }
