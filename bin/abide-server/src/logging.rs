@@ -23,9 +23,9 @@ const FILTER_VARIABLE: &str = "RUST_LOG";
 const RAFT: &str = "openraft";
 
 /// What follows ESC in the styles of the log. None of them hides or moves text.
-const STYLES: [&str; 14] = [
-    "[0m", "[1m", "[2m", "[3m", "[31m", "[32m", "[33m", "[34m", "[35m", "[1;31m", "[1;32m",
-    "[1;33m", "[1;34m", "[1;35m",
+const STYLES: [&str; 15] = [
+    "[0m", "[1m", "[2m", "[3m", "[2;3m", "[31m", "[32m", "[33m", "[34m", "[35m", "[1;31m",
+    "[1;32m", "[1;33m", "[1;34m", "[1;35m",
 ];
 
 /// Starts logging. The result changes the filter at runtime.
@@ -67,8 +67,11 @@ pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
             layer.boxed()
         }
     };
+    // Not a filter of the layer: that would drop the next message of a thread after a library, such
+    // as rdkafka, has asked whether a disabled level is enabled.
     let started = tracing_subscriber::registry()
-        .with(layer.with_filter(filter))
+        .with(layer)
+        .with(filter)
         .try_init();
     started.map_err(|error| format!("cannot start logging: {error}"))?;
     let apply = move |text: &str| {
