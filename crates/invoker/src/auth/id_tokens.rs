@@ -97,7 +97,8 @@ impl IdTokens {
     ) -> Result<(), IdTokenError> {
         let slot = self.tokens.lock().entry(key.clone()).or_default().clone();
         let mut slot = slot.lock().await;
-        let is_valid = |token: &&IdToken| token.expires_at > SystemTime::now() + RENEW_BEFORE;
+        let is_valid =
+            |token: &&IdToken| token.expires_at > abide_clock::time_of_day() + RENEW_BEFORE;
         let header = match slot.as_ref().filter(is_valid) {
             Some(token) => token.header.clone(),
             None => {

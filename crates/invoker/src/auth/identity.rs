@@ -138,7 +138,7 @@ impl Identity {
     /// object or workflow.
     pub(crate) fn sign(&self, path: &[&str], key: Option<&str>, headers: &mut HeaderMap) {
         let signer = self.shared.key.read().clone();
-        let token = signer.token(path, key, SystemTime::now(), self.shared.window);
+        let token = signer.token(path, key, abide_clock::time_of_day(), self.shared.window);
         headers.insert("x-restate-signature-scheme", HeaderValue::from_static("v1"));
         headers.insert(
             "x-restate-jwt-v1",

@@ -58,7 +58,7 @@ impl ServiceAccount {
         claim: &str,
         value: &str,
     ) -> Result<RequestBuilder, String> {
-        let now = SystemTime::now()
+        let now = abide_clock::time_of_day()
             .duration_since(SystemTime::UNIX_EPOCH)
             .map_err(|error| error.to_string())?
             .as_secs();
