@@ -31,6 +31,16 @@ struct State {
 }
 
 impl Tables {
+    /// Tables of their own with the flushed rows.
+    pub(crate) fn copy(&self) -> Self {
+        let durable = self.0.lock().durable.clone();
+        Self(Arc::new(Mutex::new(State {
+            rows: Arc::new(durable.clone()),
+            durable,
+            unflushed: Vec::new(),
+        })))
+    }
+
     /// Loses the last unflushed batches. The database may have flushed some on its own.
     pub(crate) fn crash(&self, random: &Random) {
         let mut state = self.0.lock();

@@ -25,6 +25,9 @@ const SECTOR: usize = 512;
 #[derive(Clone)]
 pub struct Disk(Arc<Inner>);
 
+/// The content of a disk at some time.
+pub struct DiskCopy(State);
+
 struct Inner {
     random: Random,
     state: Mutex<State>,
@@ -115,6 +118,25 @@ impl Disk {
     /// Replaces the disk with an empty one.
     pub fn wipe(&self) {
         *self.0.state.lock() = State::default();
+    }
+
+    /// What a snapshot of the volume would contain now.
+    pub fn copy(&self) -> DiskCopy {
+        let state = self.0.state.lock();
+        let databases = state.databases.iter();
+        DiskCopy(State {
+            files: state.files.clone(),
+            databases: databases
+                .map(|(path, it)| (path.clone(), it.copy()))
+                .collect(),
+            directories: state.directories.clone(),
+            ..State::default()
+        })
+    }
+
+    /// Replaces the disk with a copy.
+    pub fn restore(&self, copy: DiskCopy) {
+        *self.0.state.lock() = copy.0;
     }
 
     /// Loses what the killed process had not synced.

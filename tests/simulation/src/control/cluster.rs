@@ -10,21 +10,21 @@ use std::time::Duration;
 
 use abide_clock::simulated::Simulated;
 use abide_clock::{Instant, now, sleep, sleep_until};
-use abide_controller::Health;
+use abide_controller::{Connectivity, Health};
 use abide_metadata::{Metadata, MetadataServer, View};
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
 use abide_rpc::proto::metadata::provision_reply::Outcome;
 use abide_rpc::proto::metadata::{ProvisionRequest, ProvisionSpec};
-use abide_types::{NodeIncarnation, PartitionId};
+use abide_types::{NodeId, NodeIncarnation, PartitionId};
 use futures::FutureExt as _;
 use tokio::task::JoinHandle;
 
 use super::checks::Checks;
-use super::disk::MetadataDisk;
+use super::disk::{MetadataCopy, MetadataDisk};
 use super::grpc::Grpc;
 use super::hosts::{HostId, Hosts};
 use super::links::Links;
-use super::node::{DataPlane, Member, Program, Running, are_equal, differences};
+use super::node::{DataPlane, Directory, Member, Program, Running, are_equal, differences};
 use super::peers::Mesh;
 use super::takeover::has_taken_over;
 use crate::random::Random;
@@ -36,6 +36,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The interval grows up to this one.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
+/// After this time, the nodes have read the clocks of each other.
+const CLOCKS_COMPARED_AFTER: Duration = Duration::from_millis(1100);
 /// Longer than a freeze and a stall of the disk.
 const ORDER_MAX: Duration = Duration::from_secs(15);
 
@@ -98,6 +100,7 @@ impl ControlPlane {
             mesh: mesh.clone(),
             checks: checks.clone(),
             running: Arc::default(),
+            directory: Arc::default(),
             is_idle: false,
             auto_provision: true,
             data_plane: data_plane(host, &links, &checks),
@@ -216,9 +219,13 @@ impl ControlPlane {
     }
 
     /// Advances the time of day everywhere, which is cheaper than simulating an idle cluster.
-    pub fn skip(&mut self, duration: Duration) {
+    ///
+    /// # Errors
+    /// A rule did not hold.
+    pub fn skip(&mut self, duration: Duration) -> Result<(), Violation> {
         tracing::info!(?duration, "skip");
         self.hosts.skip(duration);
+        self.run_for(CLOCKS_COMPARED_AFTER)
     }
 
     /// Cuts or restores one direction between two nodes.
@@ -231,6 +238,38 @@ impl ControlPlane {
     pub fn set_metadata_cut(&mut self, host: HostId, is_cut: bool) {
         tracing::info!(host, is_cut, "cut from the metadata");
         self.links.set_metadata_cut(host, is_cut);
+    }
+
+    /// Drops or admits the packets to the port of a node.
+    pub fn set_firewall(&mut self, host: HostId, is_on: bool) {
+        tracing::info!(host, is_on, "firewall");
+        self.links.set_firewall(host, is_on);
+    }
+
+    /// Sets the time that all packets need at least.
+    pub fn set_latency(&mut self, latency: Duration) {
+        self.links.set_latency(latency);
+    }
+
+    /// Takes a snapshot of the metadata's disk.
+    pub fn copy_disk(&self, host: HostId) -> MetadataCopy {
+        self.nodes[host].disk.copy()
+    }
+
+    /// Replaces the disk of a stopped node with a snapshot.
+    pub fn restore_disk(&mut self, host: HostId, copy: MetadataCopy) {
+        tracing::info!(host, "restore older disks");
+        self.nodes[host].disk.restore(copy);
+        *self.nodes[host].directory.lock() = Directory::Restored;
+    }
+
+    /// Starts a task in the process of a node.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        host: HostId,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> Option<JoinHandle<T>> {
+        self.hosts.spawn(host, task)
     }
 
     /// Makes the replicas of a node ignore that they were selected as leaders, from its next start on.
@@ -383,6 +422,27 @@ impl ControlPlane {
         views.max_by_key(|view| view.version)
     }
 
+    /// The ID of the node on a host.
+    pub fn node(&self, host: HostId) -> Option<NodeId> {
+        Some(self.member(host)?.own.node)
+    }
+
+    /// What a node knows about the network.
+    pub fn connectivity(&self, host: HostId) -> Option<Connectivity> {
+        Some(self.member(host)?.controller.connectivity())
+    }
+
+    /// Whether a node has joined and does not find itself cut off.
+    pub fn is_ready(&self, host: HostId) -> bool {
+        (self.connectivity(host)).is_some_and(|known| known.isolation.is_none())
+    }
+
+    /// The number of metadata servers that vote.
+    pub fn voters(&self) -> usize {
+        let leader = self.metadata_leader().and_then(|host| self.server(host));
+        leader.map_or(0, |server| server.status().voters.len())
+    }
+
     /// The health of a node according to another one.
     pub fn health(&self, of: HostId, according_to: HostId) -> Option<Health> {
         let node = self.member(of)?.own.node;
@@ -515,7 +575,8 @@ impl ControlPlane {
         Ok(holds(self))
     }
 
-    fn describe(&self) -> String {
+    /// The state of each node, for a violation.
+    pub fn describe(&self) -> String {
         use std::fmt::Write as _;
         let mut text = String::new();
         for host in 0..self.count() {

@@ -22,6 +22,9 @@ use crate::random::Random;
 #[derive(Clone)]
 pub struct MetadataDisk(Arc<Inner>);
 
+/// The content of a disk at some time.
+pub struct MetadataCopy(BTreeMap<PathBuf, Rows>);
+
 struct Inner {
     random: Random,
     databases: Mutex<BTreeMap<PathBuf, Arc<Mutex<Tables>>>>,
@@ -85,6 +88,27 @@ impl MetadataDisk {
     /// Delays all syncs until `duration` has passed.
     pub fn stall(&self, duration: Duration) {
         *self.0.stalled_until.lock() = now() + duration;
+    }
+
+    /// What a snapshot of the volume would contain now.
+    pub fn copy(&self) -> MetadataCopy {
+        let databases = self.0.databases.lock();
+        let durable = databases.iter();
+        let durable = durable.map(|(path, tables)| (path.clone(), tables.lock().durable.clone()));
+        MetadataCopy(durable.collect())
+    }
+
+    /// Replaces the disk with a copy.
+    pub fn restore(&self, copy: MetadataCopy) {
+        let tables = |(path, durable): (PathBuf, Rows)| {
+            let tables = Tables {
+                rows: durable.clone(),
+                durable,
+                ..Tables::default()
+            };
+            (path, Arc::new(Mutex::new(tables)))
+        };
+        *self.0.databases.lock() = copy.0.into_iter().map(tables).collect();
     }
 
     /// Replaces the disk with an empty one.

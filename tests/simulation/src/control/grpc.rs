@@ -10,7 +10,7 @@ use std::sync::Arc;
 use abide_metadata::{Channel, ChannelError, Connector};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream;
+use futures::{FutureExt as _, stream};
 use http::request::Parts;
 use http::{Request, Response, response};
 use http_body::Frame;
@@ -99,6 +99,7 @@ impl Grpc {
         let Some(host) = known else {
             return Err(format!("{address} does not exist yet"));
         };
+        self.links.pass_firewall(host).await;
         self.links.pass_grpc(from, host).await;
         let server = self.server(&address);
         self.links.pass_grpc(host, from).await;
@@ -119,6 +120,7 @@ async fn call(
 ) -> Result<Response<Body>, ChannelError> {
     let (head, body): (Parts, Body) = request.into_parts();
     let body = body.collect().await.map_err(ChannelError::new)?.to_bytes();
+    links.pass_firewall(server.host).await;
     links.pass_grpc(from, server.host).await;
     let (reply, answered) = oneshot::channel();
     let sent = server.calls.send(Call {
@@ -171,16 +173,29 @@ async fn answer(links: Links, host: HostId, routes: Routes, call: Call) {
     if call.reply.send((head, sent)).is_err() {
         return;
     }
+    let mut is_first_response = true;
     loop {
-        let frame = tokio::select! {
-            biased;
-            () = frames.closed() => return,
-            frame = body.frame() => frame,
+        let ready = body.frame().now_or_never();
+        // The parts of one response travel together.
+        let is_attached = ready.is_some() && is_first_response;
+        is_first_response = is_attached;
+        let frame = match ready {
+            Some(frame) => frame,
+            None => tokio::select! {
+                biased;
+                () = frames.closed() => return,
+                frame = body.frame() => frame,
+            },
         };
         let Some(Ok(frame)) = frame else {
             return;
         };
-        links.pass_grpc(host, call.from).await;
+        match is_attached {
+            true => links.wait_until_open(host, call.from).await,
+            false => links.pass_grpc(host, call.from).await,
+        }
+        // Without acknowledgements, a stream stops.
+        links.pass_firewall(host).await;
         if frames.send(frame).await.is_err() {
             return;
         }

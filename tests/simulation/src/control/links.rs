@@ -27,6 +27,8 @@ struct State {
     off: BTreeSet<HostId>,
     /// Hosts whose calls to and from metadata servers are lost.
     without_metadata: BTreeSet<HostId>,
+    /// Hosts that drop all packets to their ports.
+    firewalled: BTreeSet<HostId>,
     latency: Duration,
 }
 
@@ -58,6 +60,16 @@ impl Links {
         }
     }
 
+    /// Drops or admits the packets to the ports of a host. Its own connections work in any case.
+    pub fn set_firewall(&self, host: HostId, is_on: bool) {
+        let hosts = &mut self.0.state.lock().firewalled;
+        if is_on {
+            hosts.insert(host);
+        } else {
+            hosts.remove(&host);
+        }
+    }
+
     /// Sets the time that all packets need in addition.
     pub fn set_latency(&self, latency: Duration) {
         self.0.state.lock().latency = latency;
@@ -75,7 +87,19 @@ impl Links {
     /// Waits until a packet has arrived. It is repeated while the direction is cut.
     pub async fn pass(&self, from: HostId, to: HostId) {
         abide_clock::sleep(self.delay()).await;
+        self.wait_until_open(from, to).await;
+    }
+
+    /// Like [`Self::pass`], for a packet that was sent together with one that has arrived.
+    pub async fn wait_until_open(&self, from: HostId, to: HostId) {
         while !self.is_open(from, to) {
+            abide_clock::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Waits until the firewall of `host` admits a packet to its port.
+    pub async fn pass_firewall(&self, host: HostId) {
+        while self.has_firewall(host) {
             abide_clock::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -95,6 +119,10 @@ impl Links {
             true => self.0.random.millis(0..50),
             false => Duration::ZERO,
         }
+    }
+
+    pub(super) fn has_firewall(&self, host: HostId) -> bool {
+        self.0.state.lock().firewalled.contains(&host)
     }
 
     pub(super) fn is_open(&self, from: HostId, to: HostId) -> bool {

@@ -12,8 +12,8 @@ use abide_controller::{
     ReplicaReport,
 };
 use abide_metadata::{
-    Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings, Txn,
-    View,
+    Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings,
+    ServerFailure, Txn, View,
 };
 use abide_rpc::proto::cluster::{Behind, Notice, notice};
 use abide_types::{Generation, NodeId, NodeIncarnation, PartitionId, Role};
@@ -54,6 +54,9 @@ pub trait DataPlane: Send + Sync {
 
     /// Called before the process ends.
     fn close_connections(&self);
+
+    /// Replaces the stores of a stopped node with empty ones.
+    fn wipe(&self);
 }
 
 /// What a node needs to start.
@@ -81,8 +84,24 @@ pub struct Program {
     pub is_idle: bool,
     /// Whether the first node creates a cluster if there is none.
     pub auto_provision: bool,
+    /// Whether the disks are an older copy.
+    pub directory: Arc<Mutex<Directory>>,
     /// Serves requests.
     pub data_plane: Option<Arc<dyn DataPlane>>,
+}
+
+/// The state of a node's data directory.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Directory {
+    /// It has all that the node has written.
+    #[default]
+    Complete,
+    /// It is an older copy, and the node does not know.
+    Restored,
+    /// The node has noticed that. The number identifies the directory.
+    Outdated(u64),
+    /// The stores were replaced, and the cluster may not know.
+    Replaces(u64),
 }
 
 /// A node that has started.
@@ -116,6 +135,17 @@ impl Program {
     }
 
     async fn start_server(&self) -> Result<MetadataServer, String> {
+        let directory = *self.directory.lock();
+        let former_directory = match directory {
+            Directory::Outdated(former) => {
+                self.disk.wipe();
+                self.data_plane.iter().for_each(|it| it.wipe());
+                *self.directory.lock() = Directory::Replaces(former);
+                Some(former)
+            }
+            Directory::Replaces(former) => Some(former),
+            Directory::Complete | Directory::Restored => None,
+        };
         let description = NodeDescription {
             cluster_name: "simulation".to_owned(),
             name: node_name(self.host),
@@ -131,6 +161,7 @@ impl Program {
                 partitions: self.partitions,
                 ..ProvisionSettings::default()
             }),
+            former_directory,
             connector: self.grpc.connector(self.host),
             disk: Arc::new(self.disk.clone()),
             ..MetadataOptions::default()
@@ -149,10 +180,27 @@ impl Program {
         let mut failure = server.failure();
         tokio::select! {
             biased;
-            _ = failure.wait_for(Option::is_some) => "the metadata server failed".to_owned(),
+            failure = failure.wait_for(Option::is_some) => self.on_failure(failure.ok().and_then(|it| it.clone())),
             reason = self.work(server) => reason,
             () = self.grpc.clone().serve(self.host, address, server.routes()) => "no calls".to_owned(),
         }
+    }
+
+    fn on_failure(&self, failure: Option<ServerFailure>) -> String {
+        let mut directory = self.directory.lock();
+        match (failure, *directory) {
+            (Some(ServerFailure::Outdated { directory: id, .. }), Directory::Restored) => {
+                *directory = Directory::Outdated(id);
+            }
+            (
+                Some(failure @ (ServerFailure::Outdated { .. } | ServerFailure::Diverged { .. })),
+                _,
+            ) => {
+                self.checks.fail(format!("host {}: {failure}", self.host));
+            }
+            _ => {}
+        }
+        "the metadata server failed".to_owned()
     }
 
     /// Joins the cluster and works. Returns only a reason to restart.
@@ -161,6 +209,10 @@ impl Program {
             Ok(joined) => joined,
             Err(error) => return error.to_string(),
         };
+        if std::mem::take(&mut *self.directory.lock()) == Directory::Restored {
+            self.checks
+                .fail(format!("host {} has joined with older disks", self.host));
+        }
         if let Some(data_plane) = &self.data_plane {
             return (data_plane.run(self.clone(), server.clone(), metadata, joined)).await;
         }

@@ -12,7 +12,7 @@ use abide_rpc::PeerState;
 use abide_types::{NodeId, NodeIncarnation};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::hosts::HostId;
 use super::links::Links;
@@ -35,6 +35,8 @@ struct Packet {
     from: NodeIncarnation,
     /// Empty in a ping.
     notice: Option<Bytes>,
+    /// Set in a handshake, which a frozen process does not answer.
+    accepted: Option<oneshot::Sender<()>>,
 }
 
 /// The connections of one process to all others.
@@ -75,6 +77,9 @@ impl Connections {
                 // After a freeze, the controller may act before the packets were processed.
                 sleep(own.links.processing_time()).await;
                 own.heard.lock().insert(packet.from.node, now());
+                if let Some(accepted) = packet.accepted {
+                    let _ = accepted.send(());
+                }
                 if let Some(notice) = packet.notice {
                     on_notice(packet.from.node, notice);
                 }
@@ -112,6 +117,16 @@ impl Connections {
     async fn dial(&self, host: HostId) -> Option<Inbox> {
         self.links.pass(self.host, host).await;
         let inbox = self.mesh.0.lock().get(&host).cloned();
+        if let Some(inbox) = &inbox {
+            let (accepted, answer) = oneshot::channel();
+            let _ = inbox.packets.send(Packet {
+                from: self.own,
+                notice: None,
+                accepted: Some(accepted),
+            });
+            // An error means that the process has ended.
+            let _ = answer.await;
+        }
         self.links.pass(host, self.host).await;
         inbox.filter(|inbox| !inbox.packets.is_closed())
     }
@@ -139,7 +154,11 @@ impl Connections {
             let arrived = timeout(SILENCE_MAX, links.pass(own_host, host)).await;
             if arrived.is_ok() {
                 // The process may have ended.
-                let _ = to.packets.send(Packet { from, notice });
+                let _ = to.packets.send(Packet {
+                    from,
+                    notice,
+                    accepted: None,
+                });
             }
         });
     }

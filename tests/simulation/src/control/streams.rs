@@ -91,6 +91,7 @@ impl Streams {
     async fn dial(&self, from: HostId, address: &str) -> io::Result<End> {
         let known = self.listeners.lock().get(address).cloned();
         let to = known.ok_or(io::ErrorKind::HostUnreachable)?.host;
+        self.links.pass_firewall(to).await;
         self.links.pass(from, to).await;
         let (near, far) = self.pair(from, to);
         let listener = self.listeners.lock().get(address).cloned();
@@ -103,8 +104,8 @@ impl Streams {
     }
 
     fn pair(&self, near: HostId, far: HostId) -> (End, End) {
-        let there = Pipe::new(&self.links, near, far);
-        let back = Pipe::new(&self.links, far, near);
+        let there = Pipe::new(&self.links, near, far, far);
+        let back = Pipe::new(&self.links, far, near, far);
         let mut pipes = self.pipes.lock();
         pipes.retain(|pipe| pipe.strong_count() > 0);
         pipes.extend([&there, &back].map(Arc::downgrade));
@@ -139,6 +140,8 @@ struct Pipe {
     links: Links,
     from: HostId,
     to: HostId,
+    /// The host that has accepted the connection.
+    server: HostId,
     state: Mutex<State>,
 }
 
@@ -154,11 +157,12 @@ struct State {
 }
 
 impl Pipe {
-    fn new(links: &Links, from: HostId, to: HostId) -> Arc<Self> {
+    fn new(links: &Links, from: HostId, to: HostId, server: HostId) -> Arc<Self> {
         Arc::new(Self {
             links: links.clone(),
             from,
             to,
+            server,
             state: Mutex::new(State {
                 packets: VecDeque::new(),
                 bytes: 0,
@@ -186,7 +190,8 @@ impl Pipe {
             state.reader = Some(context.waker().clone());
             return Err(None);
         }
-        if !self.links.is_open(self.from, self.to) {
+        let is_dropped = self.to == self.server && self.links.has_firewall(self.server);
+        if is_dropped || !self.links.is_open(self.from, self.to) {
             return Err(Some(now() + RETRY_INTERVAL));
         }
         while let Some((at, packet)) = state.packets.front_mut() {

@@ -32,6 +32,8 @@ pub(super) struct Ledger {
 #[derive(Default)]
 struct State {
     last_token: Token,
+    /// Adds to the tolerance.
+    clock_error: Duration,
     programs: BTreeMap<Token, Arc<Program>>,
     /// The number of restores.
     era: u32,
@@ -57,6 +59,11 @@ impl Ledger {
             tolerance: skew_max + ROUNDING,
             era: None,
         }
+    }
+
+    /// From now on, a node may use the time of another one, which it reads with this error.
+    pub(super) fn tolerate(&self, error: Duration) {
+        self.state.lock().clock_error = error;
     }
 
     /// The ledger for handlers of the current cluster. It ignores what they see after a restore.
@@ -135,7 +142,8 @@ impl Ledger {
 
     /// Checks that `due` has passed.
     pub(super) fn check_due(&self, due: Instant, what: &str) {
-        if now() + self.tolerance < due {
+        let tolerance = self.tolerance + self.state.lock().clock_error;
+        if now() + tolerance < due {
             self.fail(format!("{what} came {:?} early", due - now()));
         }
     }

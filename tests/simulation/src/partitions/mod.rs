@@ -1,11 +1,13 @@
 //! Whole nodes that serve clients: the control plane of [`crate::control`], log servers, partitions with their state
 //! machine and RocksDB, and the invoker, which calls handlers over HTTP/2.
 //!
-//! The seed chooses the [`settings`] and the [`faults`]. `node` composes a node, `services` are the handlers, `workload`
+//! The seed chooses the [`settings`] and the [`faults`], also [`lasting`] ones.
+//! `node` composes a node, `services` are the handlers, `workload`
 //! are the clients, and [`operators`] run commands. Handlers and clients note what they see in the `ledger`, and `replicas`
 //! examines the stores. Start at [`scenario::run`].
 
 pub mod faults;
+pub mod lasting;
 mod ledger;
 mod node;
 pub mod operators;

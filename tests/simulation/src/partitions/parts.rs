@@ -32,6 +32,7 @@ pub struct Parts {
     pub(super) surroundings: Surroundings,
     pub(super) engines: Vec<Engine>,
     pub(super) clients: Clients,
+    pub(super) ledger: Ledger,
     pub(super) replicas: Replicas,
 }
 
@@ -92,7 +93,7 @@ impl Parts {
         };
         let address = format!("{}:{}", ADDRESS.0, ADDRESS.1);
         let accepted = surroundings.streams.listen(cluster.outside(), address);
-        let clients = Clients::new(&surroundings, ledger);
+        let clients = Clients::new(&surroundings, ledger.clone());
         let replicas = Replicas::new(Arc::clone(settings), engines.clone());
         let outside = (clients.clone().run(), replicas.clone().watch(checks));
         cluster.start_all();
@@ -105,6 +106,7 @@ impl Parts {
             surroundings,
             engines,
             clients,
+            ledger,
             replicas,
         }
     }

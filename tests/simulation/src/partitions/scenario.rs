@@ -7,6 +7,7 @@ use abide_clock::now;
 use abide_clock::probe::Probe;
 
 use super::faults::Faults;
+use super::lasting::{self, Lasting};
 use super::node::engine::Engine;
 use super::operators::commands::{end_drains, operate};
 use super::operators::waits::{wait_for, wait_until_complete, wait_until_idle};
@@ -49,10 +50,14 @@ pub fn run(seed: u64) -> Result<(), Violation> {
                 // The next faults happen while expired rows are deleted.
                 5 if round == 0 => {
                     wait_until_idle(cluster, parts)?;
-                    cluster.skip(UNTIL_DELETED);
+                    cluster.skip(UNTIL_DELETED)?;
                 }
                 1..=4 if parts.settings().has_operators => operate(cluster, parts)?,
                 6 if cluster.random().chance(0.1) => stall_takeovers(cluster, parts)?,
+                7 => {
+                    let fault = cluster.random().one_of(Lasting::ALL);
+                    lasting::survive(cluster, parts, fault)?;
+                }
                 _ => {}
             }
             if round == 0 && parts.settings().old_version.is_some() {
@@ -157,7 +162,7 @@ fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     cluster.wait("the lists were not read", RECOVERY_MAX, |_| {
         clients.are_lists_checked()
     })?;
-    cluster.skip(UNTIL_DELETED);
+    cluster.skip(UNTIL_DELETED)?;
     wait_for(cluster, "rows did not expire", RECOVERY_MAX, |view| {
         replicas.unfinished(view, true)
     })?;

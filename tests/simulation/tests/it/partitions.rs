@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use abide_clock::probe::Probe;
+use abide_simulation::partitions::lasting::{Lasting, survive};
 use abide_simulation::partitions::operators::backups::restore_backup;
 use abide_simulation::partitions::operators::commands::recover_outdated_metadata;
 use abide_simulation::partitions::operators::recover_logs::lose_first_records;
@@ -45,6 +46,31 @@ fn a_restored_backup_contains_all_earlier_results() {
         let outcome = run_settled(Settings::sized(seed, 3, partitions), restore_backup);
         assert_eq!(outcome, Ok(()), "seed {seed}");
     }
+}
+
+#[test]
+fn all_partitions_serve_while_a_fault_lasts() {
+    let mut failures = Vec::new();
+    for fault in Lasting::ALL {
+        let mut caused = 0;
+        for (seed, nodes) in [(1, 3), (2, 3), (3, 5), (4, 5), (5, 5)] {
+            let partitions = if fault == Lasting::LeaderInMinority {
+                1
+            } else {
+                3
+            };
+            let settings = Settings::sized(seed, nodes, partitions);
+            let outcome = run_settled(settings, |cluster, parts| survive(cluster, parts, fault));
+            failures.extend(
+                outcome
+                    .err()
+                    .map(|it| format!("seed {seed}, {fault:?}: {it}")),
+            );
+            caused += coverage::take().faults;
+        }
+        assert!(0 < caused, "no cluster tolerated {fault:?}");
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]

@@ -138,6 +138,10 @@ impl DataPlane for Engine {
         self.0.surroundings.ingress.close(self.0.host);
     }
 
+    fn wipe(&self) {
+        Self::wipe(self);
+    }
+
     fn on_killed(&self) {
         let running = std::mem::take(&mut *self.0.running.lock());
         if let Some(process) = running.process {
