@@ -85,6 +85,16 @@ impl Links {
         let broken = broken.map(|(link, outage)| (*link, outage.broken_at));
         (broken.collect(), next)
     }
+
+    /// The `broken` links, and those of the same nodes that are down and may follow. One fault breaks several links at
+    /// slightly different times, and leaders should move once.
+    pub(crate) fn with_neighbours(&self, broken: &BrokenLinks) -> BrokenLinks {
+        let is_affected = |node| unlinked(broken, node).next().is_some();
+        let outages = self.outages.iter();
+        let near = outages.filter(|(link, _)| is_affected(link.0) || is_affected(link.1));
+        near.map(|(link, outage)| (*link, outage.broken_at))
+            .collect()
+    }
 }
 
 /// The nodes that `node` has a broken link to.

@@ -150,7 +150,8 @@ impl Monitor {
         };
         let clocks = self.wrong_clocks.iter();
         let clocks = clocks.map(|node| (*node, Unfit::WrongClock));
-        clocks.chain(links::unfit(&self.broken, &nodes)).collect()
+        let broken = self.links.with_neighbours(&self.broken);
+        clocks.chain(links::unfit(&broken, &nodes)).collect()
     }
 
     fn update_health(&mut self, now: Instant) -> Option<Instant> {
