@@ -99,6 +99,22 @@ async fn a_cluster_is_provisioned_only_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn no_cluster_is_created_while_a_configured_address_is_silent() {
+    let ports = ports::<2>().await;
+    let (addresses, [first, second]) = (addresses(&ports), ports);
+    let directories = [TempDir::new().unwrap(), TempDir::new().unwrap()];
+    let _first = Node::start("n1", directories[0].path(), first, options(&addresses)).await;
+    let tool = options(&[]);
+    let provision = || Metadata::provision(&addresses[0], "", ProvisionSettings::default(), &tool);
+    let refused = provision().await;
+    let names_it =
+        matches!(&refused, Err(ProvisionError::Waiting(it)) if it.contains(&addresses[1]));
+    assert!(names_it, "{refused:?}");
+    let _second = Node::start("n2", directories[1].path(), second, options(&addresses)).await;
+    provision().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn calls_for_another_cluster_are_rejected() {
     let three = three().await;
     let url = format!("http://{}", three.addresses[0]);
@@ -131,7 +147,11 @@ async fn calls_for_another_cluster_are_rejected() {
             generation: 99,
             address: "127.0.0.1:1".into(),
         });
-        refused!(metadata, identify, pb::IdentifyRequest { from, member: 0 });
+        let identify = pb::IdentifyRequest {
+            from,
+            ..Default::default()
+        };
+        refused!(metadata, identify, identify);
     }
 }
 
