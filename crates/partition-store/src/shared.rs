@@ -164,6 +164,7 @@ impl Shared {
         let Some(family) = self.family() else {
             return Ok(());
         };
+        self.stores.check_descriptors()?;
         self.unflushed_bytes.store(0, Ordering::Relaxed);
         let mut options = FlushOptions::default();
         options.set_wait(wait);

@@ -19,7 +19,7 @@ use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 
 /// Marks the database as damaged, so that it is not opened again. Contains the reason.
 const CONDEMNED_FILE: &str = "CONDEMNED";
-/// The file descriptors that must be free before a column family is created.
+/// The file descriptors that must be free before RocksDB creates files.
 const DESCRIPTORS_MIN: usize = 8;
 
 /// The memory and flush settings of the stores of a node.
@@ -227,9 +227,9 @@ impl PartitionStores {
         }
     }
 
-    /// Fails if too few file descriptors are left to create a column family. RocksDB would fail halfway; see
-    /// [`crate::needs_reopening`].
-    fn check_descriptors(&self) -> Result<(), rocksdb::Error> {
+    /// Fails if few file descriptors are left. RocksDB would create half of a column family (see
+    /// [`crate::needs_reopening`]), and does not repeat a failed flush, so that a thread could wait for it forever.
+    pub(crate) fn check_descriptors(&self) -> Result<(), rocksdb::Error> {
         let held: Vec<_> = (0..DESCRIPTORS_MIN)
             .map(|_| File::open(&self.dir))
             .collect();

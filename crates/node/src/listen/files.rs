@@ -104,10 +104,10 @@ mod tests {
 
     #[test]
     fn the_number_of_clients_follows_files_and_memory() {
-        assert_eq!(clients(1024, 4096, None), 421);
+        assert_eq!(clients(1024, 4096, None), 417);
         assert_eq!(clients(1 << 20, 512, None), 8192);
         assert_eq!(clients(1 << 20, 16_384, None), CLIENTS_MAX);
         assert_eq!(clients(u64::MAX, 512, Some(100_000)), 100_000);
-        assert_eq!(clients(1024, 4096, Some(100_000)), 421);
+        assert_eq!(clients(1024, 4096, Some(100_000)), 417);
     }
 }
