@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::agreement::Times;
 use abide_invoker::Invoker;
 use abide_invoker::api::{Attempt, AttemptHandle, Effects};
 use abide_log::{BoxFuture, ChainStore, LogClient};
@@ -30,7 +31,7 @@ pub type Fatal = Arc<dyn Fn(String) + Send + Sync>;
 pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// Returns the time of day. Timers and retention depend on it; intervals use the monotonic clock.
-pub(crate) type Clock = fn() -> Timestamp;
+pub(crate) type Clock = fn() -> Times;
 
 /// A stored time that is further in the future comes from a wrong clock, and not from that of another healthy leader.
 pub(crate) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(30);
@@ -101,13 +102,12 @@ impl Context {
 
     /// The time of day.
     pub(crate) fn now(&self) -> Timestamp {
-        (self.now)()
+        Timestamp::from_system((self.now)().current)
     }
 
     /// The time by which retention is measured. Earlier than [`Self::now`] while the clock is in doubt.
     pub(crate) fn expiry(&self) -> Timestamp {
-        self.now()
-            .min(Timestamp::from_system(abide_clock::times().expiry))
+        Timestamp::from_system((self.now)().expiry)
     }
 
     /// Sends a message to the leader of a partition. Nothing reports a lost message: the sender repeats it.

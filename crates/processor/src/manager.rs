@@ -11,7 +11,7 @@ use abide_partition_client::PartitionClient;
 use abide_partition_store::{OpenError, PartitionReader, PartitionStore, PartitionStores};
 use abide_rpc::{Fabric, Service};
 use abide_schema::Schema;
-use abide_types::{NodeIncarnation, PartitionId, Timestamp, error_chain};
+use abide_types::{NodeIncarnation, PartitionId, error_chain};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -99,7 +99,7 @@ impl PartitionManager {
                 snapshots: dependencies.archive,
                 disk_full: dependencies.disk_full,
                 fatal: dependencies.fatal,
-                now: || Timestamp::from_system(abide_clock::time_of_day()),
+                now: abide_clock::times,
                 metrics: Metrics::new(dependencies.partitions),
                 statuses: Statuses::default(),
             });

@@ -56,7 +56,7 @@ pub enum PartitionRole {
     Leader,
     /// Replaces its store with the state of a snapshot or of another replica.
     Rebuilding,
-    /// Has failed and needs an operator.
+    /// Has failed. It starts again unless the cause needs an operator.
     Stopped,
 }
 

@@ -144,11 +144,11 @@ impl<'a> Proposals<'a> {
         while !self.waiting.is_empty() && self.in_flight.len() < self.options.records_in_flight_max
         {
             let (commands, callbacks) = self.take_record();
-            let at = clock();
-            let expiry = Timestamp::from_system(abide_clock::times().expiry);
+            let times = clock();
+            let expiry = (times.expiry < times.current).then_some(times.expiry);
             let batch = state::Batch {
-                at: at.0,
-                expiry: (expiry < at).then_some(expiry.0),
+                at: Timestamp::from_system(times.current).0,
+                expiry: expiry.map(|expiry| Timestamp::from_system(expiry).0),
                 commands,
             };
             let payload = Bytes::from(batch.encode_to_vec());

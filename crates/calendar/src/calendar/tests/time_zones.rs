@@ -42,8 +42,21 @@ fn windows(zone: Tz, year: i32) -> Vec<Vec<DateTime<Tz>>> {
     let changes =
         |day: &DateTime<Tz>| day.offset().fix() != (*day + TimeDelta::days(1)).offset().fix();
     let days = days.filter(|day| *day == first || changes(day));
-    days.map(|day| (-16..112).map(|n| day + QUARTER * n).collect())
-        .collect()
+    let around = |day: DateTime<Tz>| {
+        let mut quarters = (0..=96).map(|n| day + QUARTER * n);
+        let change = quarters.find(|at| at.offset().fix() != day.offset().fix());
+        (-12..12)
+            .map(|n| change.unwrap_or(day) + QUARTER * n)
+            .collect()
+    };
+    days.map(around).collect()
+}
+
+/// Whether both libraries have the same offset. They contain different releases of the time zone data.
+fn has_same_offset(at: &DateTime<Tz>) -> bool {
+    let zone = time_zone(at.timezone().name()).unwrap();
+    let offset = zone.to_offset(jiff::Timestamp::from_second(at.timestamp()).unwrap());
+    offset.seconds() == at.offset().fix().local_minus_utc()
 }
 
 /// Whether a run is due at `at`, by the rules in `docs/schedules.md`.
@@ -97,11 +110,13 @@ fn all_time_zones_equal_the_reference_when_their_clocks_change() {
         assert!(time_zone(zone.name()).is_some(), "{zone}");
         for window in windows(zone, year) {
             // Many zones have the same rules.
-            if seen.insert(window.iter().map(DateTime::naive_local).collect::<Vec<_>>()) {
+            let local: Vec<_> = window.iter().map(DateTime::naive_local).collect();
+            if !seen.contains(&local) && window.iter().all(has_same_offset) {
+                seen.insert(local);
                 differences.extend(EXPRESSIONS.iter().filter_map(|it| difference(&window, *it)));
             }
         }
     }
-    assert!(50 < seen.len());
+    assert!(40 < seen.len());
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

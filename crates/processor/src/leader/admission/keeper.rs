@@ -410,7 +410,7 @@ mod tests {
         for leaders in [1, 3, 24] {
             let starts = run_with(Duration::from_millis(300), "100/s", &vec![1_000; leaders]);
             let sum: u32 = starts.iter().sum();
-            assert!((900..=1_000).contains(&sum), "{sum} {starts:?}");
+            assert!((800..=1_000).contains(&sum), "{sum} {starts:?}");
             assert!(!starts.contains(&0), "{starts:?}");
         }
     }

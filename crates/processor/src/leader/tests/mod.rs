@@ -322,17 +322,38 @@ fn a_new_leader_rewinds_a_schedule_that_is_in_the_future() {
 }
 
 #[test]
+fn a_result_is_retained_while_the_clock_is_in_doubt() {
+    check(
+        "call a
+         finish a hello
+         doubt clock; wait 90000s; output a
+         call a
+         trust clock; output a",
+        expect![[r#"
+            1 a starts
+            2 client 1 receives 'hello'
+            3 client 3 receives 'hello'
+            4 client 4 receives 'hello'
+            5 client 5 receives NotFound
+        "#]],
+    );
+}
+
+#[test]
 fn a_handler_does_not_read_expired_state() {
     check(
         "store state of k1
          wait 99s; send a to k1
-         wait 1s; send b to k1",
+         doubt clock; wait 1s; send b to k1
+         trust clock; send c to k1",
         expect![[r#"
             1 client 1 receives Done
             2 a starts with state
             2 client 2 receives accepted
-            3 b starts
+            3 b starts with state
             3 client 3 receives accepted
+            4 c starts
+            4 client 4 receives accepted
         "#]],
     );
 }

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
+use abide_clock::agreement::Times;
 use abide_invoker::api::{
     Attempt, AttemptFailure, AttemptHandle, AttemptId, Effect, Effects, PinnedDeployment,
     RelatedCommand, Retry, ToAttempt,
@@ -64,6 +65,8 @@ const NODE: NodeIncarnation = NodeIncarnation {
 thread_local! {
     /// The time of day. Each test has a thread of its own.
     static NOW: Cell<Timestamp> = const { Cell::new(Timestamp(1_000_000)) };
+    /// The time by which things expire, while the clock is in doubt.
+    static EXPIRY: Cell<Option<Timestamp>> = const { Cell::new(None) };
 }
 
 /// Handlers that do what the test says.
@@ -189,7 +192,7 @@ impl World {
             snapshots: snapshots.expect("no destination"),
             disk_full: Arc::new(|| false),
             fatal: Arc::new(|reason| panic!("{reason}")),
-            now: || NOW.get(),
+            now: times,
             metrics: Metrics::new(1),
             statuses: Statuses::default(),
         });
@@ -324,6 +327,8 @@ impl World {
             ),
             ["wait", time] => self.set_time(NOW.get().plus(seconds(time))),
             ["set", "clock", "to", time] => self.set_time(Timestamp(0).plus(seconds(time))),
+            ["doubt", "clock"] => EXPIRY.set(Some(NOW.get())),
+            ["trust", "clock"] => EXPIRY.set(None),
             ["store", "state", "of", key] => self.propose(state_of(key)),
             ["stall", "log"] => self.log.stall(),
             ["resume", "log"] => self.log.resume(),
@@ -613,6 +618,14 @@ impl World {
     /// What followed from the steps, with their numbers.
     pub fn transcript(&self) -> &str {
         &self.transcript
+    }
+}
+
+fn times() -> Times {
+    let system = |at: Timestamp| UNIX_EPOCH + Duration::from_millis(at.0);
+    Times {
+        current: system(NOW.get()),
+        expiry: system(EXPIRY.get().unwrap_or(NOW.get())),
     }
 }
 

@@ -17,16 +17,18 @@ fn next_step(schedule: &Schedule, now: u64) -> StepSchedule {
 }
 
 #[test]
-fn nothing_runs_while_the_clock_is_behind() {
+fn a_clock_that_is_behind_runs_nothing_and_only_a_large_difference_rewinds() {
     let schedule = Schedule {
         done_until: 120_000,
         ..Default::default()
     };
-    for now in [0, 120_000, 179_999] {
+    for now in [90_000, 120_000, 179_999] {
         let step = next_step(&schedule, now);
         assert_eq!((step.nominal, step.due), (0, 180_000), "at {now}");
     }
     assert_eq!(next_step(&schedule, 180_000).nominal, 180_000);
+    let step = next_step(&schedule, 1_000);
+    assert_eq!((step.rewinds, step.nominal, step.due), (true, 0, 60_000));
 }
 
 #[test]
