@@ -145,7 +145,10 @@ fn step(entry: &Entry, kind: &str, body: &Value) -> Step {
             (None, _) => Outcome::Succeeded(entry.appended_at),
         },
         completion,
-        wake_up: body["wake_up_time"].as_i64(),
+        wake_up: body["wake_up_time"].as_u64().map(|at| {
+            let latest = Timestamp::MAX.as_second() * 1000;
+            i64::try_from(at).map_or(latest, |at| at.min(latest))
+        }),
         callee: (text("invocation_id").or_else(|| text("target_invocation_id")))
             .or_else(|| body["target"]["InvocationId"].as_str().map(str::to_owned)),
         callee_index: None,
@@ -194,6 +197,14 @@ mod tests {
             appended_at: Timestamp::from_millisecond(i64::from(index)).ok(),
             entry_lite_json: Some(lite.to_owned()),
         }
+    }
+
+    #[test]
+    fn a_sleep_beyond_the_calendar_ends_on_its_last_day() {
+        let json = r#"{"Command":{"Sleep":{"wake_up_time":18446744073709551615}}}"#;
+        let at = steps(&[entry(1, "Command: Sleep", json)])[0].wake_up;
+        let at = Timestamp::from_millisecond(at.unwrap()).unwrap();
+        assert_eq!(at.to_string(), "9999-12-30T22:00:00Z");
     }
 
     #[test]
