@@ -25,6 +25,8 @@ usage: cluster.sh COMMAND
 
 wipe and clean show what is lost. In a terminal, they ask for confirmation unless --yes is set.
 
+To start fewer nodes than before, first drain and remove the others with `abidectl nodes`.
+
 Configuration, logs, pids and data are in .cluster beside this script.
 
 Environment:
@@ -47,6 +49,8 @@ admin_base_port=${ABIDE_ADMIN_BASE_PORT:-9070}
 nodes=3
 ingress_base_port=${ABIDE_INGRESS_BASE_PORT:-8080}
 node_base_port=${ABIDE_NODE_BASE_PORT:-9090}
+# The number of nodes before this `start`.
+was_nodes=0
 
 if [[ -t 1 && -z ${NO_COLOR:-} ]]; then
     bold=$'\e[1m' green=$'\e[32m' red=$'\e[31m' plain=$'\e[0m'
@@ -120,7 +124,7 @@ scheme() { if is_secure; then echo https; else echo http; fi; }
 
 is_started_once() { [[ -f $state/shape ]]; }
 
-save_shape() { printf '%s %s %s\n' "$nodes" "$ingress_base_port" "$node_base_port" >"$state/shape"; }
+save_shape() { printf '%s %s %s\n' "$1" "$ingress_base_port" "$node_base_port" >"$state/shape"; }
 
 load_shape() {
     is_started_once || return 0
@@ -129,16 +133,51 @@ load_shape() {
 
 # Sets the shape from the arguments of `start`. Missing arguments keep their last values.
 set_shape() {
-    local was_nodes was_ingress was_node
+    local was_ingress was_node i
     load_shape
-    was_nodes=$nodes was_ingress=$ingress_base_port was_node=$node_base_port
+    ! is_started_once || was_nodes=$nodes
+    was_ingress=$ingress_base_port was_node=$node_base_port
     nodes=$(number "nodes" "${1:-$nodes}" 1 99)
     ingress_base_port=$(number "ingress base port" "${2:-$ingress_base_port}" 1024 65000)
     node_base_port=$(number "node base port" "${3:-$node_base_port}" 1024 65000)
-    if is_started_once && [[ -n $(running_nodes "$was_nodes") ]] &&
-        [[ "$ingress_base_port $node_base_port" != "$was_ingress $was_node" || $nodes -lt $was_nodes ]]; then
+    if [[ -n $(running_nodes "$was_nodes") && "$ingress_base_port $node_base_port" != "$was_ingress $was_node" ]]; then
         die "a cluster of $was_nodes nodes with ingress from $was_ingress and node ports from $was_node is running; stop it first"
     fi
+    for ((i = nodes + 1; i <= was_nodes; i++)); do
+        ! pid_of "node$i" >/dev/null || refuse_shrinking "node$i is running"
+    done
+}
+
+refuse_shrinking() {
+    local i names='' ctl
+    for ((i = nodes + 1; i <= was_nodes; i++)); do names+=" node$i"; done
+    ctl="abidectl --address http://127.0.0.1:$(node_port 1)"
+    ! is_secure || ctl+=" --certificates $certificates"
+    die "cannot shrink the cluster from $was_nodes to $nodes nodes: $1
+hint: move the data to the remaining nodes first:
+  cluster.sh start $was_nodes
+  $ctl nodes drain$names --wait
+  $ctl nodes remove$names
+  cluster.sh stop
+  cluster.sh start $nodes"
+}
+
+# Fails unless the nodes that are left out were drained. Only a running cluster knows that.
+check_shrinking() {
+    local i members member deadline=$((SECONDS + start_seconds_max))
+    local ctl=("$binaries/abidectl" --address "http://127.0.0.1:$(node_port 1)")
+    ! is_secure || ctl+=(--certificates "$certificates")
+    until members=$("${ctl[@]}" nodes list --json 2>/dev/null); do
+        require_process 1
+        ((SECONDS < deadline)) || refuse_shrinking "the remaining nodes have no majority"
+        sleep 0.2
+    done
+    for ((i = nodes + 1; i <= was_nodes; i++)); do
+        member=$(grep "\"name\": *\"node$i\"" <<<"$members") || continue
+        [[ $(field state <<<"$member") != active ]] || refuse_shrinking "node$i was not drained, and partitions need its data"
+        "${ctl[@]}" nodes drain "node$i" --wait --timeout 10 --yes >/dev/null 2>&1 ||
+            refuse_shrinking "the drain of node$i has not finished"
+    done
 }
 
 number() {
@@ -242,6 +281,15 @@ refuse_taken_ports() {
     done
 }
 
+# Whether a node other than node1 has the data of a cluster.
+others_have_joined() {
+    local folder
+    for folder in "$state"/data/node*; do
+        [[ $folder == */node1 ]] || ! grep -qs '"fingerprint"' "$folder/node.json" || return 0
+    done
+    return 1
+}
+
 write_config() {
     local i=$1 j addresses="" replication=1
     for ((j = 1; j <= nodes; j++)); do
@@ -255,8 +303,8 @@ cluster-name = "local"
 # Relative to .cluster, where the nodes are started.
 base-dir = "data"
 
-# Exactly one node of a cluster may form it; the others join.
-auto-provision = $( ((i == 1)) && echo true || echo false)
+# Exactly one node of a cluster may form it; the others join. After it was wiped, it joins too.
+auto-provision = $( ((i == 1)) && ! others_have_joined && echo true || echo false)
 default-replication = $replication
 
 bind-ip = "127.0.0.1"
@@ -322,13 +370,16 @@ start_nodes() {
         fi
     done
     mkdir -p "$state"/{config,logs,pids,data}
-    save_shape
+    # The nodes that are left out belong to the cluster until `check_shrinking` has passed.
+    save_shape $((nodes > was_nodes ? nodes : was_nodes))
     # The bash of macOS treats an empty array as an unset variable.
     for i in ${missing[@]+"${missing[@]}"}; do
         name=node$i
         write_config "$i"
         launch "$name" "$binaries/abide-server" --config-file "$state/config/$name.toml"
     done
+    ((nodes >= was_nodes)) || check_shrinking
+    save_shape "$nodes"
     ((${#missing[@]} == 0)) || wait_until_serving
 }
 
@@ -341,14 +392,17 @@ request() {
     curl "${options[@]}" "${@:2}"
 }
 
+require_process() {
+    ! pid_of "node$1" >/dev/null || return 0
+    tail -n 20 "$state/logs/node$1.log" >&2
+    die "node$1 exited; see $state/logs/node$1.log"
+}
+
 wait_until_serving() {
     local i deadline=$((SECONDS + start_seconds_max))
     for ((i = 1; i <= nodes; i++)); do
         until is_serving "$i"; do
-            if ! pid_of "node$i" >/dev/null; then
-                tail -n 20 "$state/logs/node$i.log" >&2
-                die "node$i exited; see $state/logs/node$i.log"
-            fi
+            require_process "$i"
             ((SECONDS < deadline)) || die "node$i does not accept requests after $start_seconds_max s; see $state/logs/node$i.log"
             sleep 0.05
         done

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod cluster_script;
 mod docs;
 mod image;
 mod nginx;
