@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
 use abide_schema::{KafkaProperties, Subscription};
@@ -102,7 +102,7 @@ impl StartOffsets {
         if let Some(created_at) = subscription.created_at {
             let newer = since(created_at)?;
             let misdated = since(Timestamp::from_system(
-                SystemTime::now() + MAX_PRODUCER_SKEW,
+                abide_clock::time_of_day() + MAX_PRODUCER_SKEW,
             ))?;
             for (partition, end) in &mut offsets {
                 let first = newer.get(partition);

@@ -14,9 +14,10 @@ const RUNS_CODE: [&str; 3] = [
     "ssl.engine.location",
     "sasl.kerberos.kinit.cmd",
 ];
-/// Properties that contain credentials, in addition to all whose name contains "password" or
-/// "secret".
-const HIDDEN: [&str; 6] = [
+/// Properties that contain credentials, in addition to all whose name contains one of
+/// [`HIDDEN_WORDS`].
+const HIDDEN: [&str; 7] = [
+    "sasl.oauthbearer.extensions",
     "sasl.username",
     "sasl.jaas.config",
     "sasl.oauthbearer.config",
@@ -24,6 +25,7 @@ const HIDDEN: [&str; 6] = [
     "ssl.key.location",
     "ssl.keystore.location",
 ];
+const HIDDEN_WORDS: [&str; 4] = ["password", "passphrase", "secret", "private.key"];
 
 /// Properties of a Kafka client, by name.
 pub type KafkaProperties = BTreeMap<String, String>;
@@ -31,7 +33,7 @@ pub type KafkaProperties = BTreeMap<String, String>;
 /// Whether the value of a property must not be shown.
 pub fn is_secret_property(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    name.contains("password") || name.contains("secret") || HIDDEN.contains(&name.as_str())
+    HIDDEN_WORDS.iter().any(|word| name.contains(word)) || HIDDEN.contains(&name.as_str())
 }
 
 /// A Kafka cluster.

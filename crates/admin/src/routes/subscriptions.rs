@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use abide_schema::{KafkaProperties, Subscription, SubscriptionError};
 use abide_types::{SubscriptionId, Timestamp};
@@ -104,7 +103,7 @@ async fn create(
         service,
         handler,
         options: body.options.unwrap_or_default(),
-        created_at: Some(Timestamp::from_system(SystemTime::now())),
+        created_at: Some(Timestamp::from_system(abide_clock::time_of_day())),
     };
     let mut tried = false;
     let schema = context

@@ -280,3 +280,15 @@ fn unsupported_and_dangerous_properties_are_rejected_at_registration() {
         ));
     }
 }
+
+#[test]
+fn keys_and_passphrases_are_secret() {
+    for name in [
+        "sasl.oauthbearer.assertion.private.key.pem",
+        "sasl.oauthbearer.assertion.private.key.passphrase",
+        "sasl.oauthbearer.extensions",
+    ] {
+        assert!(crate::is_secret_property(name), "{name}");
+    }
+    assert!(!crate::is_secret_property("bootstrap.servers"));
+}
