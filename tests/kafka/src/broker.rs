@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use abide_test_cluster::{Process, free_port};
 use rdkafka::ClientConfig;
 use rdkafka::TopicPartitionList;
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::topic_partition_list::Offset;
 use tempfile::TempDir;
@@ -144,6 +144,38 @@ impl Broker {
         for result in created.unwrap() {
             result.unwrap_or_else(|(topic, error)| panic!("{topic}: {error}"));
         }
+    }
+
+    /// Raises the number of partitions of a topic.
+    pub async fn add_partitions(&self, topic: &str, total: usize) {
+        let partitions = NewPartitions::new(topic, total);
+        let created = self
+            .admin()
+            .create_partitions([&partitions], &AdminOptions::new())
+            .await;
+        for result in created.unwrap() {
+            result.unwrap_or_else(|(topic, error)| panic!("{topic}: {error}"));
+        }
+    }
+
+    /// Waits until all members have left a consumer group.
+    pub async fn wait_until_group_is_empty(&self, group: &str) {
+        let deadline = Instant::now() + STARTED_WITHIN;
+        let is_empty = || {
+            let admin = self.admin();
+            let list = (admin.inner()).fetch_group_list(Some(group), Duration::from_secs(5));
+            list.is_ok_and(|list| list.groups().iter().all(|it| it.state() == "Empty"))
+        };
+        while !is_empty() {
+            assert!(Instant::now() < deadline, "{group} still has members");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// The file with the first records of a partition.
+    pub fn segment(&self, topic: &str, partition: i32) -> PathBuf {
+        let name = format!("data/{topic}-{partition}/{:020}.log", 0);
+        self.folder.path().join(name)
     }
 
     /// Deletes the records of a partition before `offset`.

@@ -54,7 +54,8 @@ async fn respond(mut socket: TcpStream) {
     let account = format!("Basic {}", STANDARD.encode(format!("{USER}:{PASSWORD}")));
     let (status, body) = match String::from_utf8_lossy(&request).contains(&account) {
         true => {
-            let body = json!({ "access_token": token(), "expires_in": LIFETIME });
+            // As text, like Microsoft Entra ID.
+            let body = json!({ "access_token": token(), "expires_in": LIFETIME.to_string() });
             ("200 OK", body.to_string())
         }
         false => ("401 Unauthorized", String::new()),

@@ -9,8 +9,10 @@ mod broker;
 mod endpoint;
 mod identity;
 mod producer;
+mod raw;
 
 pub use broker::{Broker, PASSWORD, USER};
 pub use endpoint::{Endpoint, Received};
 pub use identity::IdentityProvider;
 pub use producer::{Producer, Record};
+pub use raw::write_raw;

@@ -30,8 +30,14 @@ pub struct Producer {
 impl Producer {
     /// Creates a producer for the broker at `address`.
     pub fn new(address: &str) -> Producer {
+        Producer::with_codec(address, "none")
+    }
+
+    /// Creates a producer that compresses its batches, if that makes them smaller.
+    pub fn with_codec(address: &str, codec: &str) -> Producer {
         let mut config = ClientConfig::new();
         config
+            .set("compression.codec", codec)
             .set("bootstrap.servers", address)
             .set("enable.idempotence", "true")
             .set("linger.ms", "2")

@@ -2,5 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod encodings;
 mod exactly_once;
+mod outages;
 mod records;
+mod setup;
+mod starts;

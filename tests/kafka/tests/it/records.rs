@@ -6,26 +6,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use abide_test_cluster::{Cluster, Options};
-use abide_test_kafka::{
-    Broker, Endpoint, IdentityProvider, PASSWORD, Producer, Received, Record, USER,
-};
+use abide_test_kafka::{Broker, Endpoint, IdentityProvider, PASSWORD, Producer, Record, USER};
 use serde_json::json;
 
-const WITHIN: Duration = Duration::from_secs(60);
-
-/// Waits until `count` records with this value were received. Panics if there are more.
-async fn wait_for(endpoint: &Endpoint, body: &str, count: usize) -> Vec<Received> {
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let received = endpoint.received(body);
-        assert!(received.len() <= count, "too many of {body}: {received:?}");
-        if received.len() == count {
-            return received;
-        }
-        assert!(Instant::now() < deadline, "{body}: only {received:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
+use crate::setup::{WITHIN, wait_for};
 
 /// Waits until the node has logged `words`, in lower or upper case.
 async fn wait_until_logged(cluster: &Cluster, words: &str) {

@@ -1,0 +1,95 @@
+//! A broker, an endpoint and a cluster that knows both.
+
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::{Cluster, Options};
+use abide_test_kafka::{Broker, Endpoint, Producer, Received, Record};
+use serde_json::{Value, json};
+
+pub(crate) const WITHIN: Duration = Duration::from_secs(60);
+
+/// Waits until `count` records with this value were received. Panics if there are more.
+pub(crate) async fn wait_for(endpoint: &Endpoint, body: &str, count: usize) -> Vec<Received> {
+    let deadline = Instant::now() + WITHIN;
+    loop {
+        let received = endpoint.received(body);
+        assert!(received.len() <= count, "too many of {body}: {received:?}");
+        if received.len() == count {
+            return received;
+        }
+        assert!(Instant::now() < deadline, "{body}: only {received:?}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// The running parts. The cluster knows the broker as `k`.
+pub(crate) struct Setup {
+    pub(crate) broker: Broker,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) cluster: Cluster,
+}
+
+impl Setup {
+    pub(crate) async fn start() -> Setup {
+        let (broker, endpoint) = tokio::join!(Broker::start(), Endpoint::start());
+        let cluster = Cluster::start(1, Options::small()).await;
+        cluster.register(&endpoint.uri()).await;
+        let setup = Setup {
+            broker,
+            endpoint,
+            cluster,
+        };
+        let properties = json!({ "bootstrap.servers": setup.broker.address() });
+        setup.add_cluster("k", properties).await;
+        setup
+    }
+
+    pub(crate) async fn add_cluster(&self, name: &str, properties: Value) {
+        let url = format!("{}/kafka-clusters", self.cluster.admin(0));
+        let body = json!({ "name": name, "properties": properties });
+        self.cluster.api().post(&url, &body).await.expect_success();
+    }
+
+    /// Subscribes `Keyed/take` to `cluster/topic`, and returns the id.
+    pub(crate) async fn subscribe(&self, source: &str, options: Value) -> String {
+        let url = format!("{}/subscriptions", self.cluster.admin(0));
+        let source = format!("kafka://{source}");
+        let body = json!({ "source": source, "sink": "service://Keyed/take", "options": options });
+        let answer = self.cluster.api().post(&url, &body).await.expect_success();
+        answer["id"].as_str().unwrap().to_owned()
+    }
+
+    pub(crate) async fn unsubscribe(&self, id: &str) {
+        let url = format!("{}/subscriptions/{id}", self.cluster.admin(0));
+        let api = self.cluster.api();
+        let deleted = api.request("DELETE".parse().unwrap(), &url, &[], "").await;
+        assert_eq!(deleted.unwrap().status, 202);
+    }
+
+    /// Writes a record and returns its offset.
+    pub(crate) async fn write(&self, topic: &str, partition: i32, key: &[u8], value: &str) -> i64 {
+        let record = Record {
+            topic,
+            partition: Some(partition),
+            key: Some(key),
+            value: Some(value.as_bytes()),
+            ..Record::default()
+        };
+        Producer::new(&self.broker.address()).write(record).await.1
+    }
+
+    /// Waits until the node has logged `words` this many times.
+    pub(crate) async fn wait_until_logged(&self, words: &str, count: usize) {
+        let deadline = Instant::now() + WITHIN;
+        while self.cluster.output(0).matches(words).count() < count {
+            let output = self.cluster.output(0);
+            assert!(Instant::now() < deadline, "'{words}' not in:\n{output}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    pub(crate) async fn start_node(&mut self) {
+        self.cluster.start_node(0);
+        self.cluster.wait_until_node_serves(0).await;
+    }
+}
