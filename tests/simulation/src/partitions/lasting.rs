@@ -9,7 +9,7 @@ use abide_clock::now;
 use abide_types::{InvocationId, NodeId, PartitionId, PartitionKey, partition_of};
 use futures::FutureExt as _;
 
-use super::operators::waits::{MOVED_MAX, wait_until_complete};
+use super::operators::waits::{MOVED_MAX, wait_until_complete, wait_until_idle};
 use super::parts::Parts;
 use super::workload::clients::Pace;
 use crate::control::cluster::ControlPlane;
@@ -100,6 +100,9 @@ pub fn survive(cluster: &mut ControlPlane, parts: &Parts, fault: Lasting) -> Res
     tracing::info!(?fault, host, leader, "a lasting fault begins");
     coverage::count_fault();
     let pace = parts.clients.set_pace(Pace::Slow);
+    if parts.settings().has_short_queues() {
+        wait_until_idle(cluster, parts)?;
+    }
     let expected = cause(cluster, parts, fault, host)?;
     let failed = |violation| Violation(format!("{fault:?} of host {host}: {violation}"));
     cluster.run_for(SERVES_WITHIN - REQUEST_TIME)?;
@@ -216,13 +219,14 @@ fn restore_old_disks(
 ) -> Result<(), Violation> {
     let engine = &parts.engines[host];
     let (metadata, log) = (cluster.copy_disk(host), engine.disk().copy());
-    parts.clients.set_pace(Pace::Busy);
+    let pace = parts.clients.set_pace(Pace::Busy);
     if cluster.random().chance(0.5) {
         cluster.kill(host);
         cluster.start(host);
     }
     cluster.run_for(Duration::from_secs(4))?;
-    parts.clients.set_pace(Pace::Slow);
+    wait_until_idle(cluster, parts)?;
+    parts.clients.set_pace(pace);
     // No record may exist on only one other disk when that is needed for a takeover.
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     cluster.cut_power(host);

@@ -123,6 +123,23 @@ impl Settings {
         self.processor.sequencer.append_bytes_max == 1 && millis(20) <= self.latency
     }
 
+    /// Whether a few jobs can overload a partition, so that a request waits for seconds.
+    pub(super) fn has_short_queues(&self) -> bool {
+        let options = &self.processor;
+        let commands = [
+            options.events_max,
+            options.proposals_max,
+            options.record_commands_max,
+        ];
+        let bytes = [
+            options.proposals_bytes_max,
+            options.record_bytes_max,
+            options.sequencer.flight_bytes_max,
+            options.sequencer.append_bytes_max,
+        ];
+        commands.iter().any(|max| *max < 10) || bytes.iter().any(|max| *max < 2 << 10)
+    }
+
     /// Whether logs are trimmed only where all replicas have the effects on their disks.
     pub(super) fn trims_behind_all_replicas(&self) -> bool {
         matches!(
