@@ -19,7 +19,8 @@ pub struct RetryPolicy {
     /// Maximum pause between two attempts.
     #[serde(with = "duration")]
     pub max_interval: Duration,
-    /// Maximum number of attempts, including the first one. `"unlimited"` retries forever.
+    /// Maximum number of attempts, including the first one. `"unlimited"` retries forever. Attempts
+    /// that did not reach the handler do not count.
     #[serde(with = "attempts")]
     pub max_attempts: Option<u32>,
     /// What happens to an invocation after the last attempt has failed.
