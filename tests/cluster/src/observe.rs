@@ -82,6 +82,16 @@ pub async fn leaders_leave(cluster: &Cluster, observer: usize, nodes: &[usize]) 
     .await;
 }
 
+/// Waits until every node leads a partition, so that a fault of any node hits a leader.
+pub async fn all_nodes_lead(cluster: &Cluster) {
+    eventually("all nodes lead", async || {
+        let rows = cluster.try_operator(&["nodes", "list"]).await?;
+        let idle = rows.iter().find(|row| row["leads"].as_u64() < Some(1));
+        require(idle.is_none(), idle)
+    })
+    .await;
+}
+
 /// The status code of a GET request, or `None` without a response.
 pub async fn probe(url: &str) -> Option<u16> {
     let api = Api::new(Duration::from_secs(10));

@@ -23,6 +23,7 @@ async fn start(nodes: usize) -> (Cluster, Vec<Clock>) {
     counters::start(&mut cluster).await;
     let retention = json!({ "state_retention": "90 days" });
     counters::configure(&cluster, "/services/DrillCounter", &retention).await;
+    observe::all_nodes_lead(&cluster).await;
     count_to(&cluster, 0, 1).await;
     count_to(&cluster, 0, 2).await;
     (cluster, clocks)
@@ -63,6 +64,7 @@ async fn a_clock_that_is_wrong_by_a_year_deletes_nothing_and_fires_nothing_early
         assert_outvoted(&cluster, wrong).await;
         clocks[wrong].set_offset(0);
         observe::healthy(&cluster).await;
+        observe::all_nodes_lead(&cluster).await;
     }
     assert_unchanged(&cluster, 0).await;
     timers.stop_and_audit().await;

@@ -36,8 +36,9 @@ impl Scene {
         Scene { load, network }
     }
 
-    /// All nodes, starting at this distance from the leader of the metadata.
+    /// Waits until all nodes lead. Returns them, starting at this distance from the leader of the metadata.
     async fn nodes<const N: usize>(&self, distance: usize) -> [usize; N] {
+        observe::all_nodes_lead(&self.load.cluster).await;
         let first = self.load.cluster.metadata_leader().await + distance;
         std::array::from_fn(|index| (first + index) % N)
     }
@@ -246,8 +247,11 @@ async fn start_on_one_core(partitions: u16) {
             cluster.start_node(node);
         }
         observe::healthy(&cluster).await;
-        let status = observe::status(&cluster, 0).await.unwrap();
-        assert_eq!(status["partitions"], partitions);
+        eventually("all partitions are active", async || {
+            let active = observe::status(&cluster, 0).await?["partitions_active"].take();
+            require(active == partitions, active)
+        })
+        .await;
         cluster.assert_healthy();
         (0..3).for_each(|node| cluster.kill(node));
     }
