@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_log::{BoxFuture, ChainStore, ChainStoreError, LogChain};
-use abide_metadata::{CommitError, Metadata, Txn, View, keys};
+use abide_metadata::{CommitError, Metadata, Txn, Versioned, View, keys};
 use abide_types::PartitionId;
 use bytes::Bytes;
+use futures::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -50,8 +51,8 @@ impl Chains {
         tokio::select! {
             biased;
             () = self.follow_cache() => {}
-            () = load_all(&self.metadata, loads) => {}
-            () = publish_all(&self.metadata, publications) => {}
+            () = combine(loads, |loads| load_all(&self.metadata, loads)) => {}
+            () = combine(publications, |waiting| publish_all(&self.metadata, waiting)) => {}
         }
     }
 
@@ -121,6 +122,8 @@ impl ChainStore for Chains {
 
 /// The most requests that are combined.
 const COMBINED_MAX: usize = 256;
+/// The most reads, and the most writes, that wait for the metadata plane.
+const IN_FLIGHT_MAX: usize = 4;
 
 type Answer<T> = oneshot::Sender<Result<T, ChainStoreError>>;
 
@@ -136,58 +139,64 @@ struct Publication {
     answer: Answer<u64>,
 }
 
-/// Reads the chains that are wanted while a read is on its way with one request.
-async fn load_all(metadata: &Metadata, mut wanted: mpsc::Receiver<Load>) {
-    let mut loads = Vec::new();
-    while wanted.recv_many(&mut loads, COMBINED_MAX).await > 0 {
-        let keys: Vec<String> = loads.iter().map(|load| load.key.clone()).collect();
-        let found = metadata.read_all(&keys).await;
-        for load in loads.drain(..) {
-            let stored = found.as_ref().map_err(unavailable);
-            let chain = stored.and_then(|found| match found.get(&load.key) {
-                None => Ok((0, LogChain::default())),
-                Some(stored) => (LogChain::from_json(&stored.value))
-                    .map(|chain| (stored.version, chain))
-                    .map_err(unavailable),
-            });
-            // The takeover may have been abandoned.
-            let _ = load.answer.send(chain);
+/// Passes the requests that wait to `send`. They gather while [`IN_FLIGHT_MAX`] calls are on their way.
+async fn combine<R, F: Future<Output = ()>>(
+    mut requests: mpsc::Receiver<R>,
+    send: impl FnMut(Vec<R>) -> F,
+) {
+    let requests = stream::poll_fn(move |context| requests.poll_recv(context));
+    let combined = requests.ready_chunks(COMBINED_MAX);
+    combined.for_each_concurrent(IN_FLIGHT_MAX, send).await;
+}
+
+async fn load_all(metadata: &Metadata, loads: Vec<Load>) {
+    let keys: Vec<String> = loads.iter().map(|load| load.key.clone()).collect();
+    let found = metadata.read_all(&keys).await;
+    for load in loads {
+        let found = found.as_ref().map_err(unavailable);
+        let chain = found.and_then(|found| parse(found.get(&load.key)));
+        // The takeover may have been abandoned.
+        let _ = load.answer.send(chain);
+    }
+}
+
+/// Writes chains in one transaction. After a conflict, it is repeated without that chain.
+async fn publish_all(metadata: &Metadata, mut waiting: Vec<Publication>) {
+    loop {
+        waiting.retain(|publication| !publication.answer.is_closed());
+        // A transaction writes a key once.
+        let mut keys = BTreeSet::new();
+        let first = waiting.extract_if(.., |it| keys.insert(it.key.clone()));
+        let combined: Vec<Publication> = first.collect();
+        if combined.is_empty() {
+            return;
+        }
+        let txn = combined.iter().fold(Txn::new(), |txn, it| {
+            txn.expect(&it.key, it.expected)
+                .put(&it.key, it.chain.clone())
+        });
+        let committed = metadata.commit(txn).await;
+        for publication in combined {
+            let outcome = match &committed {
+                Ok(version) => Ok(*version),
+                Err(CommitError::Conflict { key, .. }) if *key != publication.key => {
+                    waiting.push(publication);
+                    continue;
+                }
+                Err(CommitError::Conflict { .. }) => Err(ChainStoreError::Conflict),
+                Err(error) => Err(unavailable(error)),
+            };
+            let _ = publication.answer.send(outcome);
         }
     }
 }
 
-/// Writes the chains that wait in one transaction. After a conflict, it is repeated without that chain.
-async fn publish_all(metadata: &Metadata, mut wanted: mpsc::Receiver<Publication>) {
-    let mut waiting = Vec::new();
-    while wanted.recv_many(&mut waiting, COMBINED_MAX).await > 0 {
-        while !waiting.is_empty() {
-            waiting.retain(|publication| !publication.answer.is_closed());
-            // A transaction writes a key once.
-            let mut keys = BTreeSet::new();
-            let first = waiting.extract_if(.., |it| keys.insert(it.key.clone()));
-            let combined: Vec<Publication> = first.collect();
-            if combined.is_empty() {
-                break;
-            }
-            let txn = combined.iter().fold(Txn::new(), |txn, it| {
-                txn.expect(&it.key, it.expected)
-                    .put(&it.key, it.chain.clone())
-            });
-            let committed = metadata.commit(txn).await;
-            for publication in combined {
-                let outcome = match &committed {
-                    Ok(version) => Ok(*version),
-                    Err(CommitError::Conflict { key, .. }) if *key != publication.key => {
-                        waiting.push(publication);
-                        continue;
-                    }
-                    Err(CommitError::Conflict { .. }) => Err(ChainStoreError::Conflict),
-                    Err(error) => Err(unavailable(error)),
-                };
-                let _ = publication.answer.send(outcome);
-            }
-        }
-    }
+fn parse(stored: Option<&Versioned>) -> Result<(u64, LogChain), ChainStoreError> {
+    let Some(stored) = stored else {
+        return Ok((0, LogChain::default()));
+    };
+    let chain = LogChain::from_json(&stored.value).map_err(unavailable)?;
+    Ok((stored.version, chain))
 }
 
 fn unavailable(error: impl ToString) -> ChainStoreError {
@@ -202,4 +211,46 @@ async fn ask<R, T>(
     let (answer, answered) = oneshot::channel();
     queue.send(request(answer)).await.map_err(unavailable)?;
     answered.await.map_err(unavailable)?
+}
+
+/// The chains for one takeover. Its first read comes from the metadata that has granted its epoch.
+///
+/// That equals a read at the time of the grant, and saves two round trips. Any read is outdated as soon as it is answered,
+/// so a takeover handles later changes anyway.
+pub(crate) struct GrantedChains {
+    chains: Arc<dyn ChainStore>,
+    first: Mutex<Option<(u64, LogChain)>>,
+}
+
+impl GrantedChains {
+    pub(crate) fn new(chains: Arc<dyn ChainStore>, view: &View, partition: PartitionId) -> Self {
+        let stored = view.raw(&keys::log(partition));
+        let first = Mutex::new(stored.and_then(|stored| parse(Some(stored)).ok()));
+        Self { chains, first }
+    }
+}
+
+impl ChainStore for GrantedChains {
+    fn load(
+        &self,
+        partition: PartitionId,
+    ) -> BoxFuture<'_, Result<(u64, LogChain), ChainStoreError>> {
+        match self.first.lock().take() {
+            Some(first) => Box::pin(std::future::ready(Ok(first))),
+            None => self.chains.load(partition),
+        }
+    }
+
+    fn publish<'a>(
+        &'a self,
+        partition: PartitionId,
+        expected: u64,
+        chain: &'a LogChain,
+    ) -> BoxFuture<'a, Result<u64, ChainStoreError>> {
+        self.chains.publish(partition, expected, chain)
+    }
+
+    fn subscribe(&self, partition: PartitionId) -> watch::Receiver<Arc<LogChain>> {
+        self.chains.subscribe(partition)
+    }
 }

@@ -19,6 +19,7 @@ use super::apply::{READ_AGAIN_AFTER, apply, apply_found, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::restore::origin;
 use super::state::Replica;
+use crate::chain_store::GrantedChains;
 use crate::error::PartitionError;
 use crate::leader::{Leader, Term};
 use crate::status::{PartitionLoad, PartitionRole};
@@ -63,9 +64,10 @@ pub(super) async fn lead(
             .wait_for(|view| epoch_in(view).is_some_and(|current| epoch < current))
             .await;
     };
+    let chains = GrantedChains::new(context.chains.clone(), &context.view(), partition);
     let begun = abide_clock::now();
     let taken = tokio::select! {
-        taken = take_over(&context.log, &*context.chains, request) => taken,
+        taken = take_over(&context.log, &chains, request) => taken,
         () = reassigned => return Ok(()),
     };
     match taken {
