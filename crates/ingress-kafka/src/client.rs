@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 
 use abide_schema::KafkaProperties;
 use rdkafka::client::OAuthToken;
@@ -15,10 +14,9 @@ use tokio::sync::mpsc;
 
 use crate::health::Sample;
 use crate::oauth::Tokens;
+use crate::requests::partition_list;
 use crate::start::{self, StartOffsets};
 
-/// Timeout of a request for offsets or metadata.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Defaults that differ from those of librdkafka.
 const DEFAULTS: [(&str, &str); 3] = [
     // Prefetched records per consumer. More would use memory without reading faster.
@@ -259,17 +257,6 @@ impl ConsumerContext for Context {
 fn numbers(partitions: &TopicPartitionList) -> Vec<i32> {
     let elements = partitions.elements();
     elements.iter().map(|element| element.partition()).collect()
-}
-
-pub(crate) fn partition_list(
-    topic: &str,
-    partitions: impl IntoIterator<Item = i32>,
-) -> TopicPartitionList {
-    let mut partition_list = TopicPartitionList::new();
-    for partition in partitions {
-        partition_list.add_partition(topic, partition);
-    }
-    partition_list
 }
 
 #[cfg(test)]

@@ -25,8 +25,10 @@ mod options;
 mod outages;
 mod reader;
 mod record;
+mod requests;
 mod session;
 mod start;
+mod state;
 mod subscriptions;
 mod trace;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use abide_schema::Subscription;
 use tokio::time::Instant;
 
-/// Younger causes are not listed, so that a reconnection or a single failed session is no outage.
+/// Younger causes are not listed, so that a reconnection or a single failed session does not count.
 const LISTED_AFTER: Duration = Duration::from_secs(5);
 
 /// A subscription that cannot progress on this node.

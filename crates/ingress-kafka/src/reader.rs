@@ -7,38 +7,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_metadata::Metadata;
-use abide_partition_client::PartitionClient;
-use abide_schema::{KafkaProperties, Schema, Subscription};
 use rdkafka::consumer::Consumer as _;
 use rdkafka::error::KafkaError;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{self, ClientEvent, Consumer};
 use crate::oauth::{Account, Tokens};
-use crate::options::KafkaOptions;
-use crate::outages::{Cause, Reporter};
+use crate::outages::Cause;
 use crate::session::Session;
 use crate::start::{self, StartError, StartOffsets};
+use crate::state::{RETRY_AFTER, Reader};
 
-/// The first and the longest pause before a session or a conversion is retried.
-pub(crate) const RETRY_AFTER: (Duration, Duration) =
-    (Duration::from_millis(200), Duration::from_secs(10));
 /// How long the client may take to commit offsets and leave its group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The reader of one subscription.
-pub(crate) struct Reader {
-    pub(crate) subscription: Subscription,
-    /// Client properties of the cluster and the subscription.
-    pub(crate) properties: KafkaProperties,
-    pub(crate) options: KafkaOptions,
-    pub(crate) partitions: PartitionClient,
-    pub(crate) schema: watch::Receiver<Arc<Schema>>,
-    pub(crate) metadata: Metadata,
-    pub(crate) reporter: Reporter,
-}
 
 /// Why a session ended.
 struct Failure {

@@ -23,12 +23,13 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::client::{self, ClientEvent, Consumer, REQUEST_TIMEOUT, partition_list};
+use crate::client::{self, ClientEvent, Consumer};
 use crate::health::{Health, Sample, Verdict};
 use crate::metrics::Metrics;
 use crate::outages::Cause;
-use crate::reader::{RETRY_AFTER, Reader};
 use crate::record::{Record, producer};
+use crate::requests::{REQUEST_TIMEOUT, partition_list};
+use crate::state::{RETRY_AFTER, Reader};
 use crate::trace;
 
 /// Maximum number of records that are read before the next batches are sent.

@@ -15,13 +15,13 @@ use std::time::Duration;
 use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
 use abide_schema::{KafkaProperties, Subscription};
 use abide_types::Timestamp;
-use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _, ConsumerContext, StreamConsumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::{Offset, TopicPartitionList};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::client::{Consumer, Context, REQUEST_TIMEOUT, partition_list};
+use crate::requests::{REQUEST_TIMEOUT, partition_list};
 
 /// The two names of the property that selects the start.
 pub(crate) const RESET_PROPERTIES: [&str; 2] = ["auto.offset.reset", "topic.auto.offset.reset"];
@@ -61,7 +61,7 @@ impl StartOffsets {
         metadata: &Metadata,
         subscription: &Subscription,
         group: &str,
-        consumer: &Arc<Consumer>,
+        consumer: &Arc<StreamConsumer<impl ConsumerContext + 'static>>,
     ) -> Result<Self, StartError> {
         let origin = xxh3_64(format!("{}\0{group}", subscription.source()).as_bytes());
         let key = format!("subscription-start/{}/{origin:016x}", subscription.id);
@@ -84,7 +84,10 @@ impl StartOffsets {
     }
 
     /// Asks the brokers where the partitions ended when the subscription was created.
-    fn find(consumer: &Consumer, subscription: &Subscription) -> KafkaResult<Self> {
+    fn find(
+        consumer: &StreamConsumer<impl ConsumerContext>,
+        subscription: &Subscription,
+    ) -> KafkaResult<Self> {
         let topic = &subscription.topic;
         let partitions = partitions(consumer, topic)?;
         if partitions.is_empty() {
@@ -118,7 +121,7 @@ impl StartOffsets {
     /// Returns the first offset to deliver of each partition with a start offset. Blocks.
     pub(crate) fn apply(
         &self,
-        consumer: &BaseConsumer<Context>,
+        consumer: &BaseConsumer<impl ConsumerContext>,
         topic: &str,
         assignment: &TopicPartitionList,
     ) -> KafkaResult<BTreeMap<i32, i64>> {
@@ -148,7 +151,10 @@ impl StartOffsets {
 }
 
 /// The partitions of a topic; none if it does not exist yet.
-fn partitions(consumer: &Consumer, topic: &str) -> KafkaResult<Vec<i32>> {
+fn partitions(
+    consumer: &StreamConsumer<impl ConsumerContext>,
+    topic: &str,
+) -> KafkaResult<Vec<i32>> {
     let metadata = consumer.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
     let found = metadata.topics().first();
     let found = found.ok_or(KafkaError::MetadataFetch(RDKafkaErrorCode::UnknownTopic))?;

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::options::KafkaOptions;
 use crate::outages::{Cause, Outages, Reporter};
-use crate::reader::Reader;
+use crate::state::Reader;
 
 /// Consumes the topics of all subscriptions on one node.
 pub struct KafkaIngress {

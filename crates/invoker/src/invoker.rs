@@ -22,7 +22,8 @@ use crate::auth::identity::RELOAD_INTERVAL;
 use crate::failure::AttemptError;
 use crate::metrics::Metrics;
 use crate::options::InvokerOptions;
-use crate::outages::{Outage, Outages};
+use crate::outages::Outage;
+use crate::probes;
 use crate::registry::balancer::{Balancers, NoInstance};
 use crate::registry::instances::{InstanceSource, RegistryUri};
 use crate::transport::pool::Pool;
@@ -72,7 +73,7 @@ impl Invoker {
                 balancers: Balancers::new(options.clone(), metrics.clone(), sockets),
                 unfinished: Unfinished::default(),
                 idle_limits: IdleLimits::default(),
-                outages: Outages::new(shared.clone()),
+                outages: probes::outages(shared.clone()),
                 _key_reloader: (options.identity.clone()).map(|identity| {
                     let reloads = identity.reload_on_change(RELOAD_INTERVAL);
                     let reloads = abide_supervisor::guard("request identity", reloads);

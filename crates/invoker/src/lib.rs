@@ -21,6 +21,7 @@ mod lambda;
 mod metrics;
 mod options;
 mod outages;
+mod probes;
 mod registry;
 mod transport;
 

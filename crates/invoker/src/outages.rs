@@ -4,29 +4,22 @@
 //! it answers, is removed, or is no longer in demand.
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use abide_clock::{Instant, now, sleep, timeout};
-use abide_schema::{Deployment, Schema};
+use abide_clock::{Instant, now};
+use abide_schema::Schema;
 use abide_types::DeploymentId;
-use http::{Request, StatusCode};
+use http::StatusCode;
 use parking_lot::Mutex;
 
 use crate::api::Demand;
-use crate::attempt::head::is_unavailable;
-use crate::attempt::shared::Shared;
-use crate::connection::error::{ConnectError, ExchangeError};
+use crate::connection::error::ExchangeError;
 use crate::lambda::LambdaError;
-use crate::transport::exchange::Exchange;
-use crate::transport::outgoing::Outgoing;
 
 /// How long a request may be unanswered before its address is probed. A firewall can drop the packets of an open connection.
 pub(crate) const SUSPECT_AFTER: Duration = Duration::from_secs(2);
-const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// A failure shows demand for this time, also if its invocation is not retried.
 const DEMAND_AFTER_FAILURE: Duration = Duration::from_secs(5);
 
@@ -45,7 +38,7 @@ pub struct Outage {
 
 /// Why an attempt has not reached its deployment.
 pub(crate) struct Cause {
-    reason: String,
+    pub(crate) reason: String,
     since: Instant,
     probe: Probe,
 }
@@ -85,7 +78,7 @@ impl Cause {
 
 /// How to find out whether a deployment is reachable.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Probe {
+pub(crate) enum Probe {
     /// Requests are only unanswered. Open a socket, which also works if the endpoint is busy.
     Socket,
     /// Send a request.
@@ -111,18 +104,21 @@ impl Entry {
     }
 }
 
+/// Starts the probes of a deployment, for the entry with this demand.
+type StartProbes = Box<dyn Fn(DeploymentId, Weak<()>) + Send + Sync>;
+
 /// The deployments that are or may be unreachable.
 pub(crate) struct Outages {
-    shared: Weak<Shared>,
+    start_probes: StartProbes,
     entries: Mutex<BTreeMap<DeploymentId, Entry>>,
     /// Saves successful attempts the lock.
     has_entries: AtomicBool,
 }
 
 impl Outages {
-    pub(crate) fn new(shared: Weak<Shared>) -> Self {
+    pub(crate) fn new(start_probes: StartProbes) -> Self {
         Self {
-            shared,
+            start_probes,
             entries: Mutex::default(),
             has_entries: AtomicBool::new(false),
         }
@@ -174,7 +170,7 @@ impl Outages {
         self.has_entries.store(true, Ordering::Relaxed);
         let entry = entries.entry(id).or_insert_with(|| {
             let demand = Demand::default();
-            tokio::spawn(watch(self.shared.clone(), id, Arc::downgrade(&demand.0)));
+            (self.start_probes)(id, Arc::downgrade(&demand.0));
             Entry {
                 since,
                 reason: None,
@@ -193,7 +189,12 @@ impl Outages {
     }
 
     /// The next probe for the entry with `demand`. `None` if that entry is gone.
-    fn next_probe(&self, id: DeploymentId, demand: &Weak<()>, schema: &Schema) -> Option<Probe> {
+    pub(crate) fn next_probe(
+        &self,
+        id: DeploymentId,
+        demand: &Weak<()>,
+        schema: &Schema,
+    ) -> Option<Probe> {
         let mut entries = self.entries.lock();
         let entry = entries.get(&id)?;
         if Arc::as_ptr(&entry.demand.0) != demand.as_ptr() {
@@ -206,7 +207,7 @@ impl Outages {
         None
     }
 
-    fn probed(&self, id: DeploymentId, probe: Probe, result: Result<(), String>) {
+    pub(crate) fn probed(&self, id: DeploymentId, probe: Probe, result: Result<(), String>) {
         let mut entries = self.entries.lock();
         let Some(entry) = entries.get_mut(&id).filter(|entry| entry.probe == probe) else {
             return;
@@ -218,57 +219,6 @@ impl Outages {
             (Probe::ThroughProxy, Ok(())) => (entry.reason, entry.probe) = (None, Probe::Attempts),
             (Probe::Request | Probe::ThroughProxy, Err(_)) | (Probe::Attempts, _) => {}
         }
-    }
-}
-
-/// Probes a deployment as long as the entry with `demand` exists.
-async fn watch(shared: Weak<Shared>, id: DeploymentId, demand: Weak<()>) {
-    loop {
-        sleep(PROBE_INTERVAL).await;
-        let Some(shared) = shared.upgrade() else {
-            return;
-        };
-        let schema = shared.schema.borrow().clone();
-        let probe = shared.outages.next_probe(id, &demand, &schema);
-        let (Some(probe), Some(deployment)) = (probe, schema.deployment(id)) else {
-            return;
-        };
-        if probe != Probe::Attempts {
-            let probed = timeout(PROBE_TIMEOUT, send(&shared, &schema, deployment, probe)).await;
-            let timed_out = |_| Err(ConnectError::TimedOut(PROBE_TIMEOUT).to_string());
-            (shared.outages).probed(id, probe, probed.unwrap_or_else(timed_out));
-        }
-    }
-}
-
-/// Sends one probe. Each status of the endpoint itself is a success, so it need not know the path.
-async fn send(
-    shared: &Shared,
-    schema: &Schema,
-    deployment: &Deployment,
-    probe: Probe,
-) -> Result<(), String> {
-    let remote = shared.remote(schema, deployment).await;
-    let remote = remote.map_err(|error| error.to_string())?;
-    if probe == Probe::Socket {
-        return remote.knock().await.map_err(|error| error.to_string());
-    }
-    let mut request = Request::new(());
-    *request.uri_mut() = remote.address.uri(&["health"]);
-    *request.headers_mut() = remote.address.headers.clone();
-    let response = async {
-        let mut exchange = Exchange::start(&remote, deployment.http_version, request).await?;
-        poll_fn(|cx| {
-            // The response reports the same errors.
-            let _ = exchange.poll_send(cx, &mut Outgoing::default(), true);
-            exchange.poll_head(cx)
-        })
-        .await
-    };
-    match response.await {
-        Ok(response) if is_unavailable(response.status()) => Err(response.status().to_string()),
-        Ok(_) => Ok(()),
-        Err(error) => Cause::of_error(&error, now()).map_or(Ok(()), |cause| Err(cause.reason)),
     }
 }
 

@@ -20,9 +20,10 @@ mod error;
 mod files;
 mod partition_snapshots;
 mod s3;
+mod settings;
 
 pub use backup::{Backups, DELETED_WITHIN, MADE_WITHIN};
-pub use destination::{Destination, RetryPolicy, StoreSettings};
+pub use destination::Destination;
 pub use documents::{
     BackedUpDocument, BackedUpPartition, BackupManifest, ClusterId, Pointer, SnapshotFile,
     SnapshotMetadata, SnapshotRef, new_id,
@@ -30,3 +31,4 @@ pub use documents::{
 pub use error::RepositoryError;
 pub use files::KnownFiles;
 pub use partition_snapshots::{LocalFile, NewSnapshot, PartitionSnapshots, Saved};
+pub use settings::{RetryPolicy, StoreSettings};

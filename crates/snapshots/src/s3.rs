@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 
-use crate::destination::StoreSettings;
+use crate::settings::StoreSettings;
 
 /// The settings of a client. Options override variables, and empty variables count as unset.
 pub(crate) fn builder(

@@ -48,7 +48,7 @@ impl Http1 {
         let is_reused = idle.is_some();
         let connection = match idle {
             Some(connection) => connection,
-            None => Connection::open(remote).await?,
+            None => open(remote).await?,
         };
         let (pieces, body) = mpsc::channel::<Bytes>(1);
         let (mut parts, ()) = request.into_parts();
@@ -152,7 +152,7 @@ async fn exchange(
             Err(_) if is_reused => {
                 is_reused = false;
                 drop(connection);
-                connection = Connection::open(&remote).await?;
+                connection = open(&remote).await?;
                 continue;
             }
             Err(error) => return Err(error.into()),
@@ -166,7 +166,7 @@ async fn exchange(
                 is_reused = false;
                 request = unsent;
                 drop(connection);
-                connection = Connection::open(&remote).await?;
+                connection = open(&remote).await?;
             }
             _ if is_reused => return Err(ExchangeError::Stale(error.into_error().to_string())),
             _ => return Err(error.into_error().into()),
@@ -200,6 +200,10 @@ pub(crate) fn origin_form(parts: &mut http::request::Parts) {
     if let Some(path) = parts.uri.path_and_query() {
         parts.uri = Uri::from(path.clone());
     }
+}
+
+async fn open(remote: &Remote) -> Result<Connection, ExchangeError> {
+    Connection::open(&remote.address, &remote.sockets, remote.connect_timeout()).await
 }
 
 #[cfg(test)]

@@ -20,10 +20,11 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::connection::address::Address;
 use crate::connection::connect::{Transport, connect};
 use crate::connection::error::{ConnectError, ExchangeError};
 use crate::transport::http2_pool::lifetime;
-use crate::transport::pool::Remote;
+use crate::transport::sockets::Sockets;
 
 /// Maximum number of idle connections per deployment.
 const IDLE_MAX: usize = 256;
@@ -76,9 +77,12 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) async fn open(remote: &Remote) -> Result<Self, ExchangeError> {
-        let socket = remote.sockets.acquire().await?;
-        let (address, limit) = (&remote.address, remote.connect_timeout());
+    pub(crate) async fn open(
+        address: &Address,
+        sockets: &Sockets,
+        limit: Duration,
+    ) -> Result<Self, ExchangeError> {
+        let socket = sockets.acquire().await?;
         let opening = async {
             match connect(address, &[HttpVersion::Http11]).await? {
                 Transport::Plain(stream) => Self::over(TokioIo::new(stream), socket).await,

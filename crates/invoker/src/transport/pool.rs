@@ -23,7 +23,7 @@ use crate::options::InvokerOptions;
 use crate::transport::health::Health;
 use crate::transport::http1_pool::IdleConnections;
 use crate::transport::http2_pool::{Connection, Connections, Lease};
-use crate::transport::sockets::Sockets;
+use crate::transport::sockets::{HoldsSockets, Sockets};
 
 /// All deployments with connections.
 pub(crate) struct Pool {
@@ -113,6 +113,15 @@ impl Pool {
     }
 }
 
+impl HoldsSockets for Remote {
+    fn release_sockets(&self, now: Instant) {
+        self.idle_http1.clear();
+        let connections = &mut self.http2.lock().connections;
+        connections.close_idle();
+        connections.retire_old(now);
+    }
+}
+
 impl Remote {
     /// The remote of a deployment at `uri`, without connections.
     pub(crate) fn new(
@@ -141,16 +150,8 @@ impl Remote {
             idle_http1: IdleConnections::default(),
             own_connections: Arc::new(Semaphore::new(exchanges_max)),
         });
-        sockets.add(&remote);
+        sockets.add(Arc::<Self>::downgrade(&remote));
         Ok(remote)
-    }
-
-    /// Closes idle connections, and old ones after their last stream.
-    pub(crate) fn release_sockets(&self, now: Instant) {
-        self.idle_http1.clear();
-        let connections = &mut self.http2.lock().connections;
-        connections.close_idle();
-        connections.retire_old(now);
     }
 
     /// Whether it has this address and the current registration of the deployment.

@@ -10,16 +10,21 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::connection::error::ConnectError;
-use crate::transport::pool::Remote;
 
 /// How often unused connections are closed while requests wait for a socket.
 const RECLAIM_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Has connections that no request needs.
+pub(crate) trait HoldsSockets: Send + Sync {
+    /// Closes idle connections, and old ones after their last stream.
+    fn release_sockets(&self, now: Instant);
+}
 
 /// One permit per open connection.
 pub(crate) struct Sockets {
     permits: Arc<Semaphore>,
     max: usize,
-    remotes: Mutex<Vec<Weak<Remote>>>,
+    remotes: Mutex<Vec<Weak<dyn HoldsSockets>>>,
     reclaimed_at: Mutex<Option<Instant>>,
 }
 
@@ -35,10 +40,10 @@ impl Sockets {
     }
 
     /// Adds a remote whose unused connections can be closed.
-    pub(crate) fn add(&self, remote: &Arc<Remote>) {
+    pub(crate) fn add(&self, remote: Weak<dyn HoldsSockets>) {
         let mut remotes = self.remotes.lock();
         remotes.retain(|remote| 0 < remote.strong_count());
-        remotes.push(Arc::downgrade(remote));
+        remotes.push(remote);
     }
 
     /// Waits until another connection may be opened.

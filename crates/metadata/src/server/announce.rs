@@ -63,6 +63,13 @@ pub(crate) fn others(core: &Core) -> BTreeSet<String> {
         .collect()
 }
 
+impl Core {
+    /// The addresses of the other servers.
+    pub(crate) fn other_addresses(&self) -> Vec<String> {
+        others(self).into_iter().collect()
+    }
+}
+
 /// Sends this server's address to the other servers and records theirs.
 async fn announce(core: &Core) {
     let identity = core.identity();

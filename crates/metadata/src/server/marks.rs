@@ -115,11 +115,6 @@ impl Core {
         );
     }
 
-    /// The addresses of the other servers.
-    pub(crate) fn other_addresses(&self) -> Vec<String> {
-        super::announce::others(self).into_iter().collect()
-    }
-
     async fn store_mark(&self) -> io::Result<()> {
         let time: SystemTime = abide_clock::time_of_day();
         let is_trusted = matches!(agreement::fault(), None | Some(ClockFault::Wrong { .. }));

@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use abide_metadata::{PartitionEntry, View, keys};
 use abide_schema::RuleBook;
-use abide_state_machine::proto::{AnnounceLeader, KeeperLeases, command::Kind};
 use abide_state_machine::{StoreError, VERSION};
 use abide_types::{NodeId, PartitionId};
 
 use super::admission::budgets::{self, KEEPER};
+use super::announcement::propose_announcement;
 use super::attempts::start::count_running;
 use super::deadlines::Deadline;
-use super::proposals::Callback;
 use super::state::LeaderState;
 
 /// The metadata that the leader has applied.
@@ -95,21 +94,4 @@ pub(crate) fn announce(view: &View, state: &mut LeaderState<'_>) {
     }
     state.version = in_force;
     propose_announcement(state, None);
-}
-
-/// Proposes the announcement of this leader and its version. It can repeat that to store other leases.
-pub(crate) fn propose_announcement(
-    state: &mut LeaderState<'_>,
-    keeper_leases: Option<KeeperLeases>,
-) {
-    state.proposals.propose(
-        Kind::AnnounceLeader(AnnounceLeader {
-            epoch: state.epoch.0,
-            node: state.context.node.node.0,
-            generation: state.context.node.generation.0,
-            state_machine_version: state.version,
-            keeper_leases,
-        }),
-        Callback::None,
-    );
 }

@@ -22,6 +22,7 @@
 
 mod actions;
 mod admission;
+mod announcement;
 mod attempts;
 mod clients;
 mod deadlines;

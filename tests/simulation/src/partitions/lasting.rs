@@ -249,7 +249,7 @@ fn repair(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
     cluster.start_all();
 }
 
-/// Asks each partition through each node for an invocation that does not exist. A leader commits a record before it says so.
+/// Asks each partition through each node for an invocation that does not exist. A leader commits a record before it answers.
 fn check_service(
     cluster: &mut ControlPlane,
     parts: &Parts,
@@ -258,10 +258,8 @@ fn check_service(
     let (count, mut requests) = (cluster.partitions(), Vec::new());
     for (host, engine) in parts.engines.iter().enumerate() {
         for partition in (0..count).map(PartitionId) {
-            let keys = (0..64).map(|step| PartitionKey(step << 58));
-            let key = keys
-                .filter(|key| partition_of(*key, count) == partition)
-                .last();
+            let mut keys = (0..64).map(|step| PartitionKey(step << 58));
+            let key = keys.rfind(|key| partition_of(*key, count) == partition);
             let id = InvocationId::new(key.expect("there are few partitions"), [7; 16]);
             let request = engine.router().and_then(|client| {
                 cluster.spawn(host, async move { client.output(id).await.is_ok() })

@@ -13,8 +13,8 @@ use abide_types::{Epoch, PartitionId};
 
 use super::keeper::{Keeper, Need};
 use super::leases::{LEASES, LeaseControl, Leases};
+use crate::leader::announcement::propose_announcement;
 use crate::leader::deadlines::Deadline;
-use crate::leader::metadata::propose_announcement;
 use crate::leader::proposals::Callback;
 use crate::leader::state::LeaderState;
 

@@ -1,0 +1,28 @@
+//! What the sessions of one subscription share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_metadata::Metadata;
+use abide_partition_client::PartitionClient;
+use abide_schema::{KafkaProperties, Schema, Subscription};
+use tokio::sync::watch;
+
+use crate::options::KafkaOptions;
+use crate::outages::Reporter;
+
+/// The first and the longest pause before a session or a conversion is retried.
+pub(crate) const RETRY_AFTER: (Duration, Duration) =
+    (Duration::from_millis(200), Duration::from_secs(10));
+
+/// The reader of one subscription.
+pub(crate) struct Reader {
+    pub(crate) subscription: Subscription,
+    /// Client properties of the cluster and the subscription.
+    pub(crate) properties: KafkaProperties,
+    pub(crate) options: KafkaOptions,
+    pub(crate) partitions: PartitionClient,
+    pub(crate) schema: watch::Receiver<Arc<Schema>>,
+    pub(crate) metadata: Metadata,
+    pub(crate) reporter: Reporter,
+}
