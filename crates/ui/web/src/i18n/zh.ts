@@ -1,5 +1,6 @@
 import type { Messages } from "./en";
 import { zhInstances } from "./instances";
+import { zhProblems } from "./problems";
 import { zhSchedules } from "./schedules";
 
 const number = (count: number) => count.toLocaleString("zh-CN");
@@ -284,129 +285,7 @@ export const zh: Messages = {
         cancelled: "已取消",
         killed: "已终止",
     },
-    problems: (code, subjects, message) => {
-        const names = subjects.join("、");
-        const listed = subjects.map((subject) => subject.replace("partition ", ""));
-        const partitions = listed.length > 8 ? `${number(listed.length)} 个分区` : `分区 ${listed.join("、")}`;
-        const cause = message.includes(": ") ? `：${message.slice(message.indexOf(": ") + 2)}` : "";
-        const remove = `重新启动该节点；如果无法恢复，请运行 \`abidectl nodes remove ${names}\``;
-        const texts: Record<string, [string, string]> = {
-            "node-dead": [`${names} 已失联${cause}`, remove],
-            "node-failed": [
-                `${names} 曾发生故障，现已重新运行${cause}`,
-                "如果错误信息提到了某个目录，请检查磁盘；否则请附上该节点的日志，提交缺陷报告",
-            ],
-            "log-copies-behind": [
-                `${names} 的日志服务器缺少已提交的记录`,
-                "请检查该节点的磁盘、日志以及它与领导者之间的网络；在它补齐之前，部分分区的冗余会减少",
-            ],
-            "link-broken": [
-                `${names} 之间的连接至少在一个方向上中断`,
-                "请检查防火墙、路由和 MTU：每个节点都必须能连接其他节点的节点端口",
-            ],
-            "clock-wrong": [
-                `${names} 的时钟与其他节点不一致，该节点改用它们的时间（${message}）`,
-                "请用 NTP 同步所有机器的时钟",
-            ],
-            "clock-disputed": [
-                `${names} 的时钟与另一节点不一致，且无多数可判定；数据暂不过期（${message}）`,
-                "请用 NTP 同步所有机器的时钟",
-            ],
-            "clock-jumped": [
-                `${names} 的时钟发生跳变，结果和状态暂按较早的时间过期（${message}）`,
-                "如果时钟有误，请校正；否则请稍候",
-            ],
-            "too-many-clients": [
-                `${names} 的连接过多，正在拒绝客户端`,
-                "请提高 `ingress.max-connections` 和打开文件数上限（`ulimit -Hn`），或增加节点",
-            ],
-            "deployment-unreachable": [
-                `节点无法连接部署（${names}）${cause}`,
-                "请启动该服务，或检查这些节点与服务地址之间的网络",
-            ],
-            "subscription-failing": [`订阅没有进展（${names}）${cause}`, "请检查 Kafka 代理、主题和凭据"],
-            "data-diverged": [
-                `集群已从较旧的数据副本继续运行，可能丢失了已确认的调用（${names}）`,
-                "请决定保留哪份数据，参见 docs/recovery.md",
-            ],
-            "two-clusters": [
-                `${names} 上运行着另一个集群`,
-                "请停止误建的集群并移走其数据，或更正 `metadata-client.addresses`",
-            ],
-            "partitions-not-committing": [
-                `${partitions}的记录无法提交，请求正在等待（${message}）`,
-                "请检查这些节点的磁盘以及它们与领导者之间的网络",
-            ],
-            "node-unreachable": [`${names} 没有响应`, "请检查进程是否在运行，以及节点端口之间的网络是否连通"],
-            "node-not-ready": [`${names} 尚未就绪`, "请稍候"],
-            "node-draining": [`${names} 处于迁出状态`, "等所有副本迁出后，停止该节点并将其移除"],
-            "node-panicked": [
-                `${names} 发生了内部错误，部分请求或连接因此中断`,
-                "请附上该节点日志中的错误信息，提交缺陷报告",
-            ],
-            "disk-full": [
-                `${names} 磁盘空间不足，拒绝写入`,
-                "释放磁盘空间后会自动恢复写入。下限由 `log-server.min-free-space` 设置",
-            ],
-            "disk-nearly-full": [`${names} 磁盘空间即将用尽`, "请释放磁盘空间"],
-            "metadata-at-risk": [
-                "一部分元数据服务器不可用：再有一台故障，就无法更改元数据，也无法切换领导者",
-                `重新启动 ${names}，或将其移除，由其他节点接替投票`,
-            ],
-            "metadata-quorum-lost": [
-                "多数元数据服务器不可用：无法更改元数据，也无法切换领导者",
-                `重新启动 ${names}；如果磁盘已无法恢复，请运行 \`abidectl recover\``,
-            ],
-            "metadata-without-leader": [
-                "元数据服务器没有领导者",
-                "选举通常只需几秒；如果一直没有恢复，请检查元数据服务器的日志和它们之间的网络",
-            ],
-            "partitions-at-risk": [
-                `${partitions}没有冗余副本：再有一个节点故障，就无法写入`,
-                "重新启动失联的节点，或将其移除，副本会迁移到其他节点",
-            ],
-            "partitions-under-replicated": [
-                `${partitions}的可用副本少于设定的数量`,
-                "重新启动失联的节点；只要有可用的节点，集群会自动补充副本",
-            ],
-            "partitions-without-quorum": [
-                `${partitions}可用副本不足，无法提交`,
-                "请重新启动失联的节点，恢复需要它们的日志",
-            ],
-            "partitions-without-leader": [
-                `${partitions}没有领导者，请求正在等待`,
-                "故障切换通常只需一秒；如果一直没有恢复，请检查元数据服务器和副本所在节点的日志",
-            ],
-            "partitions-taking-over": [
-                `${partitions}正在故障切换，请求正在等待`,
-                "通常只需一秒；如果一直没有恢复，请检查新领导者的日志",
-            ],
-            "partitions-not-placed": [
-                `${partitions}尚未分配到任何节点`,
-                "请启动一个角色包含 worker 和 log-server 的节点",
-            ],
-            "replica-stopped": [
-                `${subjects[0]} 上分区 ${listed[1]} 的副本已停止${cause}`,
-                "请保留该节点的数据目录和日志，并提交缺陷报告；其他副本会继续提供服务",
-            ],
-            "replicas-rebuilding": [`${names} 正在从其他副本复制数据`, "请稍候；如果一直没有完成，请检查该节点的日志"],
-            "replicas-behind": [
-                `${names} 的部分副本正在追赶进度`,
-                "请稍候；如果差距没有缩小，请检查该节点的磁盘和 CPU",
-            ],
-            "snapshots-overdue": [
-                `${partitions}没有按时生成快照${cause}`,
-                "请检查 `worker.snapshots.destination` 指向的对象存储。`abidectl snapshots list` 会显示每个分区的原因",
-            ],
-            "too-few-nodes": ["节点数量少于设定的副本数", "请增加角色包含 worker 和 log-server 的节点，或减少副本数"],
-            "ports-unprotected": [
-                `任何能够访问 ${names} 的人都可以控制整个集群`,
-                '请启用 TLS 和访问令牌，参见 docs/security.md；如果其他机器无需访问，请设置 `bind-ip = "127.0.0.1"`',
-            ],
-            "versions-mixed": ["节点运行的版本不一致", "请完成升级"],
-        };
-        return texts[code] ?? null;
-    },
+    problems: zhProblems,
     overview: {
         well: "一切正常",
         wellText: (nodes, partitions) => `节点 ${nodes}，分区 ${partitions}，全部在线。`,
