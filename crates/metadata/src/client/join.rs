@@ -102,7 +102,7 @@ pub(crate) async fn join_until_stopped(core: &Arc<Core>) -> Result<(Joined, u64)
         };
         let join = async {
             if identity.node != 0 {
-                core.wait_until_checked().await;
+                core.wait_until_checked().await?;
             }
             join_with_retries(&route, request).await
         };

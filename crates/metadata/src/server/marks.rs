@@ -72,11 +72,14 @@ impl Core {
     }
 
     /// Waits until the other servers had time to say that this directory is outdated. Never returns if it is.
-    pub(crate) async fn wait_until_checked(&self) {
+    pub(crate) async fn wait_until_checked(&self) -> Result<(), JoinError> {
         let mut progress = self.progress.subscribe();
         let _ = progress.wait_for(Progress::may_register).await.map(drop);
-        if self.failure().borrow().is_some() {
-            std::future::pending::<()>().await;
+        let failure = self.failure().borrow().clone();
+        match failure {
+            None => Ok(()),
+            Some(ServerFailure::Removed { node }) => Err(JoinError::Removed { node }),
+            Some(_) => std::future::pending().await,
         }
     }
 

@@ -39,7 +39,9 @@ pub(super) async fn elect_first(core: Arc<Core>, raft: Raft) {
         (vote, *core.last_contact.lock())
     };
     let first = state();
-    core.wait_until_checked().await;
+    if core.wait_until_checked().await.is_err() {
+        return;
+    }
     for _ in 0..FIRST_ELECTIONS {
         sleep(jittered(core.options.heartbeat_interval, 0.5..3.0)).await;
         if state() != first || raft.is_leader() || raft.trigger().elect(true).await.is_err() {
