@@ -24,13 +24,13 @@ const FIRST: NodeId = NodeId(1);
 
 impl Core {
     /// Like [`Self::provision`], after all configured addresses have said that they have no cluster. Nodes with data may
-    /// still be starting.
+    /// still be starting. A restore, which brings `documents`, does not wait, because it follows the loss of machines.
     pub(crate) async fn provision_if_all_are_empty(
         self: &Arc<Self>,
         settings: ProvisionSettings,
         documents: Vec<pb::FirstDocument>,
     ) -> Result<u64, ProvisionError> {
-        if self.node().is_none() {
+        if self.node().is_none() && documents.is_empty() {
             match self.cluster_at_addresses().await {
                 Ok(None) => {}
                 Ok(Some(fingerprint)) => {
