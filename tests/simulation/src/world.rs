@@ -112,6 +112,7 @@ pub fn run<F: Future<Output = Result<(), Violation>>>(
 ) -> Result<(), Violation> {
     panics::record();
     let _clock = Simulated::begin();
+    abide_clock::random::seed(seed);
     let runtime = Builder::new_current_thread()
         .on_thread_park(advance)
         .on_before_task_poll(|_| count_poll())
