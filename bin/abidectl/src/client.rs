@@ -2,11 +2,10 @@
 //!
 //! Start at [`Node::connect`], which uses the first address that responds. All other requests go through the same node.
 
-use std::time::{Duration, Instant};
-
 use std::future::poll_fn;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use abide_rpc::proto::cluster::cluster_client::ClusterClient;
 use abide_rpc::proto::cluster::{

@@ -46,27 +46,16 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// All addresses of possible metadata servers except this one.
-pub(crate) fn others(core: &Core) -> BTreeSet<String> {
-    let own = host_and_port(&core.description.address);
-    core.options
-        .addresses
-        .iter()
-        .map(|address| host_and_port(address).to_owned())
-        .chain(
-            core.addresses
-                .all()
-                .into_iter()
-                .map(|(_, _, address)| address),
-        )
-        .filter(|address| address != own)
-        .collect()
-}
-
 impl Core {
-    /// The addresses of the other servers.
+    /// All addresses of possible metadata servers except this one, each once.
     pub(crate) fn other_addresses(&self) -> Vec<String> {
-        others(self).into_iter().collect()
+        let configured = self.options.addresses.iter();
+        let configured = configured.map(|address| host_and_port(address).to_owned());
+        let learned = self.addresses.all().into_iter();
+        let learned = learned.map(|(_, _, address)| address);
+        let mut all: BTreeSet<String> = configured.chain(learned).collect();
+        all.remove(host_and_port(&self.description.address));
+        all.into_iter().collect()
     }
 }
 
@@ -78,7 +67,7 @@ async fn announce(core: &Core) {
         generation: identity.generation,
         address: core.description.address.clone(),
     };
-    let asked = others(core).into_iter();
+    let asked = core.other_addresses().into_iter();
     let asked = asked.map(|address| announce_at(core, address, from.clone()));
     futures::future::join_all(asked).await;
 }

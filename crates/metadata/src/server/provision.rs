@@ -8,7 +8,7 @@ use abide_types::{Generation, NodeId};
 use openraft::EmptyNode;
 use openraft::async_runtime::WatchReceiver;
 
-use super::announce::{identify, others};
+use super::announce::identify;
 use super::core::Core;
 use super::leader::{Proposed, transaction};
 use crate::documents::{
@@ -81,7 +81,7 @@ impl Core {
 
     /// The fingerprint of the cluster at the configured addresses. Without one, the errors of those that do not answer.
     async fn cluster_at_addresses(&self) -> Result<Option<u64>, String> {
-        let asked = others(self).into_iter();
+        let asked = self.other_addresses().into_iter();
         let asked = asked.map(|address| async move { identify(self, &address, None).await });
         let replies = futures::future::join_all(asked).await;
         let mut fingerprints = replies.iter().flatten().map(|reply| reply.fingerprint);
