@@ -22,7 +22,7 @@ use crate::liveness::{Contact, Detector, LivenessOptions};
 use crate::observed::{self, Reports};
 use crate::peers::Peers;
 
-/// A node gives its leaders up if its clock has been wrong for this time. If all clocks jump, each node first sees its own.
+/// Leaders leave a node if its clock has been wrong for this time. If all clocks jump, each node first sees its own.
 const WRONG_CLOCK_AFTER: Duration = Duration::from_secs(2);
 /// The time that leaders have to move away from a broken link before the node at its other end is not ready.
 const UNREADY_AFTER: Duration = Duration::from_secs(1);

@@ -82,7 +82,7 @@ impl PeerClient {
         let core = self.network.core.upgrade();
         if !core.is_some_and(|core| core.admits(self.target.0.into())) {
             return Err(unreachable_peer(
-                "the marks of the directories were not compared",
+                "the server has not verified that its data directory is current",
             ));
         }
         let answer = abide_clock::timeout(timeout, async {

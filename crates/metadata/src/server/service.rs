@@ -85,7 +85,7 @@ impl Service {
         match self.core.admits(vote.leader_id.node_id) {
             true => Ok(()),
             false => Err(Status::cancelled(
-                "the marks of the directories were not compared",
+                "the server has not verified that its data directory is current",
             )),
         }
     }

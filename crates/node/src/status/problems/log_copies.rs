@@ -49,7 +49,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     }
 }
 
-/// Reports leaders that reach a quorum and cannot commit all the same.
+/// Reports leaders that reach a quorum and still cannot commit.
 pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
     let statuses = cluster.nodes.iter().filter(|node| is_reachable(node));
     let replicas = statuses.flat_map(|node| node.status.iter().flat_map(|it| &it.replicas));

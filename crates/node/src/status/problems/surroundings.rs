@@ -74,7 +74,7 @@ fn report_clock(node: &NodeEntry, clock: &ClockStatus, report: &mut Report) {
             Severity::Warning,
             "clock-wrong",
             format!(
-                "the clock of {name} is {offset} {side} the other nodes; it uses their time and gives up its leaders"
+                "the clock of {name} is {offset} {side} the other nodes; it uses their time, and its leaders move to other nodes"
             ),
         ),
         Fault::Disputed => (
@@ -140,7 +140,7 @@ fn check_outages(cluster: &ClusterStatus, report: &mut Report) {
                 format!(
                     "subscription {id} to {name} has made no progress on {names} for {age}: {reason}"
                 ),
-                "check the brokers, the topic and the credentials; `abide invocations` shows whether its handler runs",
+                "check the brokers, the topic, the credentials and the handler of the subscription",
             ),
         };
         let nodes = nodes.iter().map(|node| node_subject(node.node));

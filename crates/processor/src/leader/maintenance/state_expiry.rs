@@ -12,8 +12,8 @@ use abide_types::Timestamp;
 
 use super::sweep::Sweep;
 
-/// The longest pause between two searches: half of the shortest retention. Handlers never read expired state, but
-/// operators do until it is deleted.
+/// The longest pause between two searches: half of the shortest retention. Operators can read expired state
+/// until it is deleted.
 pub(super) fn pause_max(schema: &Schema) -> Option<Duration> {
     let expiries = (schema.services()).filter_map(|service| service.state_limits.expiry);
     expiries.map(|expiry| expiry.after / 2).min()
