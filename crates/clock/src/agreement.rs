@@ -53,10 +53,7 @@ pub fn agreed() -> Option<SystemTime> {
 
 pub(crate) fn times() -> Times {
     let own = system_time();
-    inspect(|agreement| agreement.read(now(), own)).unwrap_or(Times {
-        current: own,
-        expiry: own,
-    })
+    inspect(|agreement| agreement.read(now(), own)).unwrap_or(Times::certain(own))
 }
 
 fn inspect<T>(inspect: impl FnOnce(&Agreement) -> T) -> Option<T> {

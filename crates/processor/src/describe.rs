@@ -273,6 +273,7 @@ mod tests {
         let record = proto::Batch {
             at: 5,
             expiry: None,
+            latest: None,
             commands: [Kind::Invoke(invoke), Kind::AttemptEffects(effects)]
                 .map(|kind| Command { kind: Some(kind) })
                 .to_vec(),

@@ -115,6 +115,7 @@ impl StateMachine {
             lsn,
             at: Timestamp(batch.at),
             expiry: batch.expiry.map(Timestamp),
+            latest: batch.latest.map(Timestamp),
             next_index: 0,
             span: 0,
             state_limits: proto::StateLimits::default(),
@@ -156,6 +157,7 @@ pub(crate) struct Transaction<'a> {
     pub(crate) lsn: Lsn,
     pub(crate) at: Timestamp,
     expiry: Option<Timestamp>,
+    latest: Option<Timestamp>,
     next_index: u32,
     /// The span of the attempt whose effects are being applied, or 0 without tracing.
     pub(crate) span: u64,
@@ -232,6 +234,11 @@ impl Transaction<'_> {
     /// The time by which retention is measured. Earlier than `at` while the clock is in doubt.
     pub(crate) fn expiry(&self) -> Timestamp {
         self.expiry.filter(|_| self.has_expiry()).unwrap_or(self.at)
+    }
+
+    /// When the retention of what is written now starts, if that is after `at` because the clock is in doubt.
+    pub(crate) fn latest(&self) -> Option<Timestamp> {
+        self.latest.filter(|_| self.has_expiry())
     }
 
     /// Returns a number that is unique within this partition, except among rows that a recovery of

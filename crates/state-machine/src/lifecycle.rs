@@ -311,6 +311,7 @@ impl Transaction<'_> {
         invocation.last_failure = None;
         invocation.paused_by = None;
         invocation.completed_at = self.at.0;
+        invocation.retained_from = self.latest().map_or(0, |latest| latest.0);
         invocation.outcome = Some(outcome);
         self.expire_workflow_later(id, &invocation);
         self.save(id, &mut invocation);
@@ -523,13 +524,17 @@ pub fn listed_status(invocation: &Invocation) -> Option<Status> {
 
 /// When a completed invocation can be deleted.
 pub fn expires_at(invocation: &Invocation) -> Timestamp {
-    Timestamp(
-        invocation.completed_at.saturating_add(
-            invocation
-                .completion_retention_ms
-                .max(COMPLETION_RETENTION_MIN_MS),
-        ),
-    )
+    let retention = invocation.completion_retention_ms;
+    retained_until(invocation, retention.max(COMPLETION_RETENTION_MIN_MS))
+}
+
+/// The end of a retention of a completed invocation. Without one, nothing is kept, whatever the time is.
+pub(crate) fn retained_until(invocation: &Invocation, retention_ms: u64) -> Timestamp {
+    let from = match retention_ms {
+        0 => invocation.completed_at,
+        _ => invocation.completed_at.max(invocation.retained_from),
+    };
+    Timestamp(from.saturating_add(retention_ms))
 }
 
 /// Whether the retention of a completed invocation has passed. The row is kept for some time to
@@ -537,10 +542,7 @@ pub fn expires_at(invocation: &Invocation) -> Timestamp {
 /// exists.
 pub fn is_forgotten(invocation: &Invocation, at: Timestamp) -> bool {
     invocation.status() == Status::Completed
-        && invocation
-            .completed_at
-            .saturating_add(invocation.completion_retention_ms)
-            <= at.0
+        && retained_until(invocation, invocation.completion_retention_ms) <= at
 }
 
 fn is_same_request(existing: &Invocation, invoke: &proto::Invoke) -> bool {

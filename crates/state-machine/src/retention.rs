@@ -13,7 +13,7 @@ use prost::Message as _;
 
 use crate::apply::Transaction;
 use crate::keys::{self, Table, TimerKey, TimerKind};
-use crate::lifecycle::{expires_at, listed_status};
+use crate::lifecycle::{expires_at, listed_status, retained_until};
 use crate::proto::{self, Invocation, Status};
 use crate::store::StoreError;
 
@@ -126,9 +126,8 @@ impl Transaction<'_> {
     /// it.
     fn expiry_of_workflow(&self, id: &InvocationId, invocation: &Invocation) -> Option<TimerKey> {
         workflow_of(invocation).filter(|_| self.has_terms())?;
-        let retention = invocation.completion_retention_ms;
         Some(TimerKey {
-            due: Timestamp(invocation.completed_at.saturating_add(retention)),
+            due: retained_until(invocation, invocation.completion_retention_ms),
             kind: TimerKind::Expire,
             invocation: *id,
             completion_id: 0,
@@ -217,9 +216,5 @@ fn workflow_of(invocation: &Invocation) -> Option<(Cow<'_, str>, &str)> {
 
 /// When the journal of a completed invocation can be deleted.
 pub fn journal_expires_at(invocation: &Invocation) -> Timestamp {
-    Timestamp(
-        invocation
-            .completed_at
-            .saturating_add(invocation.journal_retention_ms),
-    )
+    retained_until(invocation, invocation.journal_retention_ms)
 }

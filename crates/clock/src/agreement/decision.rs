@@ -87,6 +87,8 @@ struct Jump {
     from: Line,
     /// The earliest clock since then. Records may have its times.
     earliest: Line,
+    /// The latest one. It may be the right time.
+    latest: Line,
     until: Instant,
     was_stopped: bool,
 }
@@ -98,13 +100,26 @@ struct Vote {
     error: i64,
 }
 
-/// The two times of day of a node.
+/// The times of day of a node. They differ only while its clock is in doubt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Times {
     /// For records and timers.
     pub current: SystemTime,
     /// For deletions. Never later than `current`.
     pub expiry: SystemTime,
+    /// The start of the retention of what is written now. Never earlier than `current`.
+    pub latest: SystemTime,
+}
+
+impl Times {
+    /// The times of a node whose clock is not in doubt.
+    pub fn certain(time: SystemTime) -> Self {
+        Self {
+            current: time,
+            expiry: time,
+            latest: time,
+        }
+    }
 }
 
 impl Agreement {
@@ -120,6 +135,7 @@ impl Agreement {
         let jump = last_run.filter(is_far).map(|last| Jump {
             from: last,
             earliest: last.min(own),
+            latest: last.max(own),
             until: now + POSTPONED_FOR,
             was_stopped: true,
         });
@@ -141,15 +157,22 @@ impl Agreement {
             }
             _ => own,
         };
-        let before_jump = match self.basis {
-            Basis::Alone(line) if self.differ(line, own_line) => Some(line),
-            Basis::Guessed { dispute, .. } => dispute.map(|_| Line::MIN),
-            _ => None,
+        let (earliest, latest) = match self.basis {
+            Basis::Alone(line) if self.differ(line, own_line) => (Some(line), Some(line)),
+            Basis::Guessed {
+                dispute: Some(offset),
+                ..
+            } => (Some(Line::MIN), Some(own_line.max(own_line - offset))),
+            _ => (None, None),
         };
-        let earliest = before_jump.into_iter();
-        let earliest = earliest.chain(self.jump.map(|jump| jump.earliest)).min();
-        let expiry = earliest.map_or(current, |line| current.min(self.time(now, line)));
-        Times { current, expiry }
+        let time = |line| self.time(now, line);
+        let earliest = (earliest.into_iter()).chain(self.jump.map(|jump| jump.earliest));
+        let latest = latest.into_iter().chain(self.jump.map(|jump| jump.latest));
+        Times {
+            current,
+            expiry: earliest.map(time).fold(current, SystemTime::min),
+            latest: latest.map(time).fold(current, SystemTime::max),
+        }
     }
 
     /// Compares the clocks of a cluster with this number of `members`. Call it at least once a second.
@@ -236,6 +259,7 @@ impl Agreement {
             self.jump = (!is_corrected).then_some(Jump {
                 from,
                 earliest,
+                latest: from.max(own),
                 until: now + POSTPONED_FOR,
                 was_stopped: false,
             });

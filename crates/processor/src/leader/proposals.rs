@@ -146,8 +146,10 @@ impl<'a> Proposals<'a> {
             let (commands, callbacks) = self.take_record();
             let times = clock();
             let expiry = (times.expiry < times.current).then_some(times.expiry);
+            let latest = (times.current < times.latest).then_some(times.latest);
             let batch = state::Batch {
                 at: Timestamp::from_system(times.current).0,
+                latest: latest.map(|latest| Timestamp::from_system(latest).0),
                 expiry: expiry.map(|expiry| Timestamp::from_system(expiry).0),
                 commands,
             };

@@ -29,6 +29,8 @@ pub struct World {
     pub now: u64,
     /// The earlier time by which retention is measured, while the clock is in doubt.
     pub expiry: Option<u64>,
+    /// The later time at which retention starts, while the clock is in doubt.
+    pub latest: Option<u64>,
     names: BTreeMap<InvocationId, String>,
     /// The incarnation and the number of the last start.
     starts: BTreeMap<InvocationId, (u64, u32)>,
@@ -90,6 +92,7 @@ impl World {
             epoch: 0,
             now: 1_000,
             expiry: None,
+            latest: None,
             names: BTreeMap::new(),
             starts: BTreeMap::new(),
             listed: BTreeMap::new(),
@@ -157,6 +160,7 @@ impl World {
         let batch = state::Batch {
             at: self.now,
             expiry: self.expiry,
+            latest: self.latest,
             commands: vec![state::Command { kind: Some(kind) }],
         };
         // Encode and decode the batch, as the log does.

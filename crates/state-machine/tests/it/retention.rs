@@ -187,3 +187,25 @@ fn nothing_expires_by_a_clock_that_is_in_doubt_since_version_6() {
         assert_eq!(world.rows(Table::State), 0);
     }
 }
+
+#[test]
+fn what_is_written_while_the_clock_is_behind_survives_its_correction() {
+    let mut world = World::new(1);
+    let corrected = world.now + 365 * 24 * 3_600_000;
+    world.latest = Some(corrected);
+    world.state_limits = Some(state::StateLimits {
+        expires: true,
+        size_max: 0,
+    });
+    let run = world.invoke("Wf", Some("k"), "run");
+    world.effects(&run, vec![set("a", "1"), output("one"), end()]);
+    world.latest = None;
+    world.pass_time(corrected);
+    let row = world.invocation(&run).unwrap();
+    assert!(!is_forgotten(&row, Timestamp(corrected)));
+    assert_eq!(world.rows(Table::State), 1);
+    let used = abide_state_machine::last_state_use(&world.stores[0], "Wf", "k");
+    assert_eq!(used.unwrap(), Some(Timestamp(corrected)));
+    world.pass_time(corrected + row.completion_retention_ms);
+    assert_eq!(world.rows(Table::State), 0);
+}

@@ -189,6 +189,27 @@ fn a_single_node_keeps_what_it_wrote_while_its_clock_was_behind() {
 }
 
 #[test]
+fn retention_starts_at_the_latest_time_that_can_be_right() {
+    let latest = |node: &Node| {
+        let times = node.agreement.read(node.now(), node.clock(node.own));
+        (since_epoch(times.latest) - since_epoch(node.clock(0))) / 1_000_000
+    };
+    let mut node = Node::start(0, None);
+    node.compare(1, &[]);
+    node.own = -YEAR;
+    assert_eq!(latest(&node), 0, "before the next comparison");
+    node.compare(1, &[]);
+    assert_eq!(latest(&node), 0);
+    node.elapsed += POSTPONED_FOR.as_secs();
+    node.compare(1, &[]);
+    assert_eq!(latest(&node), -YEAR);
+    assert_eq!(latest(&Node::start(-YEAR, Some(0))), 0, "after a restart");
+    let mut node = Node::start(-YEAR, None);
+    node.compare(3, &[0]);
+    assert_eq!(latest(&node), 0, "in a dispute");
+}
+
+#[test]
 fn a_single_node_doubts_a_clock_that_is_far_from_its_last_run() {
     let mut node = Node::start(YEAR, Some(0));
     node.compare(1, &[]);

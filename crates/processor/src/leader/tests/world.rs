@@ -626,6 +626,7 @@ fn times() -> Times {
     Times {
         current: system(NOW.get()),
         expiry: system(EXPIRY.get().unwrap_or(NOW.get())),
+        latest: system(NOW.get()),
     }
 }
 
