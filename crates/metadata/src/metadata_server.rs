@@ -61,6 +61,9 @@ impl MetadataServer {
         }
         let (joined, version) = join_until_stopped(core).await?;
         let mut identity = core.identity();
+        if identity.node == 0 {
+            core.joined_at(joined.fingerprint, version).await?;
+        }
         identity.node = joined.node.0;
         identity.fingerprint = joined.fingerprint;
         identity.generation = identity.generation.max(joined.generation.0);

@@ -170,7 +170,7 @@ impl Core {
         let metrics = raft.server_metrics().borrow_watched().clone();
         let own = metrics.id;
         let votes = metrics.membership_config.voter_ids().any(|id| id == own);
-        if metrics.current_leader == Some(own) || !votes {
+        if metrics.current_leader == Some(own) || !votes || self.is_replaying(&raft) {
             return;
         }
         // Pretend that the leader requested the election. Otherwise peers that received a heartbeat

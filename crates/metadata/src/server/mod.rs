@@ -19,6 +19,7 @@ mod pace;
 mod progress;
 mod provision;
 pub(crate) mod recovery;
+mod replay;
 mod runtime;
 pub(crate) mod service;
 mod start;

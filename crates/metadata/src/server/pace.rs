@@ -39,7 +39,7 @@ pub(super) async fn elect_first(core: Arc<Core>, raft: Raft) {
         (vote, *core.last_contact.lock())
     };
     let first = state();
-    if core.wait_until_checked().await.is_err() {
+    if core.wait_until_checked().await.is_err() || core.is_replaying(&raft) {
         return;
     }
     for _ in 0..FIRST_ELECTIONS {

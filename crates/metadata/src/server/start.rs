@@ -16,7 +16,7 @@ use super::core::{Core, Raft};
 use super::network::Network;
 use super::storage::{Database, LogStore, StateMachine};
 use super::types::to_node;
-use super::{announce, marks, members, pace, recovery};
+use super::{announce, marks, members, pace, recovery, replay};
 use crate::documents::{Document as _, Nodes};
 use crate::errors::{ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription};
@@ -123,7 +123,9 @@ impl Core {
         )
         .await
         .map_err(|error| failed(error.to_string()))?;
-        elect_only_voter(&raft).await.map_err(failed)?;
+        if !self.is_replaying(&raft) {
+            elect_only_voter(&raft).await.map_err(failed)?;
+        }
         self.raft_started(raft.clone());
         self.start_tasks(raft);
         tracing::info!(%node, "metadata server started");
@@ -144,6 +146,10 @@ impl Core {
         self.spawn(guard(
             "first metadata election",
             pace::elect_first(core(), raft.clone()),
+        ));
+        self.spawn(guard(
+            "metadata replay",
+            replay::enable_elections(core(), raft.clone()),
         ));
         self.spawn(guard("metadata members", members::manage(core(), raft)));
         self.spawn(guard("metadata announcements", announce::run(core())));
@@ -217,6 +223,8 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
         // It must not write others in their place, so each start of a leader needs a new term.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
+        // Until the replay has ended.
+        enable_elect: false,
         // A leader without a majority pauses its heartbeats. The followers that it reaches would otherwise refuse to vote.
         quorum_loss_probe_interval: Some(millis(options.election_timeout_max).saturating_mul(2)),
         // A copy of a directory that is too recent to be recognized catches up.

@@ -79,14 +79,31 @@ pub struct Node {
 
 impl Node {
     pub async fn start(name: &str, directory: &Path, port: Port, options: MetadataOptions) -> Self {
+        Self::start_behind(name, directory, port, options, |_| true).await
+    }
+
+    /// Starts a server that receives requests only while `is_open` returns true for it.
+    pub async fn start_behind(
+        name: &str,
+        directory: &Path,
+        port: Port,
+        options: MetadataOptions,
+        is_open: impl Fn(&MetadataServer) -> bool + Clone + Send + Sync + 'static,
+    ) -> Self {
         let roles = [Role::MetadataServer, Role::Worker];
         let description = describe(name, &port.address, &roles);
         let server = MetadataServer::start(directory, description, options)
             .await
             .unwrap();
         let routes = server.routes();
+        let behind = server.clone();
+        let gate = move |request| match is_open(&behind) {
+            true => Ok(request),
+            false => Err(tonic::Status::unavailable("closed")),
+        };
         let serving = tokio::spawn(async move {
             Server::builder()
+                .layer(tonic::service::InterceptorLayer::new(gate))
                 .add_routes(routes)
                 .serve_with_incoming(TcpListenerStream::new(port.listener))
                 .await

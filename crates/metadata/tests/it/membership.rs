@@ -1,10 +1,12 @@
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use abide_metadata::{JoinError, NodeState, RemoveError, ServerFailure, Txn};
 use abide_types::NodeId;
 use tempfile::TempDir;
 
-use crate::cluster::{Node, options, port, soon, three, three_with, until};
+use crate::cluster::{Node, addresses, options, port, ports, soon, three, three_with, until};
 
 const WAIT: Duration = Duration::from_secs(30);
 
@@ -132,4 +134,56 @@ async fn a_draining_server_regains_its_vote_when_it_is_active() {
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_founder_with_a_new_directory_does_not_elect_itself_while_it_replays_the_log() {
+    let directories = [(); 4].map(|()| TempDir::new().unwrap());
+    let ports = ports::<3>().await;
+    let mut settings = options(&addresses(&ports));
+    settings.auto_provision = Some(abide_metadata::ProvisionSettings::default());
+    let (mut nodes, mut former) = (Vec::new(), 0);
+    for (index, port) in ports.into_iter().enumerate() {
+        let (name, directory) = (format!("n{}", index + 1), directories[index].path());
+        let node = Node::start(&name, directory, port, settings.clone());
+        nodes.push(node.await);
+        settings.auto_provision = None;
+    }
+    for node in &nodes {
+        let (client, _) = node.join().await;
+        former = client.view().nodes.nodes[&NodeId(1)].directory;
+        // More entries than the first message of a leader has.
+        for number in 0..20 {
+            let txn = Txn::new().put("key", number.to_string());
+            client.commit(txn).await.unwrap();
+        }
+    }
+    let has_three_voters = |it: &abide_metadata::ServerStatus| it.voters.len() == 3 && !it.changing;
+    until("three voters", &nodes, has_three_voters).await;
+    nodes.remove(0).kill().await;
+
+    settings.former_directory = Some(former);
+    let timeout = settings.election_timeout_max;
+    let is_slow = Arc::new(AtomicBool::new(true));
+    let is_open = {
+        let is_slow = is_slow.clone();
+        move |server: &abide_metadata::MetadataServer| {
+            !is_slow.load(Ordering::SeqCst) || server.status().voters.is_empty()
+        }
+    };
+    let founder = Node::start_behind("n1", directories[3].path(), port().await, settings, is_open);
+    nodes.push(founder.await);
+    let server = nodes[2].server.clone();
+    let joining = tokio::spawn(async move { server.join().await.map(drop) });
+    until("the first entries", &nodes[2..], |it| {
+        it.voters == [NodeId(1)]
+    })
+    .await;
+    let term = nodes[2].server.status().term;
+    tokio::time::sleep(4 * timeout).await;
+    assert_eq!(nodes[2].server.status().term, term);
+
+    is_slow.store(false, Ordering::SeqCst);
+    soon("joining", joining).await.unwrap().unwrap();
+    until("three voters again", &nodes, has_three_voters).await;
 }

@@ -23,6 +23,9 @@ pub(crate) enum Key<'a> {
     Recent(u64),
     /// 9. Value: `ProgressRecord`.
     Progress,
+    /// 10. Value: the fingerprint of the cluster, and the index of this directory's first registration (8 bytes each,
+    /// big-endian).
+    Joined,
     /// 16, then the index (8 bytes, big-endian). Value: `Entry`.
     Entry(u64),
     /// 17, then the document's key. Value: version (8 bytes, big-endian), then the document.
@@ -57,6 +60,7 @@ impl Key<'_> {
             Self::Applied => vec![6],
             Self::Snapshot => vec![7],
             Self::Progress => vec![9],
+            Self::Joined => vec![10],
             Self::Recent(version) => numbered(Self::RECENT, *version),
             Self::Entry(index) => numbered(Self::ENTRY, *index),
             Self::Document(key) => {
@@ -79,7 +83,8 @@ mod tests {
 
     #[test]
     fn the_encoding_of_keys_is_stable() {
-        let golden: [(Key<'_>, &[u8]); 11] = [
+        let golden: [(Key<'_>, &[u8]); 12] = [
+            (Key::Joined, &[10]),
             (Key::Progress, &[9]),
             (Key::Format, &[1]),
             (Key::Identity, &[2]),

@@ -1,0 +1,48 @@
+//! Keeps a server with a new directory from starting elections while it replays the log.
+//!
+//! If it has replaced an outdated directory, old entries name it as a voter, and the first ones as the only voter. It would
+//! elect itself and overwrite the history of the cluster. Start at [`Core::is_replaying`].
+
+use std::sync::Arc;
+
+use openraft::async_runtime::WatchReceiver;
+
+use super::core::{Core, Raft};
+use super::storage::Key;
+use crate::errors::StartError;
+
+impl Core {
+    /// Durably records the `index` of this directory's first registration.
+    pub(crate) async fn joined_at(&self, fingerprint: u64, index: u64) -> Result<(), StartError> {
+        let value = [fingerprint.to_be_bytes(), index.to_be_bytes()].concat();
+        let stored = self.database.put_durably(Key::Joined, value).await;
+        stored.map_err(|error| self.database.start_error(&error))
+    }
+
+    /// The index of this directory's first registration. 0 if it has created the cluster, or a recovery has replaced the log.
+    fn first_index(&self) -> Result<u64, StartError> {
+        let value = self.database.value(Key::Joined, |bytes| Ok(bytes.to_vec()));
+        let value = value.map_err(|error| self.database.start_error(&error))?;
+        let index = (value.as_deref())
+            .and_then(|value| value.strip_prefix(&self.fingerprint().to_be_bytes()))
+            .and_then(|index| index.try_into().ok());
+        Ok(index.map_or(0, u64::from_be_bytes))
+    }
+
+    /// Whether the log ends before this directory has joined. No membership until then applies to it.
+    pub(super) fn is_replaying(&self, raft: &Raft) -> bool {
+        let last = raft.metrics().borrow_watched().last_log_index;
+        !(self.first_index()).is_ok_and(|first| first <= last.unwrap_or(0))
+    }
+}
+
+/// Lets raft start elections when the replay has ended.
+pub(super) async fn enable_elections(core: Arc<Core>, raft: Raft) {
+    let mut metrics = raft.metrics();
+    while core.is_replaying(&raft) {
+        if metrics.changed().await.is_err() {
+            return;
+        }
+    }
+    raft.runtime_config().elect(true);
+}
