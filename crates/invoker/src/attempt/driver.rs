@@ -249,7 +249,7 @@ impl<'a> Driver<'a> {
         if self.phase != Phase::Open {
             return self.active_at + self.inactivity_left + abort_timeout;
         }
-        if self.long_running.is_none() {
+        if self.long_running.is_none() || self.sleeps_for_long() {
             return self.active_at + inactivity_timeout.min(QUIET_AFTER);
         }
         let inactive_at = self.active_at + inactivity_timeout;
@@ -259,6 +259,16 @@ impl<'a> Driver<'a> {
             Some(limit) if self.session.is_running_step() => inactive_at.min(now() + limit),
             Some(limit) => inactive_at.min(self.heard_at + limit),
         }
+    }
+
+    /// Whether the handler sleeps beyond its inactivity timeout. It then suspends early, which frees its memory.
+    fn sleeps_for_long(&self) -> bool {
+        let until = self
+            .session
+            .sleeps_until()
+            .filter(|_| self.plan.preemptable);
+        let now = || abide_types::Timestamp::from_system(time_of_day());
+        until.is_some_and(|until| self.plan.inactivity_timeout < until.since(now()))
     }
 
     /// Makes as much progress as possible without waiting. Drains every source, so that frames that
@@ -271,6 +281,9 @@ impl<'a> Driver<'a> {
         loop {
             if self.effects.is_empty() {
                 self.poll_read(cx);
+                if self.long_running.is_some() && self.sleeps_for_long() {
+                    sleep.as_mut().reset(self.deadline());
+                }
             }
             let phase = self.phase;
             if let Some(attempt) = &self.long_running

@@ -11,7 +11,7 @@ use abide_service_protocol::{
     MessageType, Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code,
     proto,
 };
-use abide_types::{HandlerKind, InvocationTarget, ServiceKind};
+use abide_types::{HandlerKind, InvocationTarget, ServiceKind, Timestamp};
 use prost::Message;
 use tokio::sync::watch;
 
@@ -42,6 +42,10 @@ pub(crate) struct Session {
     open_runs: usize,
     /// Whether the endpoint has said what it waits for.
     has_awaited: bool,
+    /// Calls without a result.
+    open_calls: usize,
+    /// The end of the sleep, if that is the last entry of the journal.
+    wakes_up_at: Option<Timestamp>,
 }
 
 /// Configured limits for messages of endpoints.
@@ -59,6 +63,13 @@ pub(crate) enum ProposalResult {
     Effect(Effect),
     /// The proposal is a duplicate.
     Nothing,
+}
+
+fn wakes_up_at(command: &Command) -> Option<Timestamp> {
+    match command {
+        Command::Sleep { wake_up_at, .. } => Some(*wake_up_at),
+        _ => None,
+    }
 }
 
 impl Session {
@@ -94,6 +105,10 @@ impl Session {
             wants_ack: BTreeSet::new(),
             open_runs,
             has_awaited: false,
+            open_calls: count(MessageType::Call).saturating_sub(count(MessageType::CallCompletion)),
+            wakes_up_at: (journal.last())
+                .filter(|entry| entry.ty == MessageType::Sleep.code())
+                .and_then(|entry| wakes_up_at(&Command::decode(entry).ok()?)),
         }
     }
 
@@ -105,6 +120,11 @@ impl Session {
     /// Whether a silent handler probably waits for a notification. It may also compute outside of a step.
     pub(crate) fn may_wait(&self) -> bool {
         !self.is_running_step() && (self.has_awaited || 1 < self.commands)
+    }
+
+    /// The end of the handler's sleep, if it waits for no step and no call besides.
+    pub(crate) fn sleeps_until(&self) -> Option<Timestamp> {
+        (self.wakes_up_at).filter(|_| self.open_runs == 0 && self.open_calls == 0)
     }
 
     /// Validates a frame and appends its effects to `effects`. An error or a terminal effect ends
@@ -150,6 +170,9 @@ impl Session {
             ToAttempt::Notification { index, .. } if index < self.replayed => {}
             ToAttempt::Overflow => {}
             ToAttempt::Notification { entry, .. } => {
+                let ends_call = entry.ty == MessageType::CallCompletion.code();
+                self.open_calls = self.open_calls.saturating_sub(ends_call.into());
+                self.wakes_up_at = None;
                 if let Some(completion_id) = self.ack_of(&entry) {
                     out.put_message(
                         MessageType::ProposeRunCompletionAck,
@@ -202,17 +225,19 @@ impl Session {
             name: Some(name).filter(|name| !name.is_empty()),
             ty: Some(ty.code()),
         };
-        let callee = Command::decode(&entry)
+        let (callee, wakes_up_at) = Command::decode(&entry)
             .map_err(|error| AttemptError::coded(error.code(), error.to_string()))
             .and_then(|command| {
                 self.check_permission(ty)?;
-                self.callee(&command)
+                Ok((self.callee(&command)?, wakes_up_at(&command)))
             })
             .map_err(|error| error.related_to(related(entry.command_name())))?;
         if callee.is_some() {
             self.secret_headers.seal_call(&mut entry);
         }
         self.commands += 1;
+        self.wakes_up_at = wakes_up_at;
+        self.open_calls += usize::from(ty == MessageType::Call);
         self.has_output |= ty == MessageType::Output;
         self.open_runs += usize::from(ty == MessageType::Run);
         Ok(Effect::Command {

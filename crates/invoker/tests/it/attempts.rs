@@ -223,6 +223,34 @@ async fn an_inactive_stream_is_half_closed_and_can_continue() {
 }
 
 #[tokio::test]
+async fn a_handler_is_asked_to_suspend_early_only_if_it_sleeps_beyond_its_inactivity_timeout() {
+    for (seconds, within, is_asked) in [(3600, 30, true), (30, 1, false)] {
+        let (closed, mut was_closed) = mpsc::channel(1);
+        let uri = endpoint(move |mut stream| {
+            let closed = closed.clone();
+            async move {
+                stream.replay().await;
+                stream.accept();
+                let now = abide_types::Timestamp::from_system(std::time::SystemTime::now());
+                let sleep = proto::SleepCommand {
+                    wake_up_time: now.plus(Duration::from_secs(seconds)).0,
+                    result_completion_id: 1,
+                    ..Default::default()
+                };
+                stream.send(message(MessageType::Sleep, &sleep));
+                let frame = timeout(Duration::from_secs(within), stream.frame()).await;
+                closed.send(matches!(frame, Ok(None))).await.unwrap();
+            }
+        })
+        .await;
+        let mut leader = Leader::new(&uri, "BIDI_STREAM", 6);
+        let attempt = leader.attempt("Plain", "h");
+        let _handle = leader.start(attempt).await;
+        assert_eq!(was_closed.recv().await, Some(is_asked), "{seconds} s");
+    }
+}
+
+#[tokio::test]
 async fn an_inactive_endpoint_is_reset() {
     let (reset, mut was_reset) = mpsc::channel(1);
     let uri = endpoint(move |mut stream| {
