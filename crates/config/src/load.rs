@@ -187,7 +187,7 @@ impl Config {
         let merged = sources.build().map_err(|error| origin.locate(&error))?;
         let mut config: Self =
             (merged.clone().try_deserialize()).map_err(|error| origin.locate(&error))?;
-        if let Some(memory) = memory {
+        if let Some(memory) = config.memory_limit.or(memory) {
             config.fit_into(memory, |key| merged.get::<config::Value>(key).is_ok());
         }
         if config.node_name.is_empty() {

@@ -75,6 +75,9 @@ pub struct Config {
     /// Address of the node port for other nodes, as `host:port`. [default: the bound address if it
     /// is a specific one, otherwise the host name]
     pub advertised_address: Option<String>,
+    /// Memory that this node may use. The defaults of the other options for memory are shares of it.
+    /// [default: the limit of the cgroup, or the memory of the machine]
+    pub memory_limit: Option<ByteCount>,
     /// Memory for all databases of this node. Higher values reduce disk reads and compactions.
     /// Lower values leave memory for invocations and queries.
     /// The default is lower on nodes with little memory.
@@ -167,6 +170,7 @@ impl Default for Config {
             bind_port: 5122,
             bind_address: None,
             advertised_address: None,
+            memory_limit: None,
             rocksdb_total_memory_size: ByteCount::mib(1024),
             default_retry_policy: RetryPolicy::default(),
             max_retry_policy_max_attempts: None,

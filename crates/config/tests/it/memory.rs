@@ -88,6 +88,12 @@ fn the_defaults_fit_into_the_memory() {
 }
 
 #[test]
+fn a_configured_limit_replaces_the_available_memory() {
+    let limited = within(16_384, &[("ABIDE_MEMORY_LIMIT", "512 MiB")]);
+    assert_eq!(budgets(&limited), budgets(&within(512, &[])));
+}
+
+#[test]
 fn options_that_are_set_do_not_change() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, Config::default().to_toml()).unwrap();

@@ -42,7 +42,7 @@ pub(crate) fn budget(config: &Config) -> &'static FileBudget {
     static BUDGET: OnceLock<FileBudget> = OnceLock::new();
     BUDGET.get_or_init(|| {
         let wanted = (config.ingress.max_connections).map(|max| max.get() as usize);
-        let memory = available_memory(Path::new("/"));
+        let memory = (config.memory_limit).or_else(|| available_memory(Path::new("/")));
         let budget = FileBudget::new(raise_file_limit(), memory, wanted);
         let (limit, connections) = (budget.limit, budget.ingress.max());
         if limit < LIMIT_MIN || wanted.is_some_and(|wanted| connections < wanted) {

@@ -201,3 +201,27 @@ async fn few_large_records_are_trimmed_and_their_space_is_freed() {
     }
     cluster.assert_healthy();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_stays_within_a_low_memory_limit() {
+    const LIMIT_MIB: u64 = 512;
+    const STEP_BYTES: usize = 256 * 1024;
+    let options = Options {
+        config: format!("memory-limit = \"{LIMIT_MIB} MiB\"\n"),
+        ..Options::small()
+    };
+    let (mut cluster, _services) = start("4096:", options).await;
+    // The journals have twice the size of the limit.
+    let input = json!({"count": 4, "size": STEP_BYTES});
+    let calls = (0..2 * LIMIT_MIB).map(|_| cluster.call(0, "TsBasics/largeSteps", &input));
+    let mut answers = futures::stream::iter(calls).buffer_unordered(64);
+    while let Some(answer) = answers.next().await {
+        assert_eq!(answer.expect_success(), json!(4 * STEP_BYTES));
+    }
+    drop(answers);
+    let status = fs::read_to_string(format!("/proc/{}/status", cluster.id(0).unwrap())).unwrap();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kib: u64 = peak.unwrap().trim_end_matches("kB").trim().parse().unwrap();
+    assert!(kib / 1024 < LIMIT_MIB, "the node has used {kib} KiB");
+    cluster.assert_healthy();
+}
