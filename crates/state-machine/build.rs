@@ -17,11 +17,13 @@ fn main() -> io::Result<()> {
         "Invocation.trace",
         "Invocation.invoked_by_target",
         "Invocation.last_failure",
+        "Invocation.deferred",
         "Operate.deployment",
         "Operate.last_failure",
         "Command.kind.change_schedule",
         "Command.kind.step_schedule",
         "Command.kind.change_instances",
+        "Command.kind.defer",
     ] {
         config.boxed(format!(".abide.state.{rare}"));
     }

@@ -109,6 +109,12 @@ probes! {
     RetentionPurged,
     /// The state of an unused object was deleted.
     StateExpired,
+    /// A waiting invocation has moved from the leader's memory to the backlog.
+    InvocationDeferred,
+    /// A leader has read an invocation from the backlog.
+    BacklogRead,
+    /// A retry waits, because its handler has used up its share of attempts.
+    RetriesLimited,
     /// A client has repeated a request that no leader had answered.
     RequestRetried,
 }

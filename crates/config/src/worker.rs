@@ -82,6 +82,10 @@ pub struct InvokerConfig {
     /// and handlers that only wait for results are suspended. Higher values increase throughput.
     /// Lower values save memory and protect services. The default is lower on nodes with little memory.
     pub concurrent_invocations_limit: NonZeroU32,
+    /// Retries per second in the whole cluster for a handler with many failing invocations. Each
+    /// retry that succeeds allows five more. Higher values follow the retry policy more closely.
+    /// Lower values leave more capacity for healthy handlers.
+    pub failing_retries_per_second: NonZeroU32,
     /// Maximum size of a message from a service. [default: `networking.message-size-limit`]
     pub message_size_limit: Option<ByteCount>,
     /// Size above which a message from a service causes a warning in the log.
@@ -143,6 +147,7 @@ impl Default for InvokerConfig {
             inactivity_timeout: Duration::from_secs(60),
             abort_timeout: Duration::from_secs(10 * 60),
             concurrent_invocations_limit: count(24_000),
+            failing_retries_per_second: count(100),
             message_size_limit: None,
             message_size_warning: ByteCount::mib(10),
             eager_state_size_limit: ByteCount::mib(32),

@@ -133,6 +133,8 @@ pub(crate) enum IngressError {
     NoInstances(String),
     #[error("cannot read the cluster's status: {0}")]
     NoStats(String),
+    #[error("the cluster is at its capacity and has not accepted the request: retry later")]
+    Overloaded,
     #[error("internal routing error: {cause}. {}", .attempted.advice())]
     Routing {
         attempted: Attempted,
@@ -181,7 +183,9 @@ impl IngressError {
             Self::Denied(_) => StatusCode::UNAUTHORIZED,
             Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
             Self::BodyTooLong => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::TooManyRequests | Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Self::TooManyRequests | Self::Overloaded | Self::RateLimited { .. } => {
+                StatusCode::TOO_MANY_REQUESTS
+            }
             Self::NotReady => StatusCode::from_u16(NOT_READY).expect("470 is in range"),
             Self::BodyBroken(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Self::TooManyConnections
@@ -194,7 +198,7 @@ impl IngressError {
     /// The value of `retry-after` in seconds, if a retry can succeed.
     pub(crate) fn retry_after(&self) -> Option<u32> {
         match self {
-            Self::TooManyRequests | Self::TooManyConnections => Some(1),
+            Self::TooManyRequests | Self::Overloaded | Self::TooManyConnections => Some(1),
             // The header has whole seconds. A retry must not be early.
             Self::RateLimited { retry_after } => {
                 let seconds = retry_after.as_millis().div_ceil(1_000).max(1);
@@ -203,6 +207,7 @@ impl IngressError {
             Self::Routing { cause, .. } => match cause {
                 RouteError::NoLeader { .. }
                 | RouteError::Overloaded { .. }
+                | RouteError::Refused { .. }
                 | RouteError::ShuttingDown => Some(1),
                 // Needs an operator.
                 RouteError::Stopped { .. } => Some(30),

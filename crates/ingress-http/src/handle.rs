@@ -469,7 +469,10 @@ impl IngressService {
 }
 
 fn routing(attempted: Attempted) -> impl Fn(RouteError) -> IngressError {
-    move |cause| IngressError::Routing { attempted, cause }
+    move |cause| match cause {
+        RouteError::Refused { .. } => IngressError::Overloaded,
+        cause => IngressError::Routing { attempted, cause },
+    }
 }
 
 pub(crate) fn is_health_check(path: &str) -> bool {

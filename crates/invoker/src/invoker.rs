@@ -106,6 +106,11 @@ impl Invoker {
         self.shared.slots.try_acquire()
     }
 
+    /// Returns a free slot of those that are reserved for handlers with few running attempts.
+    pub fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit> {
+        self.shared.slots.try_acquire_reserved()
+    }
+
     /// Waits for a free slot. Handlers that only wait are asked to suspend meanwhile.
     pub fn slot(&self) -> impl Future<Output = Option<OwnedSemaphorePermit>> + Send + use<> {
         let shared = self.shared.clone();

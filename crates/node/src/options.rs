@@ -18,7 +18,7 @@ use abide_log::SequencerLimits;
 use abide_log_server::{LogServerOptions, Platform};
 use abide_metadata::{Http2, MetadataOptions, NodeDescription, ProvisionSettings};
 use abide_partition_store::StoreOptions;
-use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions};
+use abide_processor::{ArchiveOptions, AttemptLimits, DurabilityMode, ProcessorOptions};
 use abide_query::QueryOptions;
 use abide_rpc::{FabricOptions, Tcp};
 use abide_schema::{Defaults, KafkaCluster, OnMaxAttempts, RetryPolicy};
@@ -143,6 +143,10 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
         eager_state_bytes_max: worker.invoker.eager_state_size_limit.as_usize(),
         eager_state: !worker.invoker.disable_eager_state,
         timers_in_memory_max: worker.num_timers_in_memory_limit.get() as usize,
+        attempts: AttemptLimits {
+            failing_retries_rate: worker.invoker.failing_retries_per_second,
+            ..AttemptLimits::default()
+        },
         cleanup_interval: worker.cleanup_interval,
         message_bytes_max: config.networking.frame_bytes_max(),
         ..ProcessorOptions::default()

@@ -274,6 +274,12 @@ pub enum RouteError {
         /// The partition.
         partition: PartitionId,
     },
+    /// Not done: the partition is at its capacity.
+    #[error("partition {partition} is at its capacity")]
+    Refused {
+        /// The partition.
+        partition: PartitionId,
+    },
     /// The partition has stopped and needs an operator.
     #[error("partition {partition} stopped: {reason}")]
     Stopped {

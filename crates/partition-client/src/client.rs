@@ -477,7 +477,9 @@ impl PartitionClient {
         let start = now();
         let mut leaders = self.inner.leaders.clone();
         let mut backoff = RETRY_AFTER;
+        let mut is_first = true;
         loop {
+            let is_first = std::mem::take(&mut is_first);
             let leader = leaders.borrow_and_update().node_of(partition);
             let response = match leader {
                 Some(node) if node == self.inner.fabric.identity().node => {
@@ -495,7 +497,13 @@ impl PartitionClient {
             self.inner.metrics.ended(partition, how);
             let refusal = match response {
                 Some(Response::NotLeader) | None => None,
-                Some(Response::Overloaded) => Some(RouteError::Overloaded { partition }),
+                // An earlier try can still be on its way into the log.
+                Some(Response::Refused) if is_first => {
+                    return Err(RouteError::Refused { partition });
+                }
+                Some(Response::Overloaded | Response::Refused) => {
+                    Some(RouteError::Overloaded { partition })
+                }
                 // A partition that stops transfers its leadership if another replica can lead.
                 Some(Response::Stopped(reason)) => Some(RouteError::Stopped { partition, reason }),
                 Some(response) => return Ok(response),

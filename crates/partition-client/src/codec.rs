@@ -145,6 +145,7 @@ impl Response {
         let kind = match self {
             Self::NotLeader => Kind::NotLeader(empty),
             Self::Overloaded => Kind::Overloaded(empty),
+            Self::Refused => Kind::Refused(empty),
             Self::Stopped(reason) => Kind::Stopped(reason),
             Self::Accepted(accepted) => Kind::Accepted(wire::Accepted {
                 new: accepted.new,
@@ -195,6 +196,7 @@ impl Response {
         Ok(match response.kind.ok_or(Malformed("response"))? {
             Kind::NotLeader(_) => Self::NotLeader,
             Kind::Overloaded(_) => Self::Overloaded,
+            Kind::Refused(_) => Self::Refused,
             Kind::Stopped(reason) => Self::Stopped(reason),
             Kind::Accepted(accepted) => Self::Accepted(Accepted {
                 new: accepted.new,

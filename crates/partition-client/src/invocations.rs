@@ -127,15 +127,29 @@ fn read(
         return Ok(None);
     }
     let attempt = row.attempt.unwrap_or_default();
-    let status = status(&invocation, &attempt);
+    Ok(Some(describe_attempted(
+        id,
+        partition,
+        &invocation,
+        &attempt,
+    )))
+}
+
+/// Describes an invocation, with what its leader knows about its attempts.
+pub fn describe_attempted(
+    id: InvocationId,
+    partition: PartitionId,
+    invocation: &state::Invocation,
+    attempt: &AttemptInfo,
+) -> InvocationInfo {
     let failure = attempt.failure.as_ref();
     let failure = failure.or(invocation.last_failure.as_deref());
-    Ok(Some(InvocationInfo {
+    InvocationInfo {
         retry_count: attempt.failures,
         next_retry_at: attempt.next_retry_at,
         last_failure: failure.and_then(last_failure),
-        ..describe(id, partition, status, &invocation)
-    }))
+        ..describe(id, partition, status(invocation, attempt), invocation)
+    }
 }
 
 fn status(invocation: &state::Invocation, attempt: &AttemptInfo) -> InvocationStatus {

@@ -31,5 +31,6 @@ pub mod summary;
 
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};
+pub use invocations::describe_attempted;
 pub use leaders::{Leader, Leaders};
 pub use responder::Responder;

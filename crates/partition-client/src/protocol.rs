@@ -76,6 +76,8 @@ pub enum Response {
     NotLeader,
     /// Not done: the queue is full.
     Overloaded,
+    /// Not done: the partition is at its capacity, and enough invocations of the handler wait.
+    Refused,
     /// Not done: the partition has stopped for this reason and needs an operator.
     Stopped(String),
     /// The invocation is durably accepted.

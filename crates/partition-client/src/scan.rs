@@ -80,6 +80,8 @@ pub struct AttemptInfo {
     pub awaiting: Bytes,
     /// The pattern of the rule that keeps the invocation from starting.
     pub waits_for_rule: Option<String>,
+    /// Whether the next attempt can be late, because many invocations of the handler fail.
+    pub retries_limited: bool,
 }
 
 /// Why a page was not read.

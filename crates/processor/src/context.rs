@@ -41,6 +41,9 @@ pub trait RunAttempts: Send + Sync {
     /// A free slot, if there is one. Every attempt needs one. The leader takes it before it reads the attempt's state.
     fn try_slot(&self) -> Option<OwnedSemaphorePermit>;
 
+    /// A free slot of those that are reserved for handlers with few running attempts.
+    fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit>;
+
     /// Waits for a free slot; `None` if the node stops.
     fn slot(&self) -> BoxFuture<'static, Option<OwnedSemaphorePermit>>;
 
@@ -56,6 +59,10 @@ pub trait RunAttempts: Send + Sync {
 impl RunAttempts for Invoker {
     fn try_slot(&self) -> Option<OwnedSemaphorePermit> {
         Invoker::try_slot(self)
+    }
+
+    fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit> {
+        Invoker::try_reserved_slot(self)
     }
 
     fn slot(&self) -> BoxFuture<'static, Option<OwnedSemaphorePermit>> {

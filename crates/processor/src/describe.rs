@@ -76,6 +76,11 @@ fn command(command: &Command) -> Value {
             "invocation": invocation(&fail.id),
             "code": fail.failure.as_ref().map(|failure| failure.code),
         }),
+        Some(Kind::Defer(defer)) => json!({
+            "kind": "defer",
+            "invocation": invocation(&defer.id),
+            "retries": defer.lane.as_ref().map(|lane| lane.retries),
+        }),
         Some(Kind::Purge(purge)) => json!({ "kind": "purge", "expired": purge.expired.len() }),
         Some(Kind::ExpireState(expire)) => {
             json!({ "kind": "expire-state", "objects": expire.objects.len() })

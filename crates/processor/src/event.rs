@@ -29,7 +29,7 @@ pub(crate) enum Event {
     /// Another partition has accepted messages of this one's outbox.
     DeliveryAcks(wire::DeliveryAcks),
     /// A scan asks about the attempts of invocations.
-    Attempts(Question<InvocationId, AttemptInfo>),
+    Attempts(Question<Invoked, AttemptInfo>),
     /// A scan asks when instances sent their last heartbeat. They have the names of their service and their ids.
     Heartbeats(Question<(String, String), Timestamp>),
 }
@@ -43,6 +43,13 @@ pub(crate) enum Notice {
     AskForStarts(wire::AskForStarts),
     /// The keeper grants starts of attempts.
     GrantStarts(wire::GrantStarts),
+}
+
+/// An invoked invocation that a scan has read.
+pub(crate) struct Invoked {
+    pub(crate) id: InvocationId,
+    /// From its row, so that the leader need not read that again.
+    pub(crate) deferred: Option<Box<abide_state_machine::proto::Deferred>>,
 }
 
 /// Asks a partition's leader what it knows about some things. `Err` is the response to the client of the scan.

@@ -35,7 +35,7 @@ pub use abide_partition_client::{PartitionClient as Router, api};
 pub use abide_state_machine::VERSION as STATE_MACHINE_VERSION;
 pub use chain_store::Chains;
 pub use context::{DiskFull, Fatal, RunAttempts};
-pub use limits::ProcessorOptions;
+pub use limits::{AttemptLimits, ProcessorOptions};
 pub use log_trim::DurabilityMode;
 pub use manager::{Dependencies, PartitionManager};
 pub use snapshots::{ArchiveOptions, Origin, SnapshotRepository};

@@ -1,5 +1,6 @@
 //! The limits of a partition: the sizes of its windows and queues, and its intervals.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_log::SequencerLimits;
@@ -24,6 +25,8 @@ pub struct ProcessorOptions {
     pub timers_in_memory_max: usize,
     /// Timers that fire in one pass of the leader's loop.
     pub timers_fired_max: usize,
+    /// The invocations that wait in memory, and how fast they start.
+    pub attempts: AttemptLimits,
     /// Events that wait for a partition's task. Further requests are refused.
     pub events_max: usize,
     /// Messages of attempts that wait for the leader.
@@ -72,6 +75,33 @@ pub struct ProcessorOptions {
     pub tracer: Tracer,
 }
 
+/// Limits for invocations that wait for an attempt.
+#[derive(Debug, Clone, Copy)]
+pub struct AttemptLimits {
+    /// Invocations of one line or queue that wait in memory; further ones wait in the backlog.
+    pub waiting_max: usize,
+    /// Attempts that all partitions together start in a second, however congested they are.
+    pub recent_min: usize,
+    /// A handler counts as failing while this many of its invocations back off in the partition.
+    pub failing_min: usize,
+    /// Retries of a failing handler in a second, in all partitions together.
+    pub failing_retries_rate: NonZeroU32,
+    /// Those that one partition starts at once.
+    pub failing_retries_burst: NonZeroU32,
+}
+
+impl Default for AttemptLimits {
+    fn default() -> Self {
+        Self {
+            waiting_max: 256,
+            recent_min: 768,
+            failing_min: 16,
+            failing_retries_rate: const { NonZeroU32::new(100).unwrap() },
+            failing_retries_burst: const { NonZeroU32::new(64).unwrap() },
+        }
+    }
+}
+
 impl ProcessorOptions {
     /// The largest command. A larger one could not be replicated, and no later one either.
     pub(crate) fn command_bytes_max(&self) -> usize {
@@ -86,6 +116,7 @@ impl Default for ProcessorOptions {
             eager_state: true,
             timers_in_memory_max: 10_000,
             timers_fired_max: 256,
+            attempts: AttemptLimits::default(),
             events_max: PartitionLoad::EVENTS_MAX,
             effects_max: PartitionLoad::EFFECTS_MAX,
             waiters_max: 100_000,

@@ -53,7 +53,7 @@ struct PartitionMetrics {
 }
 
 /// The names of [`Action`]s, at the places that [`place_of`] tells.
-const ACTIONS: [&str; 15] = [
+const ACTIONS: [&str; 17] = [
     "invocation-created",
     "invoke",
     "pause-queue",
@@ -69,6 +69,8 @@ const ACTIONS: [&str; 15] = [
     "status-changed",
     "instances-changed",
     "state-expired",
+    "deferred",
+    "undeferred",
 ];
 
 fn place_of(action: &Action) -> usize {
@@ -88,6 +90,8 @@ fn place_of(action: &Action) -> usize {
         Action::StatusChanged { .. } => 12,
         Action::InstancesChanged { .. } => 13,
         Action::StateExpired => 14,
+        Action::Deferred { .. } => 15,
+        Action::Undeferred { .. } => 16,
     }
 }
 

@@ -143,6 +143,8 @@ pub struct PartitionLoad {
     pub oldest_uncommitted: Option<Instant>,
     /// Invocations whose next attempt is delayed after a failure.
     pub backing_off: usize,
+    /// Invoked invocations that wait in the backlog and are not in memory.
+    pub on_disk: usize,
     /// Timers in memory.
     pub timers: usize,
     /// Messages to other partitions that are not acknowledged.

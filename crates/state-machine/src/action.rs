@@ -7,16 +7,17 @@ use abide_types::{
 };
 use bytes::Bytes;
 
+use crate::backlog::LaneId;
 use crate::position::OutboxPosition;
 use crate::proto;
 
 /// Identifies the queue in which an invocation waits for capacity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Queue {
-    /// The service.
-    pub service: String,
     /// The scope and the limit key.
-    pub flow: ConcurrencyScope,
+    pub flow: Option<ConcurrencyScope>,
+    /// The subjects whose rules apply, as far as they are known.
+    pub subjects: Vec<String>,
 }
 
 /// An action for the leader. Actions carry ids, so that repeating them after a failover is
@@ -34,7 +35,7 @@ pub enum Action {
         /// Its trace.
         trace: Box<proto::TraceContext>,
     },
-    /// Start an attempt of the invocation.
+    /// Start an attempt of the invocation. Repeated if an operation takes it out of the backlog.
     Start {
         /// The invocation.
         id: InvocationId,
@@ -42,10 +43,28 @@ pub enum Action {
         incarnation: u64,
         /// The number of this start, which they have to carry as well.
         start: u32,
-        /// The queue in which it waits for capacity, for invocations with a scope.
+        /// Its service and handler, as `service/handler`.
+        handler: String,
+        /// The queue in which it waits for capacity, if it is known to have one.
         queue: Option<Box<Queue>>,
         /// Whether its journal has a cancellation.
         is_cancelled: bool,
+    },
+    /// The invocation has entered the backlog.
+    Deferred {
+        /// The invocation.
+        id: InvocationId,
+        /// Its key in the backlog.
+        key: Bytes,
+        /// Its lane.
+        lane: Box<proto::StoredLane>,
+    },
+    /// The invocation has left the backlog.
+    Undeferred {
+        /// The invocation.
+        id: InvocationId,
+        /// Its former lane.
+        lane: LaneId,
     },
     /// Pause or resume a queue.
     PauseQueue {

@@ -18,7 +18,8 @@ use crate::position::OutboxPosition;
 use crate::proto::{self, command::Kind};
 use crate::store::{Store, StoreError};
 use crate::term::{
-    EXPIRY_SINCE, RULES_SINCE, SCHEDULES_SINCE, STATE_LIMITS_SINCE, TERMS_SINCE, Term, VERSION,
+    BACKLOG_SINCE, EXPIRY_SINCE, RULES_SINCE, SCHEDULES_SINCE, STATE_LIMITS_SINCE, TERMS_SINCE,
+    Term, VERSION,
 };
 use crate::waits::Waits;
 
@@ -187,6 +188,7 @@ impl Transaction<'_> {
             Some(Kind::OutboxAcked(acked)) => self.outbox_acked(&acked),
             Some(Kind::Pause(pause)) => self.pause_by(pause)?,
             Some(Kind::Fail(fail)) => self.fail_by(fail)?,
+            Some(Kind::Defer(defer)) => self.defer(*defer)?,
             Some(Kind::Purge(purge)) => self.purge_expired(&purge)?,
             Some(Kind::ExpireState(expire)) => self.expire_state(&expire)?,
             Some(Kind::MutateState(mutation)) => self.mutate_state(mutation)?,
@@ -224,6 +226,11 @@ impl Transaction<'_> {
     /// Whether rules for invocations without a scope are in force.
     pub(crate) fn has_rules(&self) -> bool {
         RULES_SINCE <= self.term.version
+    }
+
+    /// Whether the backlog is in force.
+    pub(crate) fn has_backlog(&self) -> bool {
+        BACKLOG_SINCE <= self.term.version
     }
 
     /// Whether the behaviour of [`EXPIRY_SINCE`] is in force.

@@ -67,6 +67,13 @@ impl From<proto::ConcurrencyScope> for ConcurrencyScope {
     }
 }
 
+impl proto::Target {
+    /// The service and the handler, as `service/handler`.
+    pub fn name(&self) -> String {
+        [&*self.service, &*self.handler].join("/")
+    }
+}
+
 impl proto::Outcome {
     /// A failure with the given code and message.
     pub fn failed(code: u32, message: &str) -> Self {

@@ -85,9 +85,7 @@ impl Transaction<'_> {
             self.invoked(&record.id, record.incarnation, record.start)?
         {
             self.append_event(&id, &mut invocation, kind)?;
-            // The status has not changed, so `modified_at` stays.
-            self.store
-                .put(keys::invocation(&id), invocation.encode_to_vec().into());
+            self.save_unmodified(&id, &invocation);
         }
         Ok(())
     }

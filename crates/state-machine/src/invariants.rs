@@ -10,6 +10,7 @@ use abide_service_protocol::{Await, Command, MessageType, Notification, Notifica
 use abide_types::{InvocationId, Lsn, Timestamp};
 use bytes::Bytes;
 
+use crate::backlog::read_lanes;
 use crate::events::EVENTS_MAX;
 use crate::journal::read_journal;
 use crate::journal_commands::object;
@@ -41,7 +42,7 @@ macro_rules! ensure {
 /// Checks that the tables agree with each other, and that each unfinished invocation can continue. Returns the number of rows
 /// that it has read.
 ///
-/// - The invoked table lists exactly the invoked invocations. A completed one has a result and no waiters.
+/// - Each invoked invocation is in the invoked table or in the backlog, and lanes count theirs. A completed one has a result and no waiters.
 /// - Journals, events and waiters belong to an invocation, and it has as many as its row says.
 /// - No command is completed twice. Each sleep is completed or has a timer. A suspended handler lacks what it awaits.
 /// - A lock belongs to a started and unfinished invocation of its object, and each such invocation holds its lock.
@@ -65,6 +66,7 @@ pub fn check_invariants(store: &dyn Store) -> Result<usize, CheckError> {
     }
     check.timers = check.rows(Table::Timer)?;
     check.statuses()?;
+    check.backlog()?;
     check.numbered(Table::Journal, |row| 0..row.journal_length)?;
     check.numbered(Table::Event, |row| {
         row.event_count.saturating_sub(EVENTS_MAX)..row.event_count
@@ -90,7 +92,7 @@ struct Check<'a> {
 impl Check<'_> {
     fn statuses(&mut self) -> Result<(), CheckError> {
         let invoked = self.owners(Table::Invoked)?;
-        let expected = self.ids(|row| row.status() == Status::Invoked);
+        let expected = self.ids(|row| row.status() == Status::Invoked && row.deferred.is_none());
         ensure!(
             invoked == expected,
             "the invoked table has {invoked:?} instead of {expected:?}"
@@ -113,6 +115,33 @@ impl Check<'_> {
             };
             ensure!(is_consistent, "{id} contradicts its status: {row:?}");
         }
+        Ok(())
+    }
+
+    fn backlog(&mut self) -> Result<(), CheckError> {
+        let (mut expected, mut lengths) = (BTreeSet::new(), BTreeMap::new());
+        for (id, row) in &self.invocations {
+            if let Some(deferred) = &row.deferred {
+                ensure!(
+                    row.status() == Status::Invoked,
+                    "{id} is deferred and not invoked"
+                );
+                expected.insert(keys::backlog(id, deferred));
+                *lengths.entry(deferred.lane_id()).or_default() += 1;
+            }
+        }
+        let found: BTreeSet<Bytes> = self.rows(Table::Backlog)?.into_keys().collect();
+        ensure!(
+            found == expected,
+            "the backlog has {found:x?} instead of {expected:x?}"
+        );
+        let lanes = read_lanes(self.store)?.into_iter();
+        let lanes = lanes.map(|stored| (stored.lane.unwrap_or_default().id(), stored.length));
+        let lanes: BTreeMap<_, _> = lanes.collect();
+        ensure!(
+            lanes == lengths,
+            "the lanes count {lanes:?} instead of {lengths:?}"
+        );
         Ok(())
     }
 

@@ -41,6 +41,7 @@ impl Transaction<'_> {
         else {
             return Ok(());
         };
+        self.undefer(&id, &mut invocation)?;
         self.span = effects.span;
         self.state_limits = (effects.state_limits)
             .filter(|_| self.has_state_limits())
@@ -67,7 +68,7 @@ impl Transaction<'_> {
                     if self.should_resume(&id, &invocation, awaiting.clone(), None)? {
                         self.start(&id, &mut invocation);
                     } else {
-                        self.stop(&id, &mut invocation, Status::Suspended);
+                        self.stop(&id, &mut invocation, Status::Suspended)?;
                         self.record_suspension(&id, &mut invocation, &awaiting)?;
                         invocation.awaiting = awaiting;
                     }

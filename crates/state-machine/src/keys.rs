@@ -8,6 +8,7 @@ use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, Timesta
 use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
 
+use crate::backlog::LaneId;
 use crate::position::OutboxPosition;
 use crate::proto;
 
@@ -19,7 +20,7 @@ pub enum Table {
     Invocation = 1,
     /// `id(24) index(4)` → `JournalEntry`.
     Journal = 2,
-    /// `id(24)` → empty: the running invocations, which a new leader has to start.
+    /// `id(24)` → empty: the invoked invocations that are not in the backlog. A new leader starts them.
     Invoked = 3,
     /// `key service state-key` → value.
     State = 4,
@@ -58,6 +59,11 @@ pub enum Table {
     Instance = 18,
     /// `key service` → at(8): when an object whose state expires was last used. Since version 5.
     StateUse = 19,
+    /// `lane(16) order(8) index(4) id(24)` → empty: the invoked invocations that wait on disk. Since
+    /// version 6.
+    Backlog = 20,
+    /// `lane(16)` → `StoredLane`: the lanes of the backlog that are not empty. Since version 6.
+    Lane = 21,
 }
 
 /// The purpose of a timer.
@@ -220,6 +226,30 @@ pub fn scope_and_service(service: &str) -> (Option<&str>, &str) {
 /// Key of [`Table::Invoked`].
 pub fn invoked(id: &InvocationId) -> Bytes {
     with_id(Table::Invoked, id, 0).freeze()
+}
+
+/// Key of [`Table::Lane`], or the prefix of a lane's rows in [`Table::Backlog`].
+pub fn lane(table: Table, lane: LaneId) -> Bytes {
+    let mut key = start(table, 16);
+    key.put_u128(lane.0);
+    key.freeze()
+}
+
+/// Key of [`Table::Backlog`].
+pub fn backlog(id: &InvocationId, deferred: &proto::Deferred) -> Bytes {
+    let mut key = start(Table::Backlog, 16 + 12 + InvocationId::LENGTH);
+    key.put_u128(deferred.lane_id().0);
+    key.put_u64(deferred.order);
+    key.put_u32(deferred.index);
+    key.put_slice(&id.to_bytes());
+    key.freeze()
+}
+
+/// The order and the invocation in a key of [`Table::Backlog`].
+pub fn parse_backlog(key: &[u8]) -> Option<(u64, InvocationId)> {
+    let (order, rest) = key.get(1 + 16..)?.split_first_chunk::<8>()?;
+    let id = InvocationId::from_bytes(rest.get(4..)?)?;
+    Some((u64::from_be_bytes(*order), id))
 }
 
 fn with_object(table: Table, service: &str, object_key: &str, extra: usize) -> BytesMut {

@@ -4,6 +4,7 @@
 //! and returns [`Action`]s for the leader. Start there.
 //!
 //! - `lifecycle`: how an invocation is created, queued, started and completed
+//! - `backlog`: invoked invocations that wait on disk
 //! - `journal`: appending entries, and resuming suspended handlers
 //! - `journal_commands`: the effects of each command of a handler
 //! - `promises`: the promises of workflows
@@ -24,6 +25,7 @@
 
 mod action;
 mod apply;
+mod backlog;
 mod convert;
 mod events;
 mod instances;
@@ -55,6 +57,7 @@ pub use action::{
     Action, Finished, Invoked, OperateOutcome, Queue, Reply, RestartOutcome, ScheduleOutcome,
 };
 pub use apply::{Applied, ApplyError, StateMachine};
+pub use backlog::{LaneId, read_lanes};
 pub use convert::{outcome_from_stored, outcome_to_stored};
 pub use events::EVENTS_MAX;
 pub use invariants::{CheckError, check_invariants};
@@ -68,7 +71,7 @@ pub use retention::journal_expires_at;
 pub use schedules::schedule_id;
 pub use store::{Store, StoreError};
 pub use term::{
-    BACKFILL_QUEUE_SINCE, EXPIRY_SINCE, INSTANCES_SINCE, KEEPER_LEASES_SINCE, RULES_SINCE,
-    SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
+    BACKFILL_QUEUE_SINCE, BACKLOG_SINCE, EXPIRY_SINCE, INSTANCES_SINCE, KEEPER_LEASES_SINCE,
+    RULES_SINCE, SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
 };
 pub use trace::context_of;

@@ -44,6 +44,11 @@ impl Transaction<'_> {
 
     pub(crate) fn save(&mut self, id: &InvocationId, invocation: &mut Invocation) {
         invocation.modified_at = self.at.0;
+        self.save_unmodified(id, invocation);
+    }
+
+    /// Saves a change that users do not see as one, so that `modified_at` stays.
+    pub(crate) fn save_unmodified(&mut self, id: &InvocationId, invocation: &Invocation) {
         self.store
             .put(keys::invocation(id), invocation.encode_to_vec().into());
     }
@@ -250,28 +255,41 @@ impl Transaction<'_> {
             invocation.running_at = self.at.0;
         }
         self.store.put(keys::invoked(id), Bytes::new());
+        self.ask_for_attempt(id, invocation, Vec::new());
+    }
+
+    /// Asks the leader for an attempt of the last start. `subjects` are those whose rules are known to apply.
+    pub(crate) fn ask_for_attempt(
+        &mut self,
+        id: &InvocationId,
+        invocation: &Invocation,
+        subjects: Vec<String>,
+    ) {
+        let flow = (invocation.flow.as_deref()).map(|flow| flow.clone().into());
+        let has_queue = flow.is_some() || !subjects.is_empty();
         self.actions.push(Action::Start {
             id: *id,
             incarnation: invocation.incarnation,
             start: invocation.starts,
-            queue: invocation.flow.as_deref().map(|flow| {
-                let service = (invocation.target.as_ref()).map(|target| target.service.clone());
-                Box::new(Queue {
-                    service: service.unwrap_or_default(),
-                    flow: flow.clone().into(),
-                })
-            }),
+            handler: (invocation.target.as_ref()).map_or_else(String::new, proto::Target::name),
+            queue: has_queue.then(|| Box::new(Queue { flow, subjects })),
             is_cancelled: invocation.cancelled,
         });
     }
 
     /// Moves the invocation from running to `status`.
-    pub(crate) fn stop(&mut self, id: &InvocationId, invocation: &mut Invocation, status: Status) {
+    pub(crate) fn stop(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        status: Status,
+    ) -> Result<(), StoreError> {
         if invocation.status() == Status::Invoked {
-            self.store.delete(keys::invoked(id));
+            self.unlist(id, invocation)?;
             self.actions.push(Action::Stop { id: *id });
         }
         self.set_status(id, invocation, status);
+        Ok(())
     }
 
     /// Completes the invocation: replies to its waiters, releases its key, applies the retention,
@@ -286,7 +304,7 @@ impl Transaction<'_> {
             self.respond(sink, Some(outcome.clone()));
         }
         match invocation.status() {
-            Status::Invoked => self.store.delete(keys::invoked(id)),
+            Status::Invoked => drop(self.unlist(id, &mut invocation)?),
             Status::Scheduled => self.disarm_start(id, &invocation),
             Status::Inboxed => self.leave_inbox(&mut invocation),
             Status::Suspended | Status::Paused | Status::Completed => {}

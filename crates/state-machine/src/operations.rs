@@ -67,6 +67,7 @@ impl Transaction<'_> {
             return Ok(OperateOutcome::AlreadyCompleted);
         }
         invocation.cancelled = self.has_rules();
+        self.recall(id, &mut invocation)?;
         self.notify(id, &mut invocation, Notification::cancel())?;
         self.save(id, &mut invocation);
         Ok(OperateOutcome::Appended)
@@ -126,7 +127,13 @@ impl Transaction<'_> {
             Status::Completed => return Ok(OperateOutcome::AlreadyCompleted),
             Status::Scheduled | Status::Inboxed => return Ok(OperateOutcome::WrongState),
             Status::Invoked if deployment.is_some() => return Ok(OperateOutcome::CannotMove),
-            Status::Invoked => self.actions.push(Action::RetryNow { id: *id }),
+            Status::Invoked => {
+                if self.is_deferred_retry(&invocation)? {
+                    self.recall(id, &mut invocation)?;
+                    self.save_unmodified(id, &invocation);
+                }
+                self.actions.push(Action::RetryNow { id: *id });
+            }
             Status::Suspended | Status::Paused => {
                 if let Some(deployment) = deployment.filter(|pinned| !pinned.deployment.is_empty())
                 {
@@ -156,7 +163,7 @@ impl Transaction<'_> {
             Status::Scheduled | Status::Inboxed => Ok(OperateOutcome::WrongState),
             Status::Paused => Ok(OperateOutcome::Done),
             Status::Invoked | Status::Suspended => {
-                self.stop(id, &mut invocation, Status::Paused);
+                self.stop(id, &mut invocation, Status::Paused)?;
                 invocation.awaiting = Bytes::new();
                 self.record_pause(id, &mut invocation, last_failure.map(|failure| *failure))?;
                 self.save(id, &mut invocation);
@@ -170,7 +177,7 @@ impl Transaction<'_> {
         if let Some((id, mut invocation)) =
             self.invoked(&pause.id, pause.incarnation, pause.start)?
         {
-            self.stop(&id, &mut invocation, Status::Paused);
+            self.stop(&id, &mut invocation, Status::Paused)?;
             let failure = pause.last_failure.unwrap_or(proto::AttemptFailure {
                 failure: pause.failure,
                 ..Default::default()

@@ -9,7 +9,6 @@ use std::ops::ControlFlow;
 
 use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
-use prost::Message as _;
 
 use crate::apply::Transaction;
 use crate::keys::{self, Table, TimerKey, TimerKind};
@@ -147,9 +146,7 @@ impl Transaction<'_> {
         }
         if self.delete_workflow(&invocation, &mut { EXPIRED_ROWS_MAX })? {
             invocation.workflow_deleted = true;
-            let row = invocation.encode_to_vec();
-            self.store
-                .put(keys::invocation(&timer.invocation), row.into());
+            self.save_unmodified(&timer.invocation, &invocation);
         } else {
             self.arm_timer(timer, &invocation);
         }

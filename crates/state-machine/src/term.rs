@@ -45,6 +45,9 @@ pub const BACKFILL_QUEUE_SINCE: u32 = 6;
 /// Since this version, the leases of the keeper are stored with the term.
 pub const KEEPER_LEASES_SINCE: u32 = 6;
 
+/// Since this version, invocations can wait in the backlog, and leaders can refuse new ones.
+pub const BACKLOG_SINCE: u32 = 6;
+
 /// The LSNs of two terms can overlap by fewer than this power of two. A recovery would have to lose
 /// more records.
 const LSNS_BITS: u32 = 20;

@@ -25,6 +25,9 @@ pub(crate) const QUIET_AFTER: Duration = Duration::from_millis(200);
 const SUSPEND_AFTER: Duration = Duration::from_millis(20);
 /// The number of handlers that are asked to suspend at a time.
 const SUSPENDED_MAX: usize = 64;
+/// One of this many slots is reserved, so that handlers that hang cannot use all of them. Only from this number of slots on.
+const RESERVED_ONE_OF: usize = 16;
+const RESERVED_FROM: usize = 1024;
 /// The size of a journal with its state that does not count towards the memory limit.
 const START_FREE_BYTES: usize = 64 * 1024;
 
@@ -34,6 +37,8 @@ pub(crate) const MEMORY_UNIT: usize = 1024;
 /// The slots and the memory for starting attempts.
 pub(crate) struct Slots {
     slots: Arc<Semaphore>,
+    reserved: Arc<Semaphore>,
+    /// Including the reserved ones.
     slots_max: usize,
     /// For journals and states until the endpoint has read them.
     memory: Arc<Semaphore>,
@@ -65,8 +70,13 @@ impl Slots {
     pub(crate) fn new(slots_max: usize, memory_bytes_max: usize) -> Self {
         let slots_max = slots_max.min(Semaphore::MAX_PERMITS);
         let memory_max = memory_units(memory_bytes_max).max(1);
+        let reserved = match RESERVED_FROM <= slots_max {
+            true => slots_max / RESERVED_ONE_OF,
+            false => 0,
+        };
         Self {
-            slots: Arc::new(Semaphore::new(slots_max)),
+            slots: Arc::new(Semaphore::new(slots_max - reserved)),
+            reserved: Arc::new(Semaphore::new(reserved)),
             slots_max,
             memory: Arc::new(Semaphore::new(memory_max)),
             memory_max,
@@ -77,10 +87,19 @@ impl Slots {
 
     /// Returns a free slot, if there is one and the memory is not exhausted.
     pub(crate) fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
+        self.try_acquire_of(&self.slots)
+    }
+
+    /// Like [`Self::try_acquire`], for a reserved slot.
+    pub(crate) fn try_acquire_reserved(&self) -> Option<OwnedSemaphorePermit> {
+        self.try_acquire_of(&self.reserved)
+    }
+
+    fn try_acquire_of(&self, slots: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
         if self.memory.available_permits() == 0 {
             return None;
         }
-        self.slots.clone().try_acquire_owned().ok()
+        slots.clone().try_acquire_owned().ok()
     }
 
     /// Waits for a slot, and asks handlers that only wait to suspend. `None` if the invoker has stopped.
@@ -153,8 +172,8 @@ impl Slots {
 
     /// The number of used slots.
     pub(crate) fn used(&self) -> usize {
-        self.slots_max
-            .saturating_sub(self.slots.available_permits())
+        let free = self.slots.available_permits() + self.reserved.available_permits();
+        self.slots_max.saturating_sub(free)
     }
 
     /// The size of the journals and states that are being sent.
@@ -231,6 +250,15 @@ mod tests {
         assert_eq!(asked(9, 99), [false, true, true, true]);
         drop(attempts);
         assert!(slots.long_running.lock().attempts.is_empty());
+    }
+
+    #[test]
+    fn reserved_slots_count_toward_the_limit() {
+        let slots = Slots::new(RESERVED_FROM, MEMORY_UNIT);
+        let usual: Vec<_> = std::iter::from_fn(|| slots.try_acquire()).collect();
+        let reserved: Vec<_> = std::iter::from_fn(|| slots.try_acquire_reserved()).collect();
+        assert_eq!((usual.len(), reserved.len()), (960, 64));
+        assert_eq!(slots.used(), RESERVED_FROM);
     }
 
     #[tokio::test]

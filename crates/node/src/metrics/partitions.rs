@@ -58,6 +58,7 @@ fn invocations(statuses: &BTreeMap<PartitionId, PartitionStatus>) {
     let sum = |of: fn(&PartitionStatus) -> usize| count(statuses.values().map(of).sum());
     gauge!("abide_invocations_invoked").set(sum(|status| status.invoked));
     gauge!("abide_invocations_backing_off").set(sum(|status| status.load.backing_off));
+    gauge!("abide_invocations_on_disk").set(sum(|status| status.load.on_disk));
     gauge!("abide_timers_in_memory").set(sum(|status| status.load.timers));
     gauge!("abide_outbox_messages").set(sum(|status| status.load.outbox));
     gauge!("restate_partition_shuffle_inflight").set(sum(|status| status.load.outbox_sent));

@@ -109,6 +109,22 @@ async fn a_request_is_retried_until_a_leader_answers_it() {
 }
 
 #[tokio::test]
+async fn a_refusal_is_final_unless_an_earlier_try_may_have_arrived() {
+    let responses = [
+        Some(Response::Refused),
+        None,
+        Some(Response::Refused),
+        Some(Response::NotReady),
+    ];
+    let cluster = cluster(responses, LONG);
+    cluster.elect(NODE);
+    let refused = cluster.client.output(id()).await;
+    assert!(matches!(refused, Err(RouteError::Refused { .. })));
+    let output = cluster.client.output(id()).await;
+    assert_eq!(output.unwrap(), AttachOutcome::NotReady);
+}
+
+#[tokio::test]
 async fn a_client_attaches_again_while_the_invocation_runs() {
     let responses = [Response::Pending, Response::Pending, Response::NotFound];
     let cluster = cluster(responses.map(Some), LONG);

@@ -106,6 +106,7 @@ impl AttemptInfo {
             }),
             awaiting: self.awaiting,
             waits_for_rule: self.waits_for_rule,
+            retries_limited: self.retries_limited,
         }
     }
 
@@ -128,6 +129,7 @@ impl AttemptInfo {
             },
             awaiting: attempt.awaiting,
             waits_for_rule: attempt.waits_for_rule,
+            retries_limited: attempt.retries_limited,
         })
     }
 }

@@ -11,8 +11,8 @@ use abide_state_machine::{Action, outcome_from_stored};
 use abide_types::{InvocationId, InvocationTarget};
 use bytes::Bytes;
 
-use super::admission::concurrency::Queue;
-use super::attempts::invoked::Start;
+use super::attempts::invoked::Started;
+use super::attempts::running::{Start, Urgency};
 use super::attempts::spans;
 use super::deadlines::Deadline;
 use super::proposals::Callback;
@@ -30,17 +30,30 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
             id,
             incarnation,
             start,
+            handler,
             queue,
             is_cancelled,
         } => {
-            let queue = queue.map(|queue| Queue::scoped(queue.service, queue.flow));
-            let start = Start {
-                incarnation,
-                number: start,
+            let started = Started {
+                id,
+                start: Start {
+                    incarnation,
+                    number: start,
+                },
+                handler: &handler,
+                queue: queue.map(|queue| *queue),
+                is_cancelled,
+                urgency: match state.waiters.is_awaited(&id) {
+                    true => Urgency::Awaited,
+                    false => Urgency::None,
+                },
             };
-            let now = abide_clock::now();
-            (state.attempts).start(id, start, queue, is_cancelled, now);
+            state.attempts.start(started, abide_clock::now());
         }
+        Action::Deferred { id, key, lane } => {
+            (state.attempts).on_deferred(&id, key, *lane, state.context.now());
+        }
+        Action::Undeferred { id, lane } => state.attempts.on_undeferred(&id, lane),
         Action::PauseQueue { queue, paused } => state.attempts.pause_queue(queue, paused),
         Action::Notify { id, index, entry } => {
             if is_cancellation(&entry) {
@@ -110,6 +123,8 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
 fn touched_by(action: &Action) -> Option<Deadline> {
     match action {
         Action::Start { .. }
+        | Action::Deferred { .. }
+        | Action::Undeferred { .. }
         | Action::PauseQueue { .. }
         | Action::Notify { .. }
         | Action::CommandAck { .. }
@@ -137,7 +152,7 @@ fn is_cancellation(entry: &RawEntry) -> bool {
 fn cancel(state: &mut LeaderState<'_>, id: &InvocationId) {
     let row = read_invocation(state.store, id).ok().flatten();
     let has_started = row.is_none_or(|row| row.pinned.is_some());
-    if state.waits_to_start(id) && !has_started {
+    if !has_started && state.waits_to_start(id) {
         let cancel = state::Operate {
             id: Bytes::from(id),
             operation: state::Operation::EndCancelled as i32,

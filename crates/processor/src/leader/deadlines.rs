@@ -11,7 +11,7 @@ use abide_clock::Instant;
 pub(crate) enum Deadline {
     /// A stored timer is due.
     Timers,
-    /// An invocation is ready, its back-off ends, or a limit allows its start.
+    /// An invocation is ready, its back-off ends, a limit allows its start, or the backlog has to be read.
     Attempts,
     /// The keeper has to be asked for starts, or needs a report.
     Keeper,

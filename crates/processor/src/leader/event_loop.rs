@@ -17,8 +17,7 @@ use futures::future::OptionFuture;
 use tokio::sync::mpsc;
 
 use super::admission::budgets;
-use super::attempts::effects;
-use super::attempts::start::start_ready;
+use super::attempts::{effects, start};
 use super::clients::{replies, requests};
 use super::deadlines::Deadline;
 use super::invariants::Invariants;
@@ -245,6 +244,8 @@ impl<'a> Leader<'a> {
             let begun = abide_clock::now();
             let waited = begun.saturating_duration_since(record.appended_at);
             metrics.committed(waited, &record.appended);
+            let is_full = !self.state.proposals.has_room();
+            self.state.attempts.pacer.on_commit(waited, is_full, begun);
             self.rewind.on_record(&record.batch);
             let applied = (self.machine).apply(self.state.store, lsn, record.batch)?;
             self.state.store.set_applied(lsn);
@@ -341,8 +342,7 @@ impl<'a> Leader<'a> {
                     .fire_due(context, state.store, &mut state.proposals)?
             }
             Deadline::Attempts => {
-                state.attempts.wake(now);
-                start_ready(state, &self.effects_sender)?;
+                start::run(state, &self.effects_sender, now)?;
                 self.schedule(Deadline::Keeper, now);
             }
             Deadline::Keeper => {
@@ -450,6 +450,7 @@ impl<'a> Leader<'a> {
             records_bytes: self.log.sequencer().uncommitted_bytes(),
             oldest_uncommitted: state.proposals.oldest_in_flight(),
             backing_off: state.attempts.backing_off(),
+            on_disk: state.attempts.on_disk(),
             timers: state.timers.len(),
             outbox,
             outbox_sent,

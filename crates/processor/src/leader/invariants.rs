@@ -9,11 +9,11 @@ use abide_clock::Instant;
 use abide_log::Sequencer;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
-use abide_state_machine::{CheckError, OutboxPosition, StoreError, check_invariants};
+use abide_state_machine::{CheckError, LaneId, OutboxPosition, StoreError, check_invariants};
 use abide_types::{InvocationId, Lsn, PartitionId, Timestamp};
 use bytes::Bytes;
 
-use super::attempts::invoked::Start;
+use super::attempts::running::Start;
 use super::deadlines::Deadline;
 use super::maintenance::Maintenance;
 use super::rows::{invoked_ids, read_invocation};
@@ -35,6 +35,8 @@ pub(crate) struct Invariants {
     outbox: BTreeSet<(PartitionId, OutboxPosition)>,
     inbound: BTreeMap<PartitionId, OutboxPosition>,
     invoked: BTreeMap<InvocationId, Start>,
+    /// The lanes and keys of those in the backlog.
+    deferred: BTreeMap<InvocationId, (LaneId, Bytes)>,
 }
 
 impl Invariants {
@@ -48,7 +50,8 @@ impl Invariants {
     /// - Exactly the committed records are applied, and the rows satisfy the invariants of the state machine.
     /// - Each stored timer is in memory, beyond the horizon or about to fire, and none fires early.
     /// - The outbox has sent the first unacknowledged rows. Only stored messages are acknowledged, and none is proposed twice.
-    /// - Each invoked invocation runs, backs off, ends, or waits for a slot, a limit or its effects.
+    /// - Each invoked invocation runs, backs off, ends, waits for a slot, a limit or its effects, or will be read from
+    ///   the backlog.
     /// - Clients wait only for unfinished invocations.
     /// - The effects of trimmed records are stored elsewhere.
     /// - No deadline is later than the work of its part.
@@ -83,6 +86,7 @@ impl Invariants {
         state
             .attempts
             .check_invariants(&self.invoked, proposals.commands(), waits_for_slot);
+        state.attempts.check_backlog(&self.invoked, &self.deferred);
         state.waiters.check_invariants();
         maintenance.check_invariants(state);
         for deadline in Deadline::ALL {
@@ -122,6 +126,7 @@ impl Invariants {
         self.outbox.clear();
         self.inbound.clear();
         self.invoked.clear();
+        self.deferred.clear();
         // These three tables are adjacent.
         let (from, to) = (
             keys::table_start(Table::Timer),
@@ -138,8 +143,19 @@ impl Invariants {
             }
             ControlFlow::Continue(())
         })?;
-        for id in invoked_ids(state.store)? {
+        let mut ids = invoked_ids(state.store)?;
+        let table = Table::Backlog;
+        let (from, to) = (keys::table_start(table), keys::table_end(table));
+        state.store.scan(&from, &to, &mut |key, _| {
+            ids.extend(keys::parse_backlog(key).map(|(_, id)| id));
+            ControlFlow::Continue(())
+        })?;
+        for id in ids {
             let row = read_invocation(state.store, &id)?.unwrap_or_default();
+            if let Some(deferred) = &row.deferred {
+                let place = (deferred.lane_id(), keys::backlog(&id, deferred));
+                self.deferred.insert(id, place);
+            }
             self.invoked.insert(id, Start::of(&row));
         }
         Ok(())

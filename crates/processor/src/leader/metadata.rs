@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use abide_metadata::{PartitionEntry, View, keys};
 use abide_schema::RuleBook;
-use abide_state_machine::{StoreError, VERSION};
+use abide_state_machine::{BACKLOG_SINCE, StoreError, VERSION};
 use abide_types::{NodeId, PartitionId};
 
 use super::admission::budgets::{self, KEEPER};
@@ -93,5 +93,6 @@ pub(crate) fn announce(view: &View, state: &mut LeaderState<'_>) {
         return;
     }
     state.version = in_force;
+    state.attempts.can_defer = BACKLOG_SINCE <= in_force;
     propose_announcement(state, None);
 }

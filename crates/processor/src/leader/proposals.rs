@@ -18,7 +18,7 @@ use abide_types::{InvocationId, InvocationTarget, Lsn, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::attempts::invoked::Start;
+use super::attempts::running::Start;
 use crate::context::Clock;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Appended;

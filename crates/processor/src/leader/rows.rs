@@ -19,7 +19,7 @@ pub(crate) fn read_invocation(
     value.map(|value| decode_invocation(id, value)).transpose()
 }
 
-/// The invocations that are invoked.
+/// The invoked invocations that are not in the backlog.
 pub(crate) fn invoked_ids(store: &PartitionStore) -> Result<Vec<InvocationId>, StoreError> {
     let mut ids = Vec::new();
     let (from, to) = (

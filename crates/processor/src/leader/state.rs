@@ -8,13 +8,14 @@ use abide_clock::Instant;
 use abide_log::BoxFuture;
 use abide_partition_client::Responder;
 use abide_partition_store::PartitionStore;
+use abide_state_machine::proto::Deferred;
 use abide_state_machine::{RULES_SINCE, WAITS_SINCE};
 use abide_types::{Epoch, InvocationId, PartitionId};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::admission::keeper::Keeper;
 use super::admission::leases::LeaseControl;
-use super::attempts::invoked::Attempts;
+use super::attempts::invoked::{Attempts, Waits};
 use super::clients::status_index::StatusIndex;
 use super::clients::waiters::Waiters;
 use super::deadlines::{Deadline, Deadlines};
@@ -23,6 +24,7 @@ use super::messages::outbox::Outbox;
 use super::proposals::Proposals;
 use super::registry::instance_changes::InstanceChanges;
 use super::registry::leases::Leases;
+use super::rows::read_invocation;
 use super::time::timers::Timers;
 use crate::context::Context;
 use crate::error::PartitionError;
@@ -87,7 +89,7 @@ impl<'a> LeaderState<'a> {
             version: 0,
             deadlines: Deadlines::new(abide_clock::now()),
             proposals: Proposals::new(&context.options),
-            attempts: Attempts::new(abide_clock::now()),
+            attempts: Attempts::new(&context.options, context.partitions, abide_clock::now()),
             slot: None,
             permit: None,
             timers: Timers::default(),
@@ -127,14 +129,23 @@ impl<'a> LeaderState<'a> {
     /// Whether an invocation waits for its first attempt in its concurrency scope. Commands say so since version
     /// [`WAITS_SINCE`].
     pub(crate) fn waits_in_scope(&self, id: &InvocationId) -> bool {
-        WAITS_SINCE <= self.version && self.attempts.waits_in_scope(id)
+        WAITS_SINCE <= self.version && self.waits(id) == Some(Waits::InScope)
     }
 
     /// Whether an invocation waits for its first attempt under any rule. Commands say so since version [`RULES_SINCE`].
     pub(crate) fn waits_to_start(&self, id: &InvocationId) -> bool {
         match RULES_SINCE <= self.version {
-            true => self.attempts.waits_to_start(id),
+            true => self.waits(id).is_some(),
             false => self.waits_in_scope(id),
         }
+    }
+
+    fn waits(&self, id: &InvocationId) -> Option<Waits> {
+        self.attempts.waits(id, self.deferred(id).as_deref())
+    }
+
+    /// The place of an invocation in the backlog. A damaged row has none: it stops the partition when a command uses it.
+    pub(crate) fn deferred(&self, id: &InvocationId) -> Option<Box<Deferred>> {
+        read_invocation(self.store, id).ok()??.deferred
     }
 }

@@ -21,12 +21,12 @@ use abide_partition_client::scan::{ScanPage, ScanRequest, ScanRow};
 use abide_partition_store::PartitionReader;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status};
-use abide_types::{InvocationId, error_chain};
+use abide_types::error_chain;
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::event::{Event, Question};
+use crate::event::{Event, Invoked, Question};
 
 /// Pages that a node reads at the same time.
 const PAGES_AT_ONCE: usize = 4;
@@ -96,17 +96,15 @@ async fn page(
         return Ok(page);
     }
     add_heartbeats(events, &mut page).await?;
-    let invoked: Vec<(usize, InvocationId)> = (page.rows.iter().enumerate())
-        .filter(|(_, row)| is_invoked(&row.value))
-        .filter_map(|(index, row)| Some((index, keys::parse_invocation(&row.key)?)))
-        .collect();
+    let (indices, invoked): (Vec<usize>, Vec<Invoked>) = (page.rows.iter().enumerate())
+        .filter_map(|(index, row)| Some((index, invoked(row)?)))
+        .unzip();
     if invoked.is_empty() {
         return Ok(page);
     }
-    let ids = invoked.iter().map(|(_, id)| *id).collect();
-    let known = ask(events, ids, Event::Attempts).await?;
+    let known = ask(events, invoked, Event::Attempts).await?;
     let mut changed = Vec::new();
-    for ((index, _), attempt) in invoked.into_iter().zip(known) {
+    for (index, attempt) in indices.into_iter().zip(known) {
         match attempt {
             Some(_) => page.rows[index].attempt = attempt,
             None => changed.push(index),
@@ -313,6 +311,10 @@ fn select_invocation(
     }
 }
 
-fn is_invoked(value: &Bytes) -> bool {
-    state::Invocation::decode(value.clone()).is_ok_and(|row| row.status() == Status::Invoked)
+fn invoked(row: &ScanRow) -> Option<Invoked> {
+    let id = keys::parse_invocation(&row.key)?;
+    let row = state::Invocation::decode(row.value.clone()).ok()?;
+    let status = row.status();
+    let deferred = row.deferred;
+    (status == Status::Invoked).then_some(Invoked { id, deferred })
 }

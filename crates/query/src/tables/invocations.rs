@@ -613,6 +613,10 @@ fn sys_invocation() -> Vec<Column<Row>> {
         let client = &row.invocation.client;
         (!client.is_empty()).then_some(client).into()
     }));
+    columns.push(Column::live("retries_limited", Ty::Bool, |row| {
+        let attempt = row.attempt.as_ref();
+        attempt.map(|attempt| attempt.retries_limited).into()
+    }));
     columns
 }
 

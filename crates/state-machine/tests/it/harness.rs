@@ -229,6 +229,10 @@ impl World {
             Action::Completed { id, outcome, .. } => {
                 format!("completed {} {}", self.name(&id), show_outcome(&outcome))
             }
+            Action::Deferred { id, lane, .. } => {
+                format!("deferred {} as one of {}", self.name(&id), lane.length)
+            }
+            Action::Undeferred { id, .. } => format!("undeferred {}", self.name(&id)),
             Action::StateExpired => "state expired".to_owned(),
             Action::ArmTimer { key, due } => {
                 self.timers.insert(key, partition);

@@ -10,6 +10,7 @@
 )]
 
 mod apply;
+mod backlog;
 mod costs;
 mod events;
 mod harness;

@@ -4,6 +4,7 @@
 
 mod abide;
 mod accepted;
+mod backlog;
 mod bad_input;
 mod damage;
 mod failover;

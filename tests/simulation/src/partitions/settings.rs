@@ -1,12 +1,13 @@
 //! What a seed chooses before the run begins. Windows, queues and timeouts are often tiny, so that a short run exceeds
 //! them. Start at [`Settings::new`].
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_invoker::InvokerOptions;
 use abide_log::SequencerLimits;
 use abide_partition_store::{Simulation, StoreOptions};
-use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions};
+use abide_processor::{ArchiveOptions, AttemptLimits, DurabilityMode, ProcessorOptions};
 
 use crate::random::Random;
 
@@ -189,6 +190,14 @@ fn processor(random: &Random) -> ProcessorOptions {
         snapshot_retry_after: millis(1000),
         cleanup_interval: millis(random.one_of([500, 2000])),
         give_up_after: millis(5000),
+        attempts: AttemptLimits {
+            waiting_max: size([1, 2], default.attempts.waiting_max),
+            recent_min: size([16, 32], default.attempts.recent_min),
+            failing_min: size([1, 2], default.attempts.failing_min),
+            failing_retries_burst: random
+                .one_of([NonZeroU32::MIN, default.attempts.failing_retries_burst]),
+            ..default.attempts
+        },
         ..default
     }
 }

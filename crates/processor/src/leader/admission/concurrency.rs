@@ -164,6 +164,11 @@ impl Queues {
         self.give_turn(queue, now);
     }
 
+    /// The number of invocations in a queue.
+    pub(crate) fn len(&self, queue: &Queue) -> usize {
+        (self.queues.get(queue)).map_or(0, |waiting| waiting.entries.len())
+    }
+
     /// Removes an invocation from its queue.
     pub(crate) fn remove(&mut self, queue: &Arc<Queue>, incarnation: u64, id: InvocationId) {
         if let Some(waiting) = self.queues.get_mut(queue) {

@@ -15,7 +15,8 @@ use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, j
 use abide_types::{DeploymentId, InvocationId, Timestamp};
 use bytes::Bytes;
 
-use super::invoked::{Running, Start, shorten_failure, stored_failure};
+use super::failures::{shorten_failure, stored_failure};
+use super::running::{Running, Start};
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
@@ -79,6 +80,9 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
     }
     if !reads.is_empty() {
         state_reads::answer(state, &id, reads)?;
+    }
+    if stored || ended && failure.is_none() {
+        state.attempts.progressed(&id);
     }
     if ended {
         state.attempts.ended(&id);
@@ -153,9 +157,9 @@ fn on_failure(
         running.retry_count = running.retry_count.saturating_add(1);
     }
     running.deployment = failure.deployment.or(running.deployment);
-    running.service.clone_from(&target.service);
     running.created_at = Timestamp(row.created_at);
     let policy = retry_policy(&state.context.schema.borrow(), failure.deployment, &target);
+    let missed_cancellation = running.missed_cancellation;
     let next = decide(running, failure.retry, &policy);
     running.is_pausing = next == Next::Pause;
     if let Next::RetryAfter(delay) = next
@@ -167,16 +171,20 @@ fn on_failure(
     let result = (next == Next::Fail).then(|| failure.failure.clone());
     shorten_failure(&mut failure);
     let stored = stored_failure(&failure);
-    let is_repeated =
-        (running.last_failure.as_ref()).is_some_and(|last| stored_failure(last) == stored);
-    running.last_failure = Some(failure);
+    let is_repeated = running.last_failure.as_deref() == Some(&stored);
+    if !is_repeated {
+        running.last_failure = Some(Box::new(stored.clone()));
+    }
     let command = match next {
         // The journal has this failure already.
         Next::RetryAfter(_) if is_repeated => None,
         _ => Some(next.command(&id, start, result, stored)),
     };
     if let Next::RetryAfter(delay) = next {
-        state.attempts.back_off(&id, delay, abide_clock::now());
+        match missed_cancellation {
+            true => state.attempts.back_off(&id, delay, abide_clock::now()),
+            false => state.attempts.retry(&id, delay, abide_clock::now()),
+        }
     }
     if let Some(command) = command {
         state.proposals.propose(command, Callback::None);
@@ -298,8 +306,10 @@ mod tests {
     use tokio::sync::mpsc;
     use tokio_util::sync::CancellationToken;
 
-    use super::super::invoked::{Attempts, Phase};
+    use super::super::invoked::{Attempts, Started};
+    use super::super::running::{Phase, Urgency};
     use super::*;
+    use crate::limits::ProcessorOptions;
 
     const ONE_ATTEMPT: RetryPolicy = RetryPolicy {
         initial: Duration::from_secs(3),
@@ -312,17 +322,25 @@ mod tests {
     /// An invocation with a running attempt, whose queue has four places.
     fn running() -> (Attempts, InvocationId, mpsc::Receiver<ToAttempt>) {
         let id = InvocationId::from_bytes(&[1; 24]).unwrap();
-        let mut attempts = Attempts::new(abide_clock::now());
+        let mut attempts = Attempts::new(&ProcessorOptions::default(), 1, abide_clock::now());
         let start = Start {
             incarnation: 1,
             number: 1,
         };
-        attempts.start(id, start, None, false, abide_clock::now());
+        let started = Started {
+            id,
+            start,
+            handler: "S/h",
+            queue: None,
+            is_cancelled: false,
+            urgency: Urgency::None,
+        };
+        attempts.start(started, abide_clock::now());
         let (sender, messages) = mpsc::channel(4);
         let guard = CancellationToken::new().drop_guard();
         let attempt = attempts.next_attempt();
         let handle = AttemptHandle { guard, sender };
-        attempts.get_mut(&id).unwrap().phase = Phase::Running { attempt, handle };
+        attempts.began(&id, attempt, handle);
         (attempts, id, messages)
     }
 

@@ -1,11 +1,13 @@
 //! The invoked invocations of a partition: which run, wait for a slot or back off.
 //!
 //! This only keeps track. `start` starts what [`Attempts::pop_ready`] returns, and `effects` reports how an attempt
-//! ended.
+//! ended. Only the first invocations of each line are in memory: see [`deferral`].
 
+mod deferral;
+mod describe;
 mod invariants;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,132 +15,105 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_clock::probe::{self, Probe};
 use abide_clock::random::HashMap;
-use abide_invoker::api::{AttemptFailure, AttemptHandle, AttemptId, Demand, ToAttempt};
-use abide_partition_client::scan::AttemptInfo;
-use abide_partition_client::summary::Listed;
+use abide_invoker::api::{AttemptHandle, AttemptId, ToAttempt};
 use abide_partition_store::PartitionStore;
 use abide_state_machine::StoreError;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto as state;
-use abide_types::{DeploymentId, InvocationId, QueueId, Timestamp};
-use bytes::Bytes;
+use abide_types::{InvocationId, QueueId};
 
+pub(crate) use self::describe::Waits;
+use super::backlog::Backlog;
+use super::handlers::{Entry, Handler, Handlers, Line};
+use super::pacing::Pacer;
+use super::running::{Phase, Running, Start, Urgency};
 use crate::leader::admission::concurrency::{Queue, Queues};
 use crate::leader::rows::{invoked_ids, read_invocation};
+use crate::limits::{AttemptLimits, ProcessorOptions};
 
-/// Identifies the start of an invocation. Each time it is resumed, it has another one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Start {
-    pub(crate) incarnation: u64,
-    pub(crate) number: u32,
+/// An invocation that the state machine has started.
+pub(crate) struct Started<'a> {
+    pub(crate) id: InvocationId,
+    pub(crate) start: Start,
+    /// As `service/handler`.
+    pub(crate) handler: &'a str,
+    pub(crate) queue: Option<abide_state_machine::Queue>,
+    /// Whether it has to react to a cancellation.
+    pub(crate) is_cancelled: bool,
+    pub(crate) urgency: Urgency,
 }
 
-impl Start {
-    /// The last start of a stored invocation.
-    pub(crate) fn of(row: &state::Invocation) -> Self {
+impl<'a> Started<'a> {
+    fn of_row(id: InvocationId, row: &state::Invocation, handler: &'a str) -> Self {
+        let queue = row.flow.as_deref().map(|flow| abide_state_machine::Queue {
+            flow: Some(flow.clone().into()),
+            subjects: Vec::new(),
+        });
         Self {
-            incarnation: row.incarnation,
-            number: row.starts,
+            id,
+            start: Start::of(row),
+            handler,
+            queue,
+            is_cancelled: row.cancelled,
+            urgency: Urgency::None,
         }
     }
 }
 
-/// An invoked invocation.
-pub(crate) struct Running {
-    pub(crate) start: Start,
-    pub(crate) phase: Phase,
-    /// Failed attempts that were retried as the policy says, since the invocation was last started or resumed.
-    pub(crate) failures: u32,
-    /// Those of them in which the handler has not run. They do not count toward the maximum.
-    pub(crate) not_started: u32,
-    /// Failed attempts since an entry was stored.
-    pub(crate) retry_count: u32,
-    /// Like `retry_count`, including the attempts in which the handler has not run.
-    pub(crate) streak: u32,
-    /// Set if the last attempt has not reached its deployment.
-    pub(crate) demand: Option<Demand>,
-    /// Whether it was cancelled after the last attempt had started, so that its handler may not know.
-    pub(crate) missed_cancellation: bool,
-    /// Whether the leader has proposed to pause it after a failure.
-    pub(crate) is_pausing: bool,
-    /// When an entry was last stored, or else when the invocation was started.
-    pub(crate) last_entry: Instant,
-    /// Commands with effects of this start's attempts that are not applied. The next attempt waits for them: otherwise it
-    /// would not find them in the journal and repeat them.
-    pub(crate) unapplied: u32,
-    pub(crate) last_failure: Option<AttemptFailure>,
-    /// Number of started attempts.
-    pub(crate) started: u64,
-    /// When the last attempt started, and its deployment if known.
-    pub(crate) last_start_at: Option<Timestamp>,
-    pub(crate) deployment: Option<DeploymentId>,
-    /// Its service and when it was accepted, known after a failed attempt.
-    pub(crate) service: String,
-    pub(crate) created_at: Timestamp,
-    /// Where it waits for its turn, if it has a concurrency scope or rules apply to it.
-    pub(crate) queue: Option<Arc<Queue>>,
-    /// Whether it counts toward the limits of its queue.
-    counts: bool,
-    /// The span of the running attempt; 0 if it has none.
-    pub(crate) span: u64,
-    /// The limits for the state of its object, as of the last attempt.
-    pub(crate) state_limits: Option<state::StateLimits>,
-    /// Whether its handler has to react to a cancellation, so that pauses do not apply.
-    is_cancelled: bool,
-}
-
-impl Running {
-    /// Whether the rules have not let it start yet.
-    fn waits_to_start(&self) -> bool {
-        self.queue.is_some() && self.started == 0 && matches!(self.phase, Phase::Ready)
-    }
-
-    fn waits_in_scope(&self) -> bool {
-        let has_scope = (self.queue.as_ref()).is_some_and(|queue| queue.flow.is_some());
-        has_scope && self.waits_to_start()
-    }
-}
-
-/// The phase of an invoked invocation.
-pub(crate) enum Phase {
-    /// Waits for a slot.
-    Ready,
-    /// An attempt runs.
-    Running {
-        attempt: AttemptId,
-        handle: AttemptHandle,
-    },
-    /// The next attempt starts at this time.
-    BackingOff(Instant),
-    /// Its end, suspension or pause is proposed and not applied.
-    Ending,
+/// The handlers whose invocations can have a slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Eligible {
+    All,
+    /// Those with at most a quarter of the running attempts.
+    Modest,
 }
 
 /// The invoked invocations of a partition.
 pub(crate) struct Attempts {
+    /// Those in memory.
     running: HashMap<InvocationId, Running>,
-    /// Invocations without a queue that wait for a slot.
-    ready: VecDeque<InvocationId>,
+    /// Invocations without a queue that wait for a slot, and all that wait for a retry of their handler.
+    handlers: Handlers,
     /// Invocations with a scope, or with rules that apply to them, that wait for a slot.
     pub(crate) queues: Queues,
     scoped_first: bool,
     backing_off: BTreeSet<(Instant, InvocationId)>,
+    backlog: Backlog,
+    /// Those whose command for the backlog is not proposed yet.
+    deferring: Vec<InvocationId>,
+    /// Whether the state machine has a backlog. Otherwise all invocations stay in memory.
+    pub(crate) can_defer: bool,
+    pub(crate) pacer: Pacer,
+    limits: AttemptLimits,
+    /// The number of running attempts, and of invocations in memory that back off or are limited.
+    attempts: usize,
+    retrying: usize,
     next_attempt: u64,
 }
 
 impl Attempts {
-    pub(crate) fn new(now: Instant) -> Self {
+    /// The state of a new leader, in a cluster with this number of `partitions`.
+    pub(crate) fn new(options: &ProcessorOptions, partitions: u16, now: Instant) -> Self {
+        let limits = options.attempts;
+        let interval = Duration::from_secs(partitions.into()) / limits.failing_retries_rate.get();
         Self {
             running: HashMap::default(),
-            ready: VecDeque::new(),
+            handlers: Handlers::new(interval, limits.failing_retries_burst, now),
             queues: Queues::new(now),
             scoped_first: false,
             backing_off: BTreeSet::new(),
+            backlog: Backlog::default(),
+            deferring: Vec::new(),
+            can_defer: false,
+            pacer: Pacer::new(limits.recent_min.div_ceil(partitions.into()), now),
+            limits,
+            attempts: 0,
+            retrying: 0,
             next_attempt: 0,
         }
     }
 
-    /// Loads what the former leader left: the paused queues, and the invocations that it was running.
+    /// Loads what the former leader left: the paused queues, the lanes, and the invocations that it had in memory.
     pub(crate) fn load(&mut self, store: &PartitionStore) -> Result<(), StoreError> {
         let now = abide_clock::now();
         let queues = &mut self.queues;
@@ -152,9 +127,15 @@ impl Attempts {
                 ControlFlow::Continue(())
             },
         )?;
+        self.load_lanes(store, now)?;
         for id in invoked_ids(store)? {
             if let Some(row) = read_invocation(store, &id)? {
-                self.start(id, Start::of(&row), queue_of(&row), row.cancelled, now);
+                let handler = (row.target.as_ref()).map_or_else(String::new, state::Target::name);
+                let started = Started {
+                    urgency: Urgency::Inherited,
+                    ..Started::of_row(id, &row, &handler)
+                };
+                self.start(started, now);
             }
         }
         Ok(())
@@ -173,129 +154,95 @@ impl Attempts {
         self.running.get_mut(id)
     }
 
-    /// Whether an invocation waits in its scope and has had no attempt in this term. An invocation that a former leader
-    /// attempted can look the same until its journal has an entry.
-    pub(crate) fn waits_in_scope(&self, id: &InvocationId) -> bool {
-        (self.running.get(id)).is_some_and(Running::waits_in_scope)
-    }
-
-    /// Like [`Self::waits_in_scope`], for an invocation that waits under any rule.
-    pub(crate) fn waits_to_start(&self, id: &InvocationId) -> bool {
-        self.running.get(id).is_some_and(Running::waits_to_start)
-    }
-
     /// Lets an invocation react to its cancellation: its back-off ends, and pauses no longer apply to it.
     pub(crate) fn cancel(&mut self, id: &InvocationId) {
         let Some(running) = self.running.get_mut(id) else {
             return;
         };
+        let has_attempt = matches!(running.phase, Phase::Running { .. } | Phase::Ending);
         running.is_cancelled = true;
-        running.missed_cancellation |=
-            matches!(running.phase, Phase::Running { .. } | Phase::Ending);
-        let Some(former) = running.queue.take() else {
-            self.end_back_off(id);
-            return;
-        };
-        running.queue = Some(Arc::new((*former).clone().with_cancelled(true)));
-        if matches!(running.phase, Phase::Ready) {
-            let incarnation = running.start.incarnation;
-            self.queues.remove(&former, incarnation, *id);
+        running.missed_cancellation |= has_attempt;
+        if let Some(former) = running.queue.take() {
+            running.queue = Some(Arc::new((*former).clone().with_cancelled(true)));
+            self.queues.remove(&former, running.start.incarnation, *id);
+        }
+        if !has_attempt {
             self.enqueue(*id);
-        } else {
-            self.end_back_off(id);
         }
     }
 
-    /// Queues an invocation for its first attempt, with the full number of retries. `is_cancelled` tells whether it has to
-    /// react to a cancellation.
-    pub(crate) fn start(
-        &mut self,
-        id: InvocationId,
-        start: Start,
-        queue: Option<Queue>,
-        is_cancelled: bool,
-        now: Instant,
-    ) {
-        let unapplied = self.running.remove(&id).map_or(0, |running| {
-            // The effects of former starts change nothing. Before version 3 of the state machine, starts have no numbers.
-            let unapplied = match running.start == start {
-                true => running.unapplied,
-                false => 0,
-            };
-            self.leave(id, running);
-            unapplied
-        });
-        self.running.insert(
-            id,
-            Running {
-                start,
-                phase: Phase::Ready,
-                failures: 0,
-                not_started: 0,
-                retry_count: 0,
-                streak: 0,
-                demand: None,
-                missed_cancellation: false,
-                is_pausing: false,
-                last_entry: now,
-                unapplied,
-                last_failure: None,
-                started: 0,
-                last_start_at: None,
-                deployment: None,
-                service: String::new(),
-                created_at: Timestamp::default(),
-                queue: queue.map(|queue| Arc::new(queue.with_cancelled(is_cancelled))),
-                counts: false,
-                span: 0,
-                state_limits: None,
-                is_cancelled,
-            },
-        );
+    /// Queues an invocation for its first attempt, with the full number of retries.
+    pub(crate) fn start(&mut self, started: Started<'_>, now: Instant) {
+        let (id, start) = (started.id, started.start);
+        let mut unapplied = 0;
+        if let Some(former) = self.running.get(&id).filter(|it| it.start == start) {
+            // Before version 3 of the state machine, starts have no numbers. Since then, the effects of former starts change
+            // nothing, and only the backlog repeats a start.
+            if start.number != 0 {
+                return;
+            }
+            unapplied = former.unapplied;
+        }
+        self.remove(&id);
+        self.insert(started, now).unapplied = unapplied;
         self.enqueue(id);
     }
 
-    fn leave(&mut self, id: InvocationId, running: Running) {
-        if let Some(queue) = &running.queue {
-            self.queues.remove(queue, running.start.incarnation, id);
-            if running.counts {
-                self.queues.release(queue, abide_clock::now());
-            }
-        }
-        match running.phase {
-            Phase::BackingOff(at) => drop(self.backing_off.remove(&(at, id))),
-            // Dropping the handle of a running attempt aborts it.
-            Phase::Ready | Phase::Running { .. } | Phase::Ending => {}
-        }
-    }
-
-    /// Describes the attempts of an invocation. `wall` is the time of day.
-    pub(crate) fn describe(&self, id: &InvocationId, wall: Timestamp) -> Option<AttemptInfo> {
-        let running = self.running.get(id)?;
-        let next_retry_at = match running.phase {
-            Phase::BackingOff(at) => {
-                let wait = at.saturating_duration_since(abide_clock::now());
-                Some(wall.plus(wait))
-            }
-            _ => None,
-        };
-        Some(AttemptInfo {
-            in_flight: matches!(running.phase, Phase::Running { .. } | Phase::Ending),
-            started: running.started,
-            failures: running.failures,
-            last_start_at: running.last_start_at,
-            next_retry_at,
-            deployment: running.deployment,
-            failure: running.last_failure.as_ref().map(stored_failure),
-            awaiting: Bytes::new(),
-            waits_for_rule: self.blocking_rule(running),
+    fn insert(&mut self, started: Started<'_>, now: Instant) -> &mut Running {
+        let handler = self.handlers.id(started.handler);
+        let queue = started.queue.map(|queue| {
+            let service = self.handlers[handler].service.clone();
+            let queue = Queue::new(service, queue.flow, queue.subjects);
+            Arc::new(queue.with_cancelled(started.is_cancelled))
+        });
+        self.running.entry(started.id).or_insert(Running {
+            queue,
+            is_cancelled: started.is_cancelled,
+            urgency: started.urgency,
+            ..Running::new(started.start, handler, now)
         })
     }
 
-    fn blocking_rule(&self, running: &Running) -> Option<String> {
-        let queue = running.queue.as_ref();
-        let queue = queue.filter(|_| matches!(running.phase, Phase::Ready))?;
-        self.queues.blocking_rule(queue)
+    /// Changes the phase of an invocation, and all that counts phases. Returns the former one: dropping the handle of a
+    /// running attempt aborts it.
+    fn set_phase(&mut self, id: &InvocationId, phase: Phase) -> Option<Phase> {
+        let running = self.running.get_mut(id)?;
+        let handler = &mut self.handlers[running.handler];
+        match &phase {
+            Phase::Running { period, .. } => {
+                self.pacer.on_start(*period);
+                handler.starts.add(*period);
+                handler.running += 1;
+                self.attempts += 1;
+            }
+            Phase::BackingOff(_) | Phase::Limited => {
+                handler.retrying += 1;
+                self.retrying += 1;
+            }
+            Phase::Deferring { lane, .. } => self.backlog.change(*lane, |lane| lane.arriving += 1),
+            Phase::Ready | Phase::Ending => {}
+        }
+        let former = std::mem::replace(&mut running.phase, phase);
+        match &former {
+            Phase::Running { period, .. } => {
+                self.pacer.on_end(*period);
+                handler.running -= 1;
+                self.attempts -= 1;
+            }
+            Phase::BackingOff(_) | Phase::Limited => {
+                handler.retrying -= 1;
+                self.retrying -= 1;
+            }
+            Phase::Deferring { lane, .. } => self.backlog.change(*lane, |lane| lane.arriving -= 1),
+            Phase::Ready | Phase::Ending => {}
+        }
+        if let Phase::BackingOff(at) = former {
+            self.backing_off.remove(&(at, *id));
+        }
+        if let Phase::BackingOff(at) = running.phase {
+            self.backing_off.insert((at, *id));
+        }
+        Some(former)
     }
 
     /// Whether an invocation that [`Self::pop_ready`] returned may start. `subjects` are those with a rule that it belongs to
@@ -363,17 +310,18 @@ impl Attempts {
         running.counts = true;
     }
 
-    /// Queues an invocation that is ready.
+    /// Makes an invocation ready. It waits in its line or queue, or in the backlog if that is full.
     fn enqueue(&mut self, id: InvocationId) {
-        match self.running.get(&id) {
-            Some(Running {
-                queue: Some(queue),
-                start,
-                ..
-            }) => self
-                .queues
-                .push(queue, start.incarnation, id, abide_clock::now()),
-            _ => self.ready.push_back(id),
+        if let Some(lane) = self.overflow(&id) {
+            return self.defer(id, lane, None);
+        }
+        self.set_phase(&id, Phase::Ready);
+        let (Some(running), now) = (self.running.get(&id), abide_clock::now()) else {
+            return;
+        };
+        match &running.queue {
+            Some(queue) => self.queues.push(queue, running.start.incarnation, id, now),
+            None => (self.handlers).push_ready(running.handler, line_of(running), id, now),
         }
     }
 
@@ -387,10 +335,19 @@ impl Attempts {
         }
     }
 
-    /// Removes an invocation and aborts its attempt.
+    /// Removes an invocation from memory and aborts its attempt.
     pub(crate) fn remove(&mut self, id: &InvocationId) {
-        if let Some(running) = self.running.remove(id) {
-            self.leave(*id, running);
+        if self.set_phase(id, Phase::Ending).is_none() {
+            return;
+        }
+        self.set_stored(id, None);
+        if let Some(running) = self.running.remove(id)
+            && let Some(queue) = &running.queue
+        {
+            self.queues.remove(queue, running.start.incarnation, *id);
+            if running.counts {
+                self.queues.release(queue, abide_clock::now());
+            }
         }
     }
 
@@ -414,12 +371,30 @@ impl Attempts {
         )
     }
 
+    /// An attempt of an invocation that [`Self::pop_ready`] returned has started.
+    pub(crate) fn began(&mut self, id: &InvocationId, attempt: AttemptId, handle: AttemptHandle) {
+        let period = self.pacer.period(abide_clock::now());
+        let phase = Phase::Running {
+            attempt,
+            handle,
+            period,
+        };
+        self.set_phase(id, phase);
+        self.make_room_in_lane(id);
+    }
+
+    /// An attempt has stored an entry, or has ended without a failure.
+    pub(crate) fn progressed(&mut self, id: &InvocationId) {
+        if let Some(running) = self.running.get_mut(id)
+            && std::mem::take(&mut running.is_retry)
+        {
+            self.handlers[running.handler].on_retry_succeeded();
+        }
+    }
+
     /// The attempt closes its stream itself: it has sent its last effect, or no more effects count.
     pub(crate) fn ended(&mut self, id: &InvocationId) {
-        if let Some(running) = self.running.get_mut(id)
-            && let Phase::Running { handle, .. } =
-                std::mem::replace(&mut running.phase, Phase::Ending)
-        {
+        if let Some(Phase::Running { handle, .. }) = self.set_phase(id, Phase::Ending) {
             handle.guard.disarm();
         }
         self.release(id);
@@ -427,35 +402,28 @@ impl Attempts {
 
     /// The next attempt starts after `delay`.
     pub(crate) fn back_off(&mut self, id: &InvocationId, delay: Duration, now: Instant) {
-        if let Some(running) = self.running.get_mut(id) {
-            let at = now + delay;
-            running.phase = Phase::BackingOff(at);
-            self.backing_off.insert((at, *id));
-        }
+        self.set_phase(id, Phase::BackingOff(now + delay));
         self.release(id);
+    }
+
+    /// Like [`Self::back_off`] after a failure. The next attempt counts toward the handler's share of retries.
+    pub(crate) fn retry(&mut self, id: &InvocationId, delay: Duration, now: Instant) {
+        let Some(running) = self.running.get_mut(id) else {
+            return;
+        };
+        running.is_retry = true;
+        match self.retry_overflow(id) {
+            Some(lane) => self.defer(*id, lane, Some(now + delay)),
+            None => self.back_off(id, delay, now),
+        }
     }
 
     /// Ends a back-off early, with the full number of retries.
     pub(crate) fn retry_now(&mut self, id: &InvocationId) {
-        if self.end_back_off(id)
-            && let Some(running) = self.running.get_mut(id)
-        {
+        if let Some(running) = self.running.get_mut(id).filter(|it| it.backs_off()) {
             (running.failures, running.not_started) = (0, 0);
+            self.enqueue(*id);
         }
-    }
-
-    /// Ends a back-off early. Returns whether the invocation was backing off.
-    pub(crate) fn end_back_off(&mut self, id: &InvocationId) -> bool {
-        let Some(running) = self.running.get_mut(id) else {
-            return false;
-        };
-        let Phase::BackingOff(at) = running.phase else {
-            return false;
-        };
-        running.phase = Phase::Ready;
-        self.backing_off.remove(&(at, *id));
-        self.enqueue(*id);
-        true
     }
 
     /// Passes a message to the running attempt. Without one, the next attempt finds it in the journal. An attempt that does not
@@ -473,50 +441,82 @@ impl Attempts {
         }
     }
 
-    /// When the next back-off ends or a limit allows the next start.
+    /// When a back-off ends, a limit allows the next start, or the backlog has to be read.
     pub(crate) fn next_wake(&self) -> Option<Instant> {
-        let retry = self.backing_off.first().map(|(at, _)| *at);
-        [retry, self.queues.next_wake()].into_iter().flatten().min()
+        let wakes = [
+            self.backing_off.first().map(|(at, _)| *at),
+            self.handlers.next_retry(),
+            self.queues.next_wake(),
+            self.backlog.next_to_read().map(|(at, _)| at),
+            self.pacer.retry_at(),
+        ];
+        wakes.into_iter().flatten().min()
     }
 
     /// Queues those whose back-off has ended, or whose limits allow the next start.
     pub(crate) fn wake(&mut self, now: Instant) {
         self.queues.wake(now);
-        while let Some((at, id)) = self.backing_off.first().copied()
+        while let Some(&(at, id)) = self.backing_off.first()
             && at <= now
         {
-            self.backing_off.pop_first();
-            if let Some(running) = self.running.get_mut(&id) {
-                running.phase = Phase::Ready;
-                self.enqueue(id);
-            }
+            self.end_back_off(id, now);
         }
+        while let Some(id) = self.handlers.pop_limited(now, |id| {
+            match self.running.get(id).map(|running| &running.phase) {
+                Some(Phase::Limited) => Entry::Ready,
+                _ => Entry::Gone,
+            }
+        }) {
+            self.enqueue(id);
+        }
+    }
+
+    fn end_back_off(&mut self, id: InvocationId, now: Instant) {
+        let running = &self.running[&id];
+        let handler = &mut self.handlers[running.handler];
+        let is_next = running.stored.is_some_and(|stored| stored.is_next);
+        let is_failing = is_next || self.limits.failing_min <= handler.retrying;
+        if !running.is_retry || !is_failing || handler.limited.is_empty() && handler.may_retry(now)
+        {
+            return self.enqueue(id);
+        }
+        probe::reached(Probe::RetriesLimited);
+        let line = if is_next { Line::Other } else { Line::Urgent };
+        self.handlers.push_limited(running.handler, line, id, now);
+        self.set_phase(&id, Phase::Limited);
     }
 
     /// Whether invocations wait for a slot.
     pub(crate) fn has_ready(&self) -> bool {
-        !self.ready.is_empty() || self.queues.has_turns()
+        self.handlers.has_ready() || self.queues.has_turns()
     }
 
     /// Removes the next invocation that may start. One with unapplied effects moves to the end of the queue.
-    pub(crate) fn pop_ready(&mut self) -> Option<InvocationId> {
+    pub(crate) fn pop_ready(&mut self, eligible: Eligible) -> Option<InvocationId> {
+        let running_max = match eligible {
+            Eligible::All => usize::MAX,
+            Eligible::Modest => self.attempts / 4,
+        };
+        let may_start = |handler: &Handler| handler.running <= running_max;
         if !self.queues.has_turns() {
-            return self.pop_unscoped();
+            return self.pop_unscoped(may_start);
         }
         // Alternate, so that neither kind starves the other when slots are scarce.
         self.scoped_first = !self.scoped_first;
         if self.scoped_first {
-            self.pop_scoped().or_else(|| self.pop_unscoped())
+            (self.pop_scoped(may_start)).or_else(|| self.pop_unscoped(may_start))
         } else {
-            self.pop_unscoped().or_else(|| self.pop_scoped())
+            (self.pop_unscoped(may_start)).or_else(|| self.pop_scoped(may_start))
         }
     }
 
-    fn pop_scoped(&mut self) -> Option<InvocationId> {
-        let running = &self.running;
+    fn pop_scoped(&mut self, may_start: impl Fn(&Handler) -> bool) -> Option<InvocationId> {
+        let (running, handlers) = (&self.running, &self.handlers);
         let id = self.queues.pop(abide_clock::now(), |id| {
             (running.get(id)).is_some_and(|running| {
-                matches!(running.phase, Phase::Ready) && running.unapplied == 0
+                matches!(running.phase, Phase::Ready)
+                    && running.unapplied == 0
+                    && may_start(&handlers[running.handler])
             })
         })?;
         if let Some(running) = self.running.get_mut(&id) {
@@ -525,22 +525,19 @@ impl Attempts {
         Some(id)
     }
 
-    fn pop_unscoped(&mut self) -> Option<InvocationId> {
-        for _ in 0..self.ready.len() {
-            let id = self.ready.pop_front()?;
-            match self.running.get(&id) {
-                // An earlier entry for the same invocation has started it, or has moved it to the queue of a rule.
-                Some(running)
-                    if !matches!(running.phase, Phase::Ready) || running.queue.is_some() => {}
-                Some(running) if running.unapplied > 0 => {
-                    probe::reached(Probe::WaitedForEffects);
-                    self.ready.push_back(id);
-                }
-                Some(_) => return Some(id),
-                None => {}
+    fn pop_unscoped(&mut self, may_start: impl Fn(&Handler) -> bool) -> Option<InvocationId> {
+        (self.handlers).pop_ready(may_start, |id| match self.running.get(id) {
+            // An earlier entry for the same invocation has started it, or has moved it to the queue of a rule.
+            Some(running) if !matches!(running.phase, Phase::Ready) || running.queue.is_some() => {
+                Entry::Gone
             }
-        }
-        None
+            Some(running) if running.unapplied > 0 => {
+                probe::reached(Probe::WaitedForEffects);
+                Entry::NotYet
+            }
+            Some(_) => Entry::Ready,
+            None => Entry::Gone,
+        })
     }
 
     /// An id that no other attempt of this term has.
@@ -548,73 +545,12 @@ impl Attempts {
         self.next_attempt += 1;
         AttemptId(self.next_attempt)
     }
-
-    /// Number of invocations that back off.
-    pub(crate) fn backing_off(&self) -> usize {
-        self.backing_off.len()
-    }
-
-    /// The invocations that back off, with their services.
-    pub(crate) fn failing(&self) -> impl Iterator<Item = (&str, Listed)> {
-        self.backing_off.iter().filter_map(|(_, id)| {
-            let running = self.running.get(id)?;
-            let created_at = running.created_at;
-            Some((
-                &*running.service,
-                Listed {
-                    created_at,
-                    id: *id,
-                },
-            ))
-        })
-    }
-
-    /// Number of invoked invocations.
-    pub(crate) fn len(&self) -> usize {
-        self.running.len()
-    }
 }
 
-/// The queue of an invocation, if it has a concurrency scope.
-fn queue_of(row: &state::Invocation) -> Option<Queue> {
-    let scope = row.flow.as_deref()?.clone().into();
-    let service = (row.target.as_ref()).map(|target| target.service.clone());
-    Some(Queue::scoped(service.unwrap_or_default(), scope))
-}
-
-/// Longer error messages and stack traces are truncated before they are stored. Readers need their beginning.
-const STORED_MESSAGE_BYTES_MAX: usize = 8 << 10;
-const STORED_STACKTRACE_BYTES_MAX: usize = 16 << 10;
-
-/// Truncates the texts of a failure that is not the result of its invocation.
-pub(crate) fn shorten_failure(failure: &mut AttemptFailure) {
-    shorten(&mut failure.failure.message, STORED_MESSAGE_BYTES_MAX);
-    if let Some(stacktrace) = &mut failure.failure.stacktrace {
-        shorten(stacktrace, STORED_STACKTRACE_BYTES_MAX);
-    }
-    if let Some(name) = &mut failure.related.name {
-        shorten(name, STORED_MESSAGE_BYTES_MAX);
-    }
-}
-
-/// The stored form of a failure.
-pub(crate) fn stored_failure(failure: &AttemptFailure) -> state::AttemptFailure {
-    let related = &failure.related;
-    let has_related = related.index.is_some() || related.name.is_some() || related.ty.is_some();
-    state::AttemptFailure {
-        failure: Some(failure.failure.clone().into()),
-        documented_code: failure.code.unwrap_or_default().to_owned(),
-        related_command: has_related.then(|| state::RelatedCommand {
-            index: related.index,
-            name: related.name.clone().unwrap_or_default(),
-            ty: related.ty.map(Into::into),
-        }),
-    }
-}
-
-fn shorten(text: &mut String, bytes_max: usize) {
-    if bytes_max < text.len() {
-        text.truncate(text.floor_char_boundary(bytes_max));
-        text.shrink_to_fit();
+/// The line of an invocation without a queue.
+fn line_of(running: &Running) -> Line {
+    match running.urgency == Urgency::None && !running.is_cancelled {
+        true => Line::Other,
+        false => Line::Urgent,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use abide_clock::Instant;
 use abide_clock::probe::{self, Probe};
 use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
 use abide_partition_client::deployment_of;
@@ -13,29 +14,64 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::eager_state::{self, Preloaded};
-use super::invoked::Phase;
+use super::invoked::Eligible;
 use super::spans;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
 use crate::leader::state::LeaderState;
 
+/// Makes the invocations ready whose time has come, starts as many as possible, and defers those that have no room.
+pub(crate) fn run(
+    state: &mut LeaderState<'_>,
+    effects: &mpsc::Sender<Effects>,
+    now: Instant,
+) -> Result<(), StoreError> {
+    let time = state.context.now();
+    if state.proposals.commands().next().is_none() {
+        state.attempts.pacer.on_idle(now);
+    }
+    // Those in memory come first: they are older than the backlog.
+    loop {
+        state.attempts.wake(now);
+        start_ready(state, effects, now)?;
+        if !state.attempts.read_backlog(state.store, now, time)? {
+            break;
+        }
+    }
+    let attempts = &mut state.attempts;
+    let is_paced = attempts.has_ready() && !attempts.pacer.has_room(now);
+    attempts.pacer.set_waiting(is_paced, now);
+    attempts.propose_deferrals(&mut state.proposals, now, time);
+    Ok(())
+}
+
 /// Starts ready invocations while slots are free. If the slots run out, the leader waits for the next one.
 ///
 /// It does not wait again after it had a slot and could start nothing. Two leaders would otherwise pass the last slot back and
 /// forth in a busy loop.
-pub(crate) fn start_ready(
+fn start_ready(
     state: &mut LeaderState<'_>,
     effects: &mpsc::Sender<Effects>,
+    now: Instant,
 ) -> Result<(), StoreError> {
     let mut awaited = state.permit.take();
-    while state.slot.is_none() && state.attempts.has_ready() {
-        let Some(permit) = awaited.take().or_else(|| state.context.invoker.try_slot()) else {
-            probe::reached(Probe::WaitedForSlot);
-            state.slot = Some(state.context.invoker.slot());
-            break;
+    let invoker = &state.context.invoker;
+    while state.attempts.has_ready() && state.attempts.pacer.has_room(now) {
+        let (permit, eligible) = match state.slot {
+            None => (awaited.take().or_else(|| invoker.try_slot()), Eligible::All),
+            Some(_) => (invoker.try_reserved_slot(), Eligible::Modest),
         };
-        if !start_next(state, effects, permit)? {
-            break;
+        match permit {
+            Some(permit) => {
+                if !start_next(state, effects, permit, eligible)? {
+                    break;
+                }
+            }
+            None if eligible == Eligible::All => {
+                probe::reached(Probe::WaitedForSlot);
+                state.slot = Some(invoker.slot());
+            }
+            None => break,
         }
     }
     Ok(())
@@ -46,8 +82,9 @@ fn start_next(
     state: &mut LeaderState<'_>,
     effects: &mpsc::Sender<Effects>,
     permit: OwnedSemaphorePermit,
+    eligible: Eligible,
 ) -> Result<bool, StoreError> {
-    let Some(id) = state.attempts.pop_ready() else {
+    let Some(id) = state.attempts.pop_ready(eligible) else {
         return Ok(false);
     };
     let row = read_invocation(state.store, &id)?;
@@ -106,13 +143,10 @@ fn start_next(
     };
     state.context.metrics.attempt_started(state.partition);
     let handle = (state.context.invoker).start(permit, attempt, effects.clone());
-    running.phase = Phase::Running {
-        attempt: number,
-        handle,
-    };
     running.started += 1;
     running.last_start_at = Some(state.context.now());
     running.deployment = deployment;
+    state.attempts.began(&id, number, handle);
     Ok(true)
 }
 

@@ -5,14 +5,13 @@
 
 use abide_clock::probe::{self, Probe};
 use abide_partition_client::Responder;
-use abide_partition_client::api::{Finished, InvocationInfo, InvocationStatus};
-use abide_partition_client::describe as describe_row;
+use abide_partition_client::api::{Finished, InvocationInfo};
+use abide_partition_client::describe_attempted;
 use abide_partition_client::protocol::{Request, Response};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
 use abide_state_machine::{StoreError, expires_at, is_forgotten, outcome_from_stored};
 use abide_types::{InvocationId, InvocationTarget};
 
-use crate::leader::attempts::invoked::Phase;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
 use crate::leader::state::LeaderState;
@@ -86,44 +85,7 @@ fn retained(row: &state::Invocation) -> Finished {
     }
 }
 
-fn status(state: &LeaderState<'_>, id: &InvocationId, row: &state::Invocation) -> InvocationStatus {
-    match row.status() {
-        Status::Scheduled => InvocationStatus::Scheduled,
-        Status::Inboxed => InvocationStatus::Pending,
-        Status::Suspended => InvocationStatus::Suspended,
-        Status::Paused => InvocationStatus::Paused,
-        Status::Completed => InvocationStatus::Completed,
-        Status::Invoked => match state.attempts.get(id).map(|running| &running.phase) {
-            Some(Phase::Ready) if state.attempts.waits_in_scope(id) && row.pinned.is_none() => {
-                InvocationStatus::Pending
-            }
-            Some(Phase::Ready) | None => InvocationStatus::Ready,
-            Some(Phase::BackingOff(_)) => InvocationStatus::BackingOff,
-            Some(Phase::Running { .. } | Phase::Ending) => InvocationStatus::Running,
-        },
-    }
-}
-
 fn describe(state: &LeaderState<'_>, id: InvocationId, row: &state::Invocation) -> InvocationInfo {
-    let running = state.attempts.get(&id);
-    let paused_by = row.last_failure.as_ref().and_then(|last| {
-        let failure = last.failure.as_ref()?;
-        let code = u16::try_from(failure.code).unwrap_or(500);
-        let documented = Some(last.documented_code.clone()).filter(|code| !code.is_empty());
-        Some((code, failure.message.clone(), documented))
-    });
-    let last_failure = running
-        .and_then(|running| running.last_failure.as_ref())
-        .map(|failure| {
-            (
-                failure.failure.code,
-                failure.failure.message.clone(),
-                failure.code.map(str::to_owned),
-            )
-        });
-    InvocationInfo {
-        retry_count: running.map_or(0, |running| running.failures),
-        last_failure: last_failure.or(paused_by),
-        ..describe_row(id, state.partition, status(state, &id, row), row)
-    }
+    let attempt = (state.attempts).describe(&id, row.deferred.as_deref(), state.context.now());
+    describe_attempted(id, state.partition, row, &attempt.unwrap_or_default())
 }

@@ -16,12 +16,13 @@ use abide_types::{InvocationId, InvocationTarget};
 
 use super::queries::{self, Leadership};
 use super::redeploy;
-use crate::event::Question;
-use crate::leader::attempts::invoked::{Phase, stored_failure};
+use crate::event::{Invoked, Question};
+use crate::leader::attempts::running::Urgency;
 use crate::leader::attempts::start::state_limits;
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
 use crate::leader::registry;
+use crate::leader::rows::read_invocation;
 use crate::leader::state::LeaderState;
 
 /// Handles a client's request.
@@ -38,6 +39,19 @@ pub(crate) fn on_request(
                 responder.answer(Response::Stopped("invalid invocation".to_owned()));
                 return Ok(());
             };
+            let urgency = if wait {
+                Urgency::Awaited
+            } else {
+                Urgency::None
+            };
+            // A request that repeats an accepted one adds no work, and its client must not hear that it was refused.
+            if invoke.execute_at == 0
+                && state.attempts.refuses(target, urgency)
+                && read_invocation(state.store, &id)?.is_none()
+            {
+                responder.answer(Response::Refused);
+                return Ok(());
+            }
             let callback = Callback::Invoke {
                 id,
                 target: Box::new(InvocationTarget::from(target)),
@@ -66,7 +80,7 @@ pub(crate) fn on_request(
             return Ok(());
         }
         Request::ConcurrencyState => {
-            let scopes = (state.attempts.queues).describe(state.partition, abide_clock::now());
+            let scopes = (state.attempts).describe_queues(state.partition, abide_clock::now());
             responder.answer(Response::ConcurrencyState(scopes));
             return Ok(());
         }
@@ -118,13 +132,9 @@ fn backing_off_after(
     state: &LeaderState<'_>,
     id: &InvocationId,
 ) -> Option<Box<state::AttemptFailure>> {
-    let running = state.attempts.get(id)?;
-    match running.phase {
-        Phase::BackingOff(_) => (running.last_failure.as_ref())
-            .map(stored_failure)
-            .map(Box::new),
-        Phase::Ready | Phase::Running { .. } | Phase::Ending => None,
-    }
+    let deferred = state.deferred(id);
+    let attempt = (state.attempts).describe(id, deferred.as_deref(), state.context.now())?;
+    attempt.next_retry_at.and(attempt.failure).map(Box::new)
 }
 
 /// Proposes the messages of a producer in their order, so that the last one can answer for all of them.
@@ -145,12 +155,10 @@ fn ingest(state: &mut LeaderState<'_>, invokes: Vec<state::Invoke>, responder: R
 }
 
 /// Tells a scan about the attempts of invocations.
-pub(crate) fn describe_attempts(
-    state: &LeaderState<'_>,
-    question: Question<InvocationId, AttemptInfo>,
-) {
+pub(crate) fn describe_attempts(state: &LeaderState<'_>, question: Question<Invoked, AttemptInfo>) {
     let now = state.context.now();
-    let known = (question.about.iter()).map(|id| state.attempts.describe(id, now));
+    let known = (question.about.iter())
+        .map(|it| state.attempts.describe(&it.id, it.deferred.as_deref(), now));
     // A scan that has been cancelled needs no answer.
     let _ = question.answer.send(Ok(known.collect()));
 }

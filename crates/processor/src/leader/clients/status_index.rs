@@ -37,7 +37,7 @@ const FIRST_STEP_AFTER: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// Requests that wait for the first walk. Any more get an incomplete summary at once.
 const WAITING_MAX: usize = 256;
-/// Invocations that are counted as backing off. Any more are counted as running.
+/// Invocations in memory that are counted as backing off. Any more are counted as running.
 const FAILING_MAX: usize = 5000;
 /// A walk that only refreshes the latest invocations starts no earlier after the last one.
 const WALK_AFTER: Duration = Duration::from_secs(60);
@@ -268,8 +268,8 @@ impl Services {
             if filter.service.as_ref().is_some_and(|name| name != service) {
                 continue;
             }
-            let retrying = failing.0.get(service.as_str());
-            let retrying_count = retrying.map_or(0, |retrying| retrying.len() as u64);
+            let retrying = failing.listed.get(service.as_str());
+            let retrying_count = failing.counts.get(service.as_str()).copied().unwrap_or(0);
             let mut count = |status, count: u64| {
                 if count > 0 {
                     let service = service.clone();
@@ -354,19 +354,27 @@ impl Invocations {
 }
 
 /// The invocations that back off, by service. The store says that they are invoked.
-struct Failing<'a>(BTreeMap<&'a str, BTreeSet<Listed>>);
+struct Failing<'a> {
+    counts: BTreeMap<&'a str, u64>,
+    /// Those in memory.
+    listed: BTreeMap<&'a str, BTreeSet<Listed>>,
+}
 
 impl<'a> Failing<'a> {
     fn of(attempts: &'a Attempts) -> Self {
-        let mut services: BTreeMap<&str, BTreeSet<Listed>> = BTreeMap::new();
-        for (service, listed) in attempts.failing().take(FAILING_MAX) {
-            services.entry(service).or_default().insert(listed);
+        let (mut counts, mut listed) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<_>>::new());
+        for (service, invocation) in attempts.failing().take(FAILING_MAX) {
+            *counts.entry(service).or_default() += 1;
+            listed.entry(service).or_default().insert(invocation);
         }
-        Self(services)
+        for (service, count) in attempts.failing_on_disk() {
+            *counts.entry(service).or_default() += count;
+        }
+        Self { counts, listed }
     }
 
     fn contains(&self, listed: &Listed) -> bool {
-        self.0.values().any(|failing| failing.contains(listed))
+        self.listed.values().any(|failing| failing.contains(listed))
     }
 }
 

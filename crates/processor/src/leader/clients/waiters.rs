@@ -75,6 +75,11 @@ impl Waiters {
         }
     }
 
+    /// Whether a client waits for an invocation.
+    pub(crate) fn is_awaited(&self, id: &InvocationId) -> bool {
+        self.waiting.contains_key(id)
+    }
+
     /// The invocations that clients wait for.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = &InvocationId> {
         self.waiting.keys()

@@ -1,5 +1,6 @@
 //! What clients and handlers see of a partition's leader.
 
+mod backlog;
 mod memory_log;
 mod memory_rows;
 mod services;

@@ -72,6 +72,7 @@ thread_local! {
 /// Handlers that do what the test says.
 struct Handlers {
     slots: Arc<Semaphore>,
+    reserved: Arc<Semaphore>,
     started: Mutex<Vec<Running>>,
     /// How often the leader has begun to wait for a slot.
     waits: AtomicUsize,
@@ -94,6 +95,10 @@ struct Running {
 impl RunAttempts for Handlers {
     fn try_slot(&self) -> Option<OwnedSemaphorePermit> {
         self.slots.clone().try_acquire_owned().ok()
+    }
+
+    fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit> {
+        self.reserved.clone().try_acquire_owned().ok()
     }
 
     fn slot(&self) -> BoxFuture<'static, Option<OwnedSemaphorePermit>> {
@@ -165,6 +170,7 @@ impl World {
         let log = Arc::new(MemoryLog::default());
         let handlers = Arc::new(Handlers {
             slots: Arc::new(Semaphore::new(100)),
+            reserved: Arc::new(Semaphore::new(0)),
             started: Mutex::default(),
             waits: AtomicUsize::new(0),
         });
@@ -289,6 +295,9 @@ impl World {
                 self.handlers.slots.add_permits(1);
             }
             ["free", "a", "slot"] => self.handlers.slots.add_permits(1),
+            ["reserve", "a", "slot"] => self.handlers.reserved.add_permits(1),
+            ["count"] => self.count(),
+            ["describe", name] => self.ask(Request::Get(id(name))),
             ["ask", "for", "starts"] => {
                 let ask = AskForStarts {
                     from: PEER.0.into(),
@@ -348,6 +357,15 @@ impl World {
             })),
             _ => panic!("unknown action '{step}'"),
         }
+    }
+
+    fn count(&mut self) {
+        let status = &self.context.statuses.all()[&PARTITION];
+        let (step, invoked, on_disk) = (self.step, status.invoked, status.load.on_disk);
+        let _ = writeln!(
+            self.transcript,
+            "{step} {invoked} invoked, {on_disk} on disk"
+        );
     }
 
     fn set_time(&self, time: Timestamp) {
@@ -644,6 +662,11 @@ fn describe(response: Response) -> String {
         Response::SnapshotRepository(ArchiveReply {
             kind: Some(archive_reply::Kind::Released(_)),
         }) => "released".to_owned(),
+        Response::Infos(infos) => {
+            let info = infos.first().expect("an invocation");
+            let failure = info.last_failure.as_ref().map(|(_, message, _)| message);
+            format!("{:?} after {failure:?}", info.status)
+        }
         other => format!("{other:?}"),
     }
 }

@@ -131,6 +131,10 @@ impl RunAttempts for Watched {
         self.invoker.try_slot()
     }
 
+    fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit> {
+        self.invoker.try_reserved_slot()
+    }
+
     fn slot(&self) -> BoxFuture<'static, Option<OwnedSemaphorePermit>> {
         Box::pin(self.invoker.slot())
     }

@@ -64,11 +64,6 @@ impl Queue {
         }
     }
 
-    /// The queue of a scope, before the other subjects are known.
-    pub(crate) fn scoped(service: String, flow: ConcurrencyScope) -> Self {
-        Self::new(service, Some(flow), Vec::new())
-    }
-
     pub(super) fn id(&self) -> Option<QueueId> {
         self.flow.as_ref().map(|(id, _)| *id)
     }

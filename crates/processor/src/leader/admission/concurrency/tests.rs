@@ -44,7 +44,7 @@ fn queue(service: &str, reference: &str) -> Arc<Queue> {
         scope: scope.to_owned(),
         limit_key: key,
     };
-    Arc::new(Queue::scoped(service.to_owned(), flow))
+    Arc::new(Queue::new(service.to_owned(), Some(flow), Vec::new()))
 }
 
 fn id(number: u64) -> InvocationId {
@@ -78,7 +78,7 @@ fn no_more_run_than_the_deepest_and_the_widest_level_allow() {
     }
     assert_eq!(start(&mut queues), [0, 2, 3]);
     let blocked: std::collections::BTreeMap<_, _> = queues
-        .level_states(abide_clock::now())
+        .level_states(&|_| 0, abide_clock::now())
         .into_iter()
         .map(|level| (level.name, level.blocked))
         .collect();

@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use abide_state_machine::LaneId;
 use abide_state_machine::proto::command::Kind;
 use abide_types::InvocationId;
+use bytes::Bytes;
 
-use super::{Attempts, Phase, Start};
+use super::Attempts;
+use crate::leader::attempts::running::{Phase, Start};
 
 impl Attempts {
-    /// Checks that the leader knows the `stored` invoked invocations, and that each runs or waits for something that will come.
-    /// `commands` are those that are not applied.
+    /// Checks that each invocation in memory is the last start of a `stored` one, and that it runs or waits for something that
+    /// will come. `commands` are those that are not applied.
     pub(crate) fn check_invariants<'a>(
         &self,
         stored: &BTreeMap<InvocationId, Start>,
@@ -17,13 +20,8 @@ impl Attempts {
         waits_for_slot: bool,
     ) {
         let Unapplied { effects, endings } = Unapplied::of(commands, stored);
-        let ready: BTreeSet<_> = self.ready.iter().collect();
         let (mut backing_off, mut queued, mut counted) = (0, Vec::new(), Vec::new());
-        assert_eq!(
-            self.running.len(),
-            stored.len(),
-            "the leader knows the invoked invocations"
-        );
+        let must_wait = waits_for_slot || self.pacer.retry_at().is_some();
         for (id, running) in &self.running {
             assert_eq!(
                 stored.get(id),
@@ -37,10 +35,11 @@ impl Attempts {
                 "{id} counts {} of {unapplied} unapplied effects",
                 running.unapplied
             );
-            let can_start = running.unapplied == 0 && !waits_for_slot;
+            let can_start = running.unapplied == 0 && !must_wait;
+            let handler = &self.handlers[running.handler];
             match (&running.phase, &running.queue) {
                 (Phase::Ready, None) => assert!(
-                    ready.contains(id) && !can_start,
+                    handler.ready.contains(id) && !can_start,
                     "{id} is ready, and waits for a slot or for its effects"
                 ),
                 (Phase::Ready, Some(queue)) => {
@@ -53,6 +52,13 @@ impl Attempts {
                         "the back-off of {id} ends"
                     );
                     backing_off += 1;
+                }
+                (Phase::Limited, _) => assert!(
+                    handler.limited.contains(id) && self.handlers.next_retry().is_some(),
+                    "{id} waits for a retry of its handler"
+                ),
+                (Phase::Deferring { .. }, _) => {
+                    assert!(unapplied > 0, "the deferral of {id} is proposed");
                 }
                 (Phase::Ending, _) => assert!(
                     unapplied > 0 || endings.contains(id),
@@ -72,13 +78,58 @@ impl Attempts {
             "each back-off has an invocation"
         );
         self.queues.check_invariants(&queued, &counted);
+        self.check_handlers();
+    }
+
+    fn check_handlers(&self) {
+        for (of, handler) in self.handlers.iter() {
+            let phases = (self.running.values()).filter(|running| running.handler == of);
+            let count = |is: fn(&Phase) -> bool| phases.clone().filter(|it| is(&it.phase)).count();
+            let running = count(|phase| matches!(phase, Phase::Running { .. }));
+            let retrying = count(|phase| matches!(phase, Phase::BackingOff(_) | Phase::Limited));
+            assert_eq!((handler.running, handler.retrying), (running, retrying));
+        }
+    }
+
+    /// Checks that each of the `stored` invoked invocations is in memory or will be read. `deferred` has the lanes and keys of
+    /// those in the backlog.
+    pub(crate) fn check_backlog(
+        &self,
+        stored: &BTreeMap<InvocationId, Start>,
+        deferred: &BTreeMap<InvocationId, (LaneId, Bytes)>,
+    ) {
+        assert_eq!(
+            self.len(),
+            stored.len(),
+            "the leader counts all invocations"
+        );
+        for id in stored.keys() {
+            let place = deferred.get(id);
+            if let Some(running) = self.running.get(id) {
+                let lane = running.stored.map(|stored| stored.lane);
+                assert_eq!(lane, place.map(|(lane, _)| *lane), "the lane of {id}");
+                continue;
+            }
+            let will_be_read = place.is_some_and(|(lane, key)| {
+                let unread = self.backlog.get(*lane).and_then(|it| it.unread.as_ref());
+                unread.is_some_and(|unread| unread.from <= *key)
+            });
+            assert!(will_be_read, "{id} is in memory or will be read");
+        }
+        for (id, lane) in self.backlog.iter() {
+            let all = || self.running.values();
+            let next = all().filter(|it| it.stored.is_some_and(|it| it.lane == id && it.is_next));
+            let arriving =
+                all().filter(|it| matches!(it.phase, Phase::Deferring { lane, .. } if lane == id));
+            assert_eq!((lane.next, lane.arriving), (next.count(), arriving.count()));
+        }
     }
 }
 
 /// What the current starts have proposed.
 #[derive(Default)]
 struct Unapplied {
-    /// The number of commands with effects.
+    /// The number of commands with effects or deferrals.
     effects: BTreeMap<InvocationId, u32>,
     /// The invocations that fail or pause.
     endings: BTreeSet<InvocationId>,
@@ -100,6 +151,11 @@ impl Unapplied {
         for command in commands {
             match command {
                 Kind::AttemptEffects(it) => {
+                    if let Some(id) = current(&it.id, it.incarnation, it.start) {
+                        *unapplied.effects.entry(id).or_default() += 1;
+                    }
+                }
+                Kind::Defer(it) => {
                     if let Some(id) = current(&it.id, it.incarnation, it.start) {
                         *unapplied.effects.entry(id).or_default() += 1;
                     }

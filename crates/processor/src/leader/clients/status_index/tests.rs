@@ -48,7 +48,10 @@ impl World {
         };
         self.now = next;
         self.index.step(&self.rows, next).unwrap();
-        self.index.answer_waiting(&Attempts::new(next), next);
+        self.index.answer_waiting(
+            &Attempts::new(&crate::ProcessorOptions::default(), 1, next),
+            next,
+        );
         self.index.next_step().is_some()
     }
 
@@ -59,7 +62,7 @@ impl World {
         self.index.ask(
             filter,
             Responder::Local(sender),
-            &Attempts::new(asked),
+            &Attempts::new(&crate::ProcessorOptions::default(), 1, asked),
             asked,
         );
         loop {
@@ -75,7 +78,11 @@ impl World {
     }
 
     fn summarize(&mut self, filter: &SummaryFilter) -> PartitionSummary {
-        (self.index).summarize(filter, &Attempts::new(self.now), self.now)
+        (self.index).summarize(
+            filter,
+            &Attempts::new(&crate::ProcessorOptions::default(), 1, self.now),
+            self.now,
+        )
     }
 
     /// The counts, the most frequent first.
