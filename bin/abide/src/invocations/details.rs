@@ -29,13 +29,14 @@ pub(super) struct Invocation {
     pub(super) restarted_from: Option<String>,
     pub(super) suspended_waiting_future_json: Option<String>,
     pub(super) waits_for_rule: Option<String>,
+    pub(super) retries_limited: Option<bool>,
 }
 
 /// The columns of [`Invocation`].
 const COLUMNS: &str = "id, target, target_service_name, target_service_key, status, scope, created_at, completed_at, \
     scheduled_start_at, next_retry_at, retry_count, last_failure, pinned_deployment_id, last_attempt_deployment_id, \
     completion_result, completion_failure, invoked_by_id, restarted_from, \
-    suspended_waiting_future_json, waits_for_rule";
+    suspended_waiting_future_json, waits_for_rule, retries_limited";
 
 impl Invocation {
     /// Looks up an invocation. `None` if it does not exist, or is no longer stored.

@@ -68,6 +68,10 @@ fn clause(cause: &Cause, now: Timestamp) -> String {
         Cause::Signal => "waits for an awakeable or a signal from another program".to_owned(),
         Cause::Step { name } => format!("waits for the result of '{name}'"),
         Cause::Working { name } => format!("runs the step '{name}'"),
+        Cause::Retry { is_limited: true, .. } => {
+            "keeps failing and waits for its turn: many invocations of this handler fail, so it gets a limited share of attempts"
+                .to_owned()
+        }
         Cause::Retry { until, .. } => {
             format!("keeps failing and tries again {}", when(*until, now))
         }
@@ -146,6 +150,7 @@ mod tests {
         let retry = Cause::Retry {
             until: Timestamp::from_second(105).ok(),
             failure: "[500] no money".to_owned(),
+            is_limited: false,
         };
         check(
             vec![holder, callee, retry],

@@ -90,6 +90,8 @@ pub(super) enum Cause {
     Retry {
         until: Option<Timestamp>,
         failure: String,
+        /// Whether it can be late, because many invocations of the handler fail.
+        is_limited: bool,
     },
     Paused {
         failure: Option<String>,
@@ -164,6 +166,9 @@ impl Link {
             }
             _ => {}
         }
+        if let Cause::Retry { is_limited, .. } = self.cause {
+            object["retries_limited"] = Value::Bool(is_limited);
+        }
         object
     }
 }
@@ -219,6 +224,7 @@ async fn cause(server: &Server, invocation: &Invocation) -> Result<Cause, Failur
         "backing-off" => Cause::Retry {
             until: invocation.next_retry_at,
             failure: failure().unwrap_or_default(),
+            is_limited: invocation.retries_limited == Some(true),
         },
         "paused" => Cause::Paused { failure: failure() },
         "completed" => Cause::Completed,

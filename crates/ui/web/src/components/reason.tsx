@@ -40,7 +40,7 @@ function textOf(cause: Cause): string {
         case "rule":
             return t[cause.kind](cause.name);
         case "retry":
-            return t.retry(when(cause.at), cause.failure);
+            return cause.isLimited ? t.limited(cause.failure) : t.retry(when(cause.at), cause.failure);
         default:
             return t[cause.kind];
     }

@@ -47,6 +47,8 @@ export interface Invocation extends Summary {
     suspended_waiting_future_json?: string;
     /** The pattern of the rule that keeps it from starting. */
     waits_for_rule?: string;
+    /** Whether its next attempt can be late, because many invocations of its handler fail. */
+    retries_limited?: boolean;
     /** The token or user that started it. */
     client?: string;
 }
@@ -79,7 +81,7 @@ export async function getInvocations(ids: string[], signal?: AbortSignal): Promi
  completion_result, completion_failure, created_at, scheduled_start_at, running_at, completed_at, modified_at, retry_count,
  last_start_at, next_retry_at, last_failure, last_failure_error_code, pinned_deployment_id,
  last_attempt_deployment_id, invoked_by, invoked_by_id, invoked_by_target, invoked_by_subscription_id, restarted_from,
- idempotency_key, trace_id, scope, journal_size, suspended_waiting_future_json, waits_for_rule, client from sys_invocation where id in (${ids})`,
+ idempotency_key, trace_id, scope, journal_size, suspended_waiting_future_json, waits_for_rule, retries_limited, client from sys_invocation where id in (${ids})`,
         { signal },
     );
 }

@@ -16,7 +16,7 @@ export type Cause =
     | { kind: "callee"; next: string }
     | { kind: "sleep" | "scheduled"; at: number | null }
     | { kind: "promise" | "step" | "working" | "rule"; name: string }
-    | { kind: "retry"; at: number | null; failure: string; deployment: string | null };
+    | { kind: "retry"; at: number | null; isLimited: boolean; failure: string; deployment: string | null };
 
 export interface Link {
     id: string;
@@ -58,6 +58,7 @@ async function causeOf(invocation: Invocation, signal: AbortSignal): Promise<Cau
             return {
                 kind: "retry",
                 at: parseTime(invocation.next_retry_at),
+                isLimited: invocation.retries_limited ?? false,
                 failure: splitFailure(invocation.last_failure ?? "").message,
                 deployment: invocation.last_attempt_deployment_id ?? invocation.pinned_deployment_id ?? null,
             };

@@ -709,6 +709,8 @@ export const en = {
         awakeable: "waits for an awakeable or signal that another program has to send.",
         step: (name: string) => `waits for the result of ${name}.`,
         retry: (when: string, failure: string) => `keeps failing. Next attempt ${when}. Last failure: ${failure}`,
+        limited: (failure: string) =>
+            `keeps failing and waits for its turn: many invocations of this handler fail, so it gets a limited share of attempts. Last failure: ${failure}`,
         failing: (failure: string) => `keeps failing: ${failure}`,
         deployment: "Deployment",
         paused: "is paused and continues after you resume it.",

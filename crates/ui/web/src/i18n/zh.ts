@@ -693,6 +693,7 @@ export const zh: Messages = {
         awakeable: "正在等待其他程序发送 Awakeable 或信号。",
         step: (name) => `正在等待 ${name} 的结果。`,
         retry: (when, failure) => `持续失败，${when}重试。最近一次失败：${failure}`,
+        limited: (failure) => `持续失败，正在排队：此处理器有大量调用失败，重试次数受到限制。最近一次失败：${failure}`,
         failing: (failure) => `持续失败：${failure}`,
         deployment: "部署",
         paused: "已暂停，恢复后继续。",
