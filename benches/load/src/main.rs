@@ -19,7 +19,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Parser};
 
 use crate::run::Load;
-use crate::workload::Workload;
+use crate::workload::{Parameters, Workload};
 
 /// Generates load on an ingress and prints the result as one line of JSON.
 #[derive(Parser)]
@@ -46,9 +46,11 @@ struct Arguments {
     /// Timeout of a call in seconds.
     #[arg(long, default_value_t = 30.0)]
     deadline: f64,
-    /// Milliseconds that the sleep workload sleeps.
-    #[arg(long, default_value_t = 100)]
-    sleep_ms: u64,
+    /// Closed loop: stop after this many calls have succeeded.
+    #[arg(long, requires = "in_flight")]
+    count: Option<u64>,
+    #[command(flatten)]
+    parameters: Parameters,
     /// Id of a server process to measure. Can be repeated.
     #[arg(long = "pid")]
     pids: Vec<u32>,
@@ -69,7 +71,8 @@ async fn main() -> ExitCode {
     let load = Load {
         urls: arguments.urls,
         workload: arguments.workload,
-        sleep_ms: arguments.sleep_ms,
+        parameters: arguments.parameters,
+        count: arguments.count,
         in_flight: arguments.in_flight,
         rate: arguments.rate,
         warmup: Duration::from_secs_f64(arguments.warmup),

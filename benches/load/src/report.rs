@@ -17,6 +17,8 @@ pub fn line(label: &str, load: &Load, outcome: &Outcome) -> Value {
         "duration_s": rounded(seconds),
         "requests": requests,
         "errors": outcome.errors,
+        "refused": outcome.refusals.len(),
+        "refused_p99_ms": ms(outcome.refusals.value_at_quantile(0.99)),
         "rate": rounded(requests as f64 / seconds),
         "p50_ms": ms(outcome.latencies.value_at_quantile(0.5)),
         "p90_ms": ms(outcome.latencies.value_at_quantile(0.9)),

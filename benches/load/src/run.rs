@@ -2,7 +2,7 @@
 
 use std::error::Error;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -15,10 +15,13 @@ use tokio::task::JoinSet;
 
 use crate::client::{self, HttpClient};
 use crate::process::{self, Usage};
-use crate::workload::Workload;
+use crate::workload::{Parameters, Workload};
 
 /// The maximum number of concurrent calls in an open loop. The latency of further calls includes their wait.
 const OPEN_IN_FLIGHT_MAX: usize = 10_000;
+
+/// How long a caller of a closed loop waits after a refusal.
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(200);
 
 /// The parameters of a run.
 pub struct Load {
@@ -26,8 +29,10 @@ pub struct Load {
     pub urls: Vec<String>,
     /// The kind of call.
     pub workload: Workload,
-    /// The duration of [`Workload::Sleep`].
-    pub sleep_ms: u64,
+    /// What it sends.
+    pub parameters: Parameters,
+    /// Closed loop: the number of successful calls after which it ends.
+    pub count: Option<u64>,
     /// Closed loop: the number of concurrent calls.
     pub in_flight: Option<usize>,
     /// Open loop: the number of calls per second.
@@ -50,6 +55,8 @@ pub struct Load {
 pub struct Outcome {
     /// Latencies of successful calls in microseconds.
     pub latencies: Histogram<u64>,
+    /// Those of calls that were refused with 429 or 503 and `Retry-After`.
+    pub refusals: Histogram<u64>,
     /// The number of failed calls.
     pub errors: u64,
     /// The time from the end of the warm-up to the last call.
@@ -65,7 +72,9 @@ struct Shared {
     authorization: Option<HeaderValue>,
     urls: Vec<String>,
     workload: Workload,
-    sleep_ms: u64,
+    parameters: Parameters,
+    /// The number of calls that still have to succeed.
+    left: AtomicU64,
     deadline: Duration,
     count_from: Instant,
     stop_at: Instant,
@@ -75,8 +84,16 @@ struct Shared {
 
 struct Results {
     latencies: Histogram<u64>,
+    refusals: Histogram<u64>,
     errors: u64,
     first_error: Option<String>,
+}
+
+/// The response to a call that has not failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Answer {
+    Done,
+    Refused,
 }
 
 /// Runs a load.
@@ -90,13 +107,15 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
             .transpose()?,
         urls: load.urls.clone(),
         workload: load.workload,
-        sleep_ms: load.sleep_ms,
+        parameters: load.parameters,
+        left: AtomicU64::new(load.count.unwrap_or(u64::MAX)),
         deadline: load.deadline,
         count_from,
         stop_at: count_from + load.duration,
         next_url: AtomicUsize::new(0),
         results: Mutex::new(Results {
             latencies: Histogram::new_with_bounds(1, 600_000_000, 3)?,
+            refusals: Histogram::new_with_bounds(1, 600_000_000, 3)?,
             errors: 0,
             first_error: None,
         }),
@@ -122,6 +141,7 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
     }
     Ok(Outcome {
         latencies: results.latencies.clone(),
+        refusals: results.refusals.clone(),
         errors: results.errors,
         counted,
         before,
@@ -134,9 +154,16 @@ async fn closed_loop(shared: &Arc<Shared>, in_flight: usize) {
     for _ in 0..in_flight {
         let shared = Arc::clone(shared);
         callers.spawn(async move {
-            while Instant::now() < shared.stop_at {
-                let due = Instant::now();
-                shared.call_and_count(due).await;
+            let take = |left: u64| left.checked_sub(1);
+            while Instant::now() < shared.stop_at
+                && (shared.left)
+                    .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
+                    .is_ok()
+            {
+                if shared.call_and_count(Instant::now()).await == Some(Answer::Refused) {
+                    shared.left.fetch_add(1, Ordering::Relaxed);
+                    tokio::time::sleep(PAUSE_AFTER_REFUSAL).await;
+                }
             }
         });
     }
@@ -164,27 +191,30 @@ async fn open_loop(shared: &Arc<Shared>, rate: f64) {
 }
 
 impl Shared {
-    async fn call_and_count(&self, due: Instant) {
+    async fn call_and_count(&self, due: Instant) -> Option<Answer> {
         let outcome = match tokio::time::timeout(self.deadline, self.call()).await {
             Ok(outcome) => outcome,
             Err(_) => Err("timed out".to_owned()),
         };
+        let answer = outcome.as_ref().ok().copied();
         if due < self.count_from {
-            return;
+            return answer;
         }
         let micros = u64::try_from(due.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
         match outcome {
-            Ok(()) => results.latencies.saturating_record(micros.max(1)),
+            Ok(Answer::Done) => results.latencies.saturating_record(micros.max(1)),
+            Ok(Answer::Refused) => results.refusals.saturating_record(micros.max(1)),
             Err(error) => {
                 results.errors += 1;
                 results.first_error.get_or_insert(error);
             }
         }
+        answer
     }
 
-    async fn call(&self) -> Result<(), String> {
-        let (path, body) = self.workload.request(&mut rand::rng(), self.sleep_ms);
+    async fn call(&self) -> Result<Answer, String> {
+        let (path, body) = self.workload.request(&mut rand::rng(), self.parameters);
         let url = &self.urls[self.next_url.fetch_add(1, Ordering::Relaxed) % self.urls.len()];
         let mut request = Request::builder()
             .method(Method::POST)
@@ -202,6 +232,7 @@ impl Shared {
             .await
             .map_err(|error| format!("{url}: {error:?}"))?;
         let status = response.status();
+        let can_retry = response.headers().contains_key("retry-after");
         let body = response
             .into_body()
             .collect()
@@ -209,7 +240,10 @@ impl Shared {
             .map_err(|error| format!("{url}: {error:?}"))?
             .to_bytes();
         match status {
-            StatusCode::OK => Ok(()),
+            StatusCode::OK | StatusCode::ACCEPTED => Ok(Answer::Done),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE if can_retry => {
+                Ok(Answer::Refused)
+            }
             _ => Err(format!(
                 "{url}: {status}: {}",
                 String::from_utf8_lossy(&body)

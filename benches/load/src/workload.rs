@@ -1,5 +1,7 @@
 //! The kinds of calls.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use clap::ValueEnum;
 use rand::Rng;
 
@@ -21,20 +23,60 @@ pub enum Workload {
     Fanout,
     /// A handler that sleeps.
     Sleep,
+    /// A handler with three journaled results of `--bytes`.
+    Results,
+    /// A handler that fails until `/Bench/recover` is called.
+    Flaky,
+    /// The same for one key of an object.
+    Queued,
+    /// A handler that sleeps until `--until`.
+    Wake,
+    /// A handler that counts its calls. With `--until`, a send is delayed until then.
+    Finish,
+}
+
+/// What workloads send.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub struct Parameters {
+    /// Milliseconds that the sleep workload sleeps.
+    #[arg(long, default_value_t = 100)]
+    sleep_ms: u64,
+    /// Size of each result of the results workload.
+    #[arg(long, default_value_t = 10_000)]
+    bytes: usize,
+    /// The end of a wait, in milliseconds since the epoch.
+    #[arg(long, default_value_t = 0)]
+    until: u64,
+    /// Send invocations instead of waiting for their results.
+    #[arg(long)]
+    send: bool,
 }
 
 impl Workload {
     /// The path and the body of a call.
-    pub fn request(self, random: &mut impl Rng, sleep_ms: u64) -> (String, String) {
+    pub fn request(self, random: &mut impl Rng, parameters: Parameters) -> (String, String) {
         let number = random.random_range(0..1_000_000u32).to_string();
-        match self {
+        let (mut path, body) = match self {
             Workload::Echo => ("/Bench/echo".to_owned(), number),
             Workload::Steps => ("/Bench/steps".to_owned(), number),
             Workload::Counter => (counter(random.random_range(0..KEYS)), "1".to_owned()),
             Workload::Hot => ("/BenchCounter/hot/add".to_owned(), "1".to_owned()),
             Workload::Fanout => ("/Bench/fanout".to_owned(), number),
-            Workload::Sleep => ("/Bench/sleep".to_owned(), sleep_ms.to_string()),
+            Workload::Sleep => ("/Bench/sleep".to_owned(), parameters.sleep_ms.to_string()),
+            Workload::Results => ("/Bench/results".to_owned(), parameters.bytes.to_string()),
+            Workload::Flaky => ("/Bench/flaky".to_owned(), number),
+            Workload::Queued => ("/BenchCounter/queued/pass".to_owned(), number),
+            Workload::Wake => ("/Bench/wake".to_owned(), parameters.until.to_string()),
+            Workload::Finish => ("/Bench/finish".to_owned(), number),
+        };
+        if parameters.send {
+            path.push_str("/send");
+            let until = UNIX_EPOCH + Duration::from_millis(parameters.until);
+            if let (Workload::Finish, Ok(delay)) = (self, until.duration_since(SystemTime::now())) {
+                path = format!("{path}?delay={}ms", delay.as_millis());
+            }
         }
+        (path, body)
     }
 
     /// The name on the command line.

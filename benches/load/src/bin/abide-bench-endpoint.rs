@@ -6,9 +6,11 @@
 )]
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
+use rand::RngCore as _;
 use restate_sdk::prelude::*;
 
 /// Serves the handlers for benchmarks.
@@ -18,6 +20,11 @@ struct Arguments {
     #[arg(long, default_value = "127.0.0.1:9180")]
     listen: SocketAddr,
 }
+
+/// Whether `flaky` and `pass` succeed.
+static IS_RECOVERED: AtomicBool = AtomicBool::new(false);
+/// The number of invocations of a backlog that have ended.
+static FINISHED: AtomicU64 = AtomicU64::new(0);
 
 struct Bench;
 
@@ -56,6 +63,66 @@ impl Bench {
         ctx.sleep(Duration::from_millis(ms)).await?;
         Ok(ms)
     }
+
+    /// Records three results of this size.
+    #[handler]
+    async fn results(&self, ctx: Context<'_>, bytes: u32) -> HandlerResult<u64> {
+        let mut sum = 0;
+        for _ in 0..3 {
+            sum += ctx
+                .run(move || async move { Ok(random_text(bytes as usize)) })
+                .await?
+                .len();
+        }
+        Ok(sum as u64)
+    }
+
+    #[handler]
+    async fn flaky(&self, _ctx: Context<'_>, _number: u64) -> HandlerResult<u64> {
+        finish_if_recovered()
+    }
+
+    /// Sleeps until a time in milliseconds since the epoch.
+    #[handler]
+    async fn wake(&self, ctx: Context<'_>, at: u64) -> HandlerResult<u64> {
+        let at = UNIX_EPOCH + Duration::from_millis(at);
+        ctx.sleep(at.duration_since(SystemTime::now()).unwrap_or_default())
+            .await?;
+        Ok(FINISHED.fetch_add(1, Ordering::Relaxed))
+    }
+
+    #[handler]
+    async fn finish(&self, _ctx: Context<'_>, _number: u64) -> HandlerResult<u64> {
+        Ok(FINISHED.fetch_add(1, Ordering::Relaxed))
+    }
+
+    #[handler]
+    async fn finished(&self, _ctx: Context<'_>, _number: u64) -> HandlerResult<u64> {
+        Ok(FINISHED.load(Ordering::Relaxed))
+    }
+
+    #[handler]
+    async fn recover(&self, _ctx: Context<'_>, is_recovered: bool) -> HandlerResult<bool> {
+        Ok(IS_RECOVERED.swap(is_recovered, Ordering::Relaxed))
+    }
+}
+
+fn finish_if_recovered() -> HandlerResult<u64> {
+    match IS_RECOVERED.load(Ordering::Relaxed) {
+        true => Ok(FINISHED.fetch_add(1, Ordering::Relaxed)),
+        false => Err(std::io::Error::other("the database is down").into()),
+    }
+}
+
+/// Text that LZ4 cannot compress, and that JSON need not escape.
+fn random_text(bytes: usize) -> String {
+    const SYMBOLS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+-";
+    let mut text = vec![0; bytes];
+    rand::rng().fill_bytes(&mut text);
+    for byte in &mut text {
+        *byte = SYMBOLS[usize::from(*byte % 64)];
+    }
+    String::from_utf8(text).unwrap_or_default()
 }
 
 struct BenchCounter;
@@ -67,6 +134,11 @@ impl BenchCounter {
         let count = ctx.get::<u64>("count").await?.unwrap_or(0) + amount;
         ctx.set("count", count);
         Ok(count)
+    }
+
+    #[handler]
+    async fn pass(&self, _ctx: ObjectContext<'_>, _number: u64) -> HandlerResult<u64> {
+        finish_if_recovered()
     }
 }
 

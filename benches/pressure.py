@@ -1,0 +1,132 @@
+"""The cases of benches/compare that put a cluster under pressure: a large backlog, and overload."""
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Protocol
+
+Line = dict[str, float]
+
+# The workload that creates each kind of backlog.
+BACKLOGS = {"retrying": "flaky", "sleeping": "wake", "delayed": "finish", "queued": "queued", "held": "finish"}
+HELD = "service:Bench/finish"
+IN_FLIGHT = ["--in-flight", "256"]
+HEALTHY = ["--rate", "50"]
+
+
+class Bench(Protocol):
+    """A running cluster with the services of abide-bench-endpoint."""
+
+    def load(self, workload: str, options: list[str], seconds: float, warmup: float) -> Line:
+        """Runs abide-load through all nodes that run."""
+
+    def load_with_kill(self, workload: str, options: list[str]) -> Line:
+        """Runs abide-load while a node is killed, and starts the node again."""
+
+    def call(self, handler: str, argument: object) -> int:
+        """Calls a handler of the service Bench."""
+
+    def admin(self, method: str, path: str, body: object) -> None:
+        """Sends a request to the admin API."""
+
+    def epochs(self) -> int | None:
+        """The sum of the epochs of all partitions, if the server tells them."""
+
+    def peak_mib(self) -> float:
+        """The highest resident memory that a node has had."""
+
+    def note(self, what: str, unit: str, value: float) -> None:
+        """Records a figure."""
+
+
+@dataclass
+class Backlog:
+    """Measures a healthy handler beside `size` waiting invocations of one kind, and how fast these drain."""
+
+    bench: Bench
+    kind: str
+    size: int
+    seconds: float
+
+    def measure(self) -> None:
+        workload = BACKLOGS[self.kind]
+        self.bench.call("recover", True)
+        normal_rate = self.bench.load(workload, IN_FLIGHT, self.seconds, 2)["rate"]
+        self.bench.call("recover", False)
+        alone = self.bench.load("steps", HEALTHY, self.seconds, 2)
+        release = self.fill(workload)
+        beside = self.bench.load("steps", HEALTHY, self.seconds, 2)
+        self.note("median beside / alone", "", beside["p50_ms"] / alone["p50_ms"])
+        self.note("p99 beside / alone", "", beside["p99_ms"] / alone["p99_ms"])
+        self.note("memory before the kill", "MiB", self.bench.peak_mib())
+        killed = self.bench.load_with_kill("steps", HEALTHY)
+        self.note("slowest call after a kill", "ms", killed["max_ms"])
+        self.note("errors after a kill", "calls", killed["errors"] + killed["refused"])
+        release()
+        self.note("drain / normal rate", "", self.drain_rate() / normal_rate)
+        self.note("memory", "MiB", self.bench.peak_mib())
+
+    def fill(self, workload: str) -> Callable[[], None]:
+        """Creates the backlog, and returns what ends its wait."""
+        if self.kind == "held":
+            self.bench.admin("PATCH", "/limits/rules", [{"pattern": HELD, "paused": True}])
+            self.send(workload, self.size, [])
+            return lambda: self.bench.admin("POST", "/limits/rules/bulk-delete", [{"pattern": HELD}])
+        if self.kind in ("retrying", "queued"):
+            self.send(workload, self.size, [])
+            return self.recover
+        # A sample that waits for a day shows how long the others need. They are all due at once.
+        sample = self.size // 20
+        took = self.send(workload, sample, until(time.time() + 24 * 3600))
+        due = time.time() + 23 * took + self.seconds + 40
+        self.send(workload, self.size, until(due))
+        if due < time.time() + self.seconds + 20:
+            raise SystemExit(f"{self.kind}: the backlog took too long to create; use a quieter machine")
+        return lambda: time.sleep(max(0, due - time.time()))
+
+    def recover(self) -> None:
+        self.bench.call("recover", True)
+
+    def send(self, workload: str, count: int, options: list[str]) -> float:
+        """Sends invocations. Returns the seconds until the cluster has done all that it can do for them."""
+        start = time.monotonic()
+        line = self.bench.load(workload, [*IN_FLIGHT, "--send", "--count", str(count), *options], 24 * 3600, 0)
+        if line["errors"]:
+            self.note("errors of sends", "calls", line["errors"])
+        # First attempts can be up to ten seconds behind.
+        while self.bench.load("echo", HEALTHY, 1, 0)["cpu_s"] > 0.5 and time.monotonic() < start + 2 * line["duration_s"]:
+            pass
+        return time.monotonic() - start
+
+    def drain_rate(self) -> float:
+        """Waits until invocations end, and measures their rate until the time is over or half have ended."""
+        before = self.bench.call("finished", 0)
+        while (first := self.bench.call("finished", 0)) < before + self.size // 100:
+            time.sleep(0.1)
+        start = time.monotonic()
+        while (last := self.bench.call("finished", 0)) < before + self.size // 2:
+            if time.monotonic() > start + self.seconds:
+                break
+            time.sleep(0.5)
+        return (last - first) / (time.monotonic() - start)
+
+    def note(self, what: str, unit: str, value: float) -> None:
+        self.bench.note(f"{self.kind}: {what}", unit, value)
+
+
+def until(seconds: float) -> list[str]:
+    return ["--until", str(int(seconds * 1000))]
+
+
+def measure_overload(bench: Bench, seconds: float) -> None:
+    """Offers three times the best rate of calls with three steps."""
+    best = bench.load("steps", IN_FLIGHT, seconds, 2)["rate"]
+    epochs = bench.epochs()
+    line = bench.load("steps", ["--rate", str(3 * best)], seconds, 5)
+    bench.note("overload: completed / best rate", "", line["rate"] / best)
+    bench.note("overload: median of completed calls", "ms", line["p50_ms"])
+    bench.note("overload: p99 of refusals", "ms", line["refused_p99_ms"])
+    bench.note("overload: errors", "calls", line["errors"])
+    after = bench.epochs()
+    if epochs is not None and after is not None:
+        bench.note("overload: moved leaders", "", after - epochs)
