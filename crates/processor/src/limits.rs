@@ -80,7 +80,7 @@ pub struct ProcessorOptions {
 pub struct AttemptLimits {
     /// Invocations of one line or queue that wait in memory; further ones wait in the backlog.
     pub waiting_max: usize,
-    /// Attempts that all partitions together start in a second, however congested they are.
+    /// Recent attempts that all partitions together can run, however congested they are.
     pub recent_min: usize,
     /// A handler counts as failing while this many of its invocations back off in the partition.
     pub failing_min: usize,
@@ -94,7 +94,7 @@ impl Default for AttemptLimits {
     fn default() -> Self {
         Self {
             waiting_max: 256,
-            recent_min: 768,
+            recent_min: 256,
             failing_min: 16,
             failing_retries_rate: const { NonZeroU32::new(100).unwrap() },
             failing_retries_burst: const { NonZeroU32::new(64).unwrap() },

@@ -94,7 +94,9 @@ pub(super) struct Handler {
     pub(super) retrying: usize,
     /// The number of running attempts.
     pub(super) running: usize,
-    pub(super) starts: Recent,
+    /// Its starts, in periods since `begun`.
+    starts: Recent,
+    begun: Instant,
     retries: Bucket,
     has_turn: bool,
     /// Whether a call has waited for too long since the line of calls was empty.
@@ -116,17 +118,26 @@ impl Handler {
         (0..RETRIES_A_SUCCESS).for_each(|_| self.retries.give_back());
     }
 
+    pub(super) fn count_start(&mut self, now: Instant) {
+        self.starts.add(Period::after(now - self.begun));
+    }
+
+    /// The number of starts in the last complete period.
+    fn starts(&self, now: Instant) -> usize {
+        self.starts.get(Period::after(now - self.begun))[1]
+    }
+
     /// Whether a saturated partition refuses a call.
-    pub(super) fn refuses_call(&mut self, period: Period, now: Instant) -> bool {
+    pub(super) fn refuses_call(&mut self, now: Instant) -> bool {
         let calls = &self.ready.lines[Line::Urgent as usize];
         self.is_overloaded |= (calls.front()).is_some_and(|(at, _)| *at + OVERLOADED_AFTER <= now);
-        self.is_overloaded && WAITING_CALLS_MIN.max(self.starts.get(period)[1]) <= calls.len()
+        self.is_overloaded && WAITING_CALLS_MIN.max(self.starts(now)) <= calls.len()
     }
 
     /// The length of the backlog from which a saturated partition refuses to add to it.
-    pub(super) fn backlog_max(&self, period: Period) -> u64 {
+    pub(super) fn backlog_max(&self, now: Instant) -> u64 {
         let periods = BACKLOG_TIME_MAX.as_millis() / PERIOD.as_millis();
-        self.starts.get(period)[1] as u64 * periods as u64
+        self.starts(now) as u64 * periods as u64
     }
 }
 
@@ -176,6 +187,7 @@ impl Handlers {
             retrying: 0,
             running: 0,
             starts: Recent::default(),
+            begun: self.begun,
             // The former leader may have used the burst, and a new one has more urgent work.
             retries: Bucket::empty(self.retries, self.begun),
             has_turn: false,
@@ -332,8 +344,7 @@ mod tests {
         for number in 0..=WAITING_CALLS_MIN as u64 {
             handlers.push_ready(first, Line::Urgent, id(number), now);
         }
-        let refuses =
-            |handlers: &mut Handlers, at| handlers[first].refuses_call(Period::default(), at);
+        let refuses = |handlers: &mut Handlers, at| handlers[first].refuses_call(at);
         assert!(!refuses(&mut handlers, now), "a burst waits");
         let later = now + OVERLOADED_AFTER;
         assert!(refuses(&mut handlers, later));

@@ -211,7 +211,7 @@ impl Attempts {
         match &phase {
             Phase::Running { period, .. } => {
                 self.pacer.on_start(*period);
-                handler.starts.add(*period);
+                handler.count_start(abide_clock::now());
                 handler.running += 1;
                 self.attempts += 1;
             }
@@ -373,7 +373,7 @@ impl Attempts {
 
     /// An attempt of an invocation that [`Self::pop_ready`] returned has started.
     pub(crate) fn began(&mut self, id: &InvocationId, attempt: AttemptId, handle: AttemptHandle) {
-        let period = self.pacer.period(abide_clock::now());
+        let period = self.pacer.period();
         let phase = Phase::Running {
             attempt,
             handle,

@@ -8,18 +8,30 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 
-/// An attempt is recent in the period of its start and in the next one.
+/// An attempt is recent in the period of its start and in the next one. A period has at least this length.
 pub(super) const PERIOD: Duration = Duration::from_millis(500);
+/// It also lasts for this many commits, up to [`PERIOD_MAX`]. Otherwise a slow partition would make all handlers look slow.
+const COMMITS_A_PERIOD: u32 = 8;
+const PERIOD_MAX: Duration = Duration::from_secs(5);
 /// The partition is congested if a record needs twice the usual time and this in addition.
 const DELAY_MAX: Duration = Duration::from_millis(50);
 /// The pause between two changes of the limit.
 const STEP: Duration = Duration::from_millis(20);
+/// How much the usual time grows in a step at the lowest limit. Little, because attempts that have started can be the cause.
+const USUAL_DRIFT: Duration = Duration::from_micros(250);
 /// Congestion explains a wait for this long. It comes and goes while the limit follows the capacity.
 const CONGESTION_LASTS: Duration = Duration::from_secs(2);
 
 /// The number of a period.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Period(u64);
+
+impl Period {
+    /// The period at `elapsed`, if all have the length [`PERIOD`].
+    pub(super) fn after(elapsed: Duration) -> Self {
+        Self(u64::try_from(elapsed.as_millis() / PERIOD.as_millis()).unwrap_or(u64::MAX))
+    }
+}
 
 /// Counts events in the current period and in the one before.
 #[derive(Debug, Default)]
@@ -54,7 +66,11 @@ impl Recent {
 /// The limit on the recent attempts of a partition.
 #[derive(Debug)]
 pub(crate) struct Pacer {
-    begun: Instant,
+    /// The current period, and when it began.
+    period: (Period, Instant),
+    /// The time that the last record has needed. Zero if the log has been idle since.
+    waited: Duration,
+    committed_at: Instant,
     running: Recent,
     limit: usize,
     limit_min: usize,
@@ -69,7 +85,9 @@ pub(crate) struct Pacer {
 impl Pacer {
     pub(super) fn new(limit_min: usize, now: Instant) -> Self {
         Self {
-            begun: now,
+            period: (Period::default(), now),
+            waited: Duration::ZERO,
+            committed_at: now,
             running: Recent::default(),
             limit: limit_min,
             limit_min,
@@ -83,7 +101,8 @@ impl Pacer {
     /// A record was applied `waited` after it was appended. `is_full` tells whether the queue of commands is full.
     pub(crate) fn on_commit(&mut self, waited: Duration, is_full: bool, now: Instant) {
         let usual = self.usual.map_or(waited, |usual| usual.min(waited));
-        self.usual = Some(usual);
+        (self.usual, self.waited, self.committed_at) = (Some(usual), waited, now);
+        self.advance(now);
         if now < self.next_step {
             return;
         }
@@ -93,31 +112,44 @@ impl Pacer {
             return self.raise(divisor, now);
         }
         if self.limit == self.limit_min {
-            // The load is not the cause. Perhaps a disk or a link has become slower.
-            self.usual = Some(usual + delay / 16);
+            // Perhaps a disk or a link has become slower.
+            self.usual = Some(usual + USUAL_DRIFT);
         }
-        self.limit = (self.limit.min(self.recent(now)) * 7 / 8).max(self.limit_min);
+        self.limit = (self.limit.min(self.recent()) * 7 / 8).max(self.limit_min);
         self.congested_at = Some(now);
         self.next_step = now + STEP;
     }
 
     /// No record is on its way, although invocations may be ready.
     pub(super) fn on_idle(&mut self, now: Instant) {
-        if self.retry_at.is_some() && self.next_step <= now {
+        // A congested log has short gaps, too.
+        let is_quiet = self.committed_at + self.waited * (COMMITS_A_PERIOD / 2) <= now;
+        if self.retry_at.is_some() && is_quiet && self.next_step <= now {
+            self.waited = Duration::ZERO;
             self.raise(1, now);
+        }
+    }
+
+    /// Begins the next period if the current one is over.
+    pub(super) fn advance(&mut self, now: Instant) {
+        let (Period(number), begun) = self.period;
+        let length = (self.waited * COMMITS_A_PERIOD).clamp(PERIOD, PERIOD_MAX);
+        if begun + length <= now {
+            let periods = if begun + 2 * length <= now { 2 } else { 1 };
+            self.period = (Period(number + periods), now);
         }
     }
 
     fn raise(&mut self, divisor: usize, now: Instant) {
         // A limit that is far from being used says nothing about the capacity.
-        if self.limit <= 2 * self.recent(now) {
+        if self.limit <= 2 * self.recent() {
             self.limit += self.limit.div_ceil(divisor);
             self.next_step = now + STEP;
         }
     }
 
-    pub(super) fn has_room(&self, now: Instant) -> bool {
-        self.recent(now) < self.limit
+    pub(super) fn has_room(&self) -> bool {
+        self.recent() < self.limit
     }
 
     /// Notes whether ready invocations wait for the limit.
@@ -136,9 +168,8 @@ impl Pacer {
         is_congested && self.retry_at.is_some()
     }
 
-    pub(super) fn period(&self, now: Instant) -> Period {
-        let periods = now.saturating_duration_since(self.begun).as_millis() / PERIOD.as_millis();
-        Period(u64::try_from(periods).unwrap_or(u64::MAX))
+    pub(super) fn period(&self) -> Period {
+        self.period.0
     }
 
     pub(super) fn on_start(&mut self, period: Period) {
@@ -149,8 +180,8 @@ impl Pacer {
         self.running.remove(started_in);
     }
 
-    fn recent(&self, now: Instant) -> usize {
-        self.running.get(self.period(now)).iter().sum()
+    fn recent(&self) -> usize {
+        self.running.get(self.period()).iter().sum()
     }
 }
 
@@ -162,16 +193,16 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    /// The attempts that run at the end of ten seconds, if a record needs `base` and a millisecond for every ten of them.
+    /// The attempts that run at the end of a minute, if a record needs `base` and a millisecond for every ten of them.
     fn settled(base: Duration) -> usize {
         let mut now = abide_clock::now();
         let mut pacer = Pacer::new(8, now);
         pacer.on_commit(ms(1), false, now);
-        let (end, mut running) = (now + ms(10_000), 0);
+        let (end, mut running) = (now + ms(60_000), 0);
         while now < end {
-            let period = pacer.period(now);
+            let period = pacer.period();
             running = 0;
-            while pacer.has_room(now) {
+            while pacer.has_room() {
                 pacer.on_start(period);
                 running += 1;
             }
@@ -197,13 +228,27 @@ mod tests {
     fn slow_handlers_do_not_use_up_the_limit() {
         let now = abide_clock::now();
         let mut pacer = Pacer::new(1, now);
-        let period = pacer.period(now);
+        let period = pacer.period();
         pacer.on_start(period);
-        assert!(!pacer.has_room(now + PERIOD));
-        assert!(pacer.has_room(now + 2 * PERIOD));
-        pacer.on_start(pacer.period(now + 2 * PERIOD));
+        pacer.advance(now + PERIOD);
+        assert!(!pacer.has_room());
+        pacer.advance(now + 2 * PERIOD);
+        assert!(pacer.has_room());
+        pacer.on_start(pacer.period());
         pacer.on_end(period);
-        assert!(!pacer.has_room(now + 2 * PERIOD));
+        assert!(!pacer.has_room());
+    }
+
+    #[test]
+    fn attempts_that_wait_for_slow_commits_stay_recent() {
+        let now = abide_clock::now();
+        let mut pacer = Pacer::new(1, now);
+        pacer.on_commit(ms(1), false, now);
+        pacer.on_start(pacer.period());
+        for commits in 1..=COMMITS_A_PERIOD {
+            pacer.on_commit(PERIOD, false, now + PERIOD * commits);
+        }
+        assert!(!pacer.has_room());
     }
 
     #[test]

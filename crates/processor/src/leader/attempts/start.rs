@@ -27,19 +27,20 @@ pub(crate) fn run(
     now: Instant,
 ) -> Result<(), StoreError> {
     let time = state.context.now();
+    state.attempts.pacer.advance(now);
     if state.proposals.commands().next().is_none() {
         state.attempts.pacer.on_idle(now);
     }
     // Those in memory come first: they are older than the backlog.
     loop {
         state.attempts.wake(now);
-        start_ready(state, effects, now)?;
+        start_ready(state, effects)?;
         if !state.attempts.read_backlog(state.store, now, time)? {
             break;
         }
     }
     let attempts = &mut state.attempts;
-    let is_paced = attempts.has_ready() && !attempts.pacer.has_room(now);
+    let is_paced = attempts.has_ready() && !attempts.pacer.has_room();
     attempts.pacer.set_waiting(is_paced, now);
     attempts.propose_deferrals(&mut state.proposals, now, time);
     Ok(())
@@ -52,11 +53,10 @@ pub(crate) fn run(
 fn start_ready(
     state: &mut LeaderState<'_>,
     effects: &mpsc::Sender<Effects>,
-    now: Instant,
 ) -> Result<(), StoreError> {
     let mut awaited = state.permit.take();
     let invoker = &state.context.invoker;
-    while state.attempts.has_ready() && state.attempts.pacer.has_room(now) {
+    while state.attempts.has_ready() && state.attempts.pacer.has_room() {
         let (permit, eligible) = match state.slot {
             None => (awaited.take().or_else(|| invoker.try_slot()), Eligible::All),
             Some(_) => (invoker.try_reserved_slot(), Eligible::Modest),

@@ -43,15 +43,14 @@ impl Attempts {
         let Some(handler) = self.handlers.find(&target.name()) else {
             return false;
         };
-        let (period, urgent_max) = (self.pacer.period(now), self.urgent_max());
-        let window = self.window();
+        let (window, urgent_max) = (self.window(), self.urgent_max());
         let handler = &mut self.handlers[handler];
         if urgency == Urgency::Awaited {
             let is_full = urgent_max <= handler.ready.len(Line::Urgent);
-            return handler.refuses_call(period, now) || is_full;
+            return handler.refuses_call(now) || is_full;
         }
         let lane = self.backlog.get(plain_lane(handler).id());
-        let backlog_max = handler.backlog_max(period).max(urgent_max as u64);
+        let backlog_max = handler.backlog_max(now).max(urgent_max as u64);
         window <= handler.ready.len(Line::Other)
             && lane.is_some_and(|lane| backlog_max < lane.on_disk())
     }
