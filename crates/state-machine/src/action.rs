@@ -7,7 +7,7 @@ use abide_types::{
 };
 use bytes::Bytes;
 
-use crate::backlog::LaneId;
+use crate::lane::LaneId;
 use crate::position::OutboxPosition;
 use crate::proto;
 

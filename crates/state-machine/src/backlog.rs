@@ -8,36 +8,13 @@ use std::ops::ControlFlow;
 use abide_types::InvocationId;
 use bytes::Bytes;
 use prost::Message as _;
-use xxhash_rust::xxh3::xxh3_128;
 
 use crate::action::Action;
 use crate::apply::Transaction;
 use crate::keys::{self, Table};
+use crate::lane::LaneId;
 use crate::proto::{self, Invocation, Lane, StoredLane};
 use crate::store::{Store, StoreError};
-
-/// Identifies a lane: the hash of its description.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct LaneId(pub u128);
-
-impl Lane {
-    /// The id of the lane.
-    pub fn id(&self) -> LaneId {
-        LaneId(xxh3_128(&self.encode_to_vec()))
-    }
-
-    /// Whether its invocations wait in a queue of the rules.
-    pub fn has_queue(&self) -> bool {
-        self.flow.is_some() || !self.subjects.is_empty()
-    }
-}
-
-impl proto::Deferred {
-    /// The id of the invocation's lane.
-    pub fn lane_id(&self) -> LaneId {
-        LaneId(self.lane[..].try_into().map_or(0, u128::from_be_bytes))
-    }
-}
 
 /// Reads all lanes that are not empty.
 ///

@@ -8,7 +8,7 @@ use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, Timesta
 use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
 
-use crate::backlog::LaneId;
+use crate::lane::LaneId;
 use crate::position::OutboxPosition;
 use crate::proto;
 

@@ -33,6 +33,7 @@ mod invariants;
 mod journal;
 mod journal_commands;
 pub mod keys;
+mod lane;
 mod lifecycle;
 mod mutations;
 mod object_state;
@@ -57,12 +58,13 @@ pub use action::{
     Action, Finished, Invoked, OperateOutcome, Queue, Reply, RestartOutcome, ScheduleOutcome,
 };
 pub use apply::{Applied, ApplyError, StateMachine};
-pub use backlog::{LaneId, read_lanes};
+pub use backlog::read_lanes;
 pub use convert::{outcome_from_stored, outcome_to_stored};
 pub use events::EVENTS_MAX;
 pub use invariants::{CheckError, check_invariants};
 pub use journal::{is_notification, read_journal};
 pub use journal_commands::attach_target_id;
+pub use lane::LaneId;
 pub use lifecycle::{expires_at, is_forgotten, listed_status};
 pub use mutations::{StateVersion, state_version};
 pub use object_state::{has_expired_state, last_state_use};

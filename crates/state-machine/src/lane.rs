@@ -1,0 +1,29 @@
+//! Identifies the lanes of the backlog.
+
+use prost::Message as _;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::proto::{self, Lane};
+
+/// Identifies a lane: the hash of its description.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct LaneId(pub u128);
+
+impl Lane {
+    /// The id of the lane.
+    pub fn id(&self) -> LaneId {
+        LaneId(xxh3_128(&self.encode_to_vec()))
+    }
+
+    /// Whether its invocations wait in a queue of the rules.
+    pub fn has_queue(&self) -> bool {
+        self.flow.is_some() || !self.subjects.is_empty()
+    }
+}
+
+impl proto::Deferred {
+    /// The id of the invocation's lane.
+    pub fn lane_id(&self) -> LaneId {
+        LaneId(self.lane[..].try_into().map_or(0, u128::from_be_bytes))
+    }
+}
