@@ -261,7 +261,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Whether the handler sleeps beyond its inactivity timeout. It then suspends early, which frees its memory.
+    /// Whether the handler sleeps beyond its inactivity timeout on a crowded node. It then suspends early.
     fn sleeps_for_long(&self) -> bool {
         let until = self
             .session
@@ -269,6 +269,7 @@ impl<'a> Driver<'a> {
             .filter(|_| self.plan.preemptable);
         let now = || abide_types::Timestamp::from_system(time_of_day());
         until.is_some_and(|until| self.plan.inactivity_timeout < until.since(now()))
+            && self.shared.slots.is_crowded()
     }
 
     /// Makes as much progress as possible without waiting. Drains every source, so that frames that

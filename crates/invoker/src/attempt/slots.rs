@@ -28,6 +28,8 @@ const SUSPENDED_MAX: usize = 64;
 /// One of this many slots is reserved, so that handlers that hang cannot use all of them. Only from this number of slots on.
 const RESERVED_ONE_OF: usize = 16;
 const RESERVED_FROM: usize = 1024;
+/// From this number of attempts on, handlers that sleep for long are not worth their memory.
+const CROWDED_FROM: usize = 256;
 /// The size of a journal with its state that does not count towards the memory limit.
 const START_FREE_BYTES: usize = 64 * 1024;
 
@@ -174,6 +176,11 @@ impl Slots {
     pub(crate) fn used(&self) -> usize {
         let free = self.slots.available_permits() + self.reserved.available_permits();
         self.slots_max.saturating_sub(free)
+    }
+
+    /// Whether many attempts run, or all that can.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.slots_max.min(CROWDED_FROM) <= self.used()
     }
 
     /// The size of the journals and states that are being sent.

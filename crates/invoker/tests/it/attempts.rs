@@ -223,8 +223,9 @@ async fn an_inactive_stream_is_half_closed_and_can_continue() {
 }
 
 #[tokio::test]
-async fn a_handler_is_asked_to_suspend_early_only_if_it_sleeps_beyond_its_inactivity_timeout() {
-    for (seconds, within, is_asked) in [(3600, 30, true), (30, 1, false)] {
+async fn only_a_crowded_node_suspends_a_handler_at_the_start_of_a_long_sleep() {
+    for (seconds, slots, is_asked) in [(3600, 1, true), (30, 1, false), (3600, 9, false)] {
+        let within = if is_asked { 30 } else { 1 };
         let (closed, mut was_closed) = mpsc::channel(1);
         let uri = endpoint(move |mut stream| {
             let closed = closed.clone();
@@ -243,7 +244,9 @@ async fn a_handler_is_asked_to_suspend_early_only_if_it_sleeps_beyond_its_inacti
             }
         })
         .await;
-        let mut leader = Leader::new(&uri, "BIDI_STREAM", 6);
+        let mut leader = Leader::with(&uri, "BIDI_STREAM", 6, HttpVersion::Http2, |options| {
+            options.concurrency_max = slots;
+        });
         let attempt = leader.attempt("Plain", "h");
         let _handle = leader.start(attempt).await;
         assert_eq!(was_closed.recv().await, Some(is_asked), "{seconds} s");
