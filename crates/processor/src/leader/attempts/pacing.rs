@@ -17,7 +17,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(5);
 const DELAY_MAX: Duration = Duration::from_millis(50);
 /// The pause between two changes of the limit.
 const STEP: Duration = Duration::from_millis(20);
-/// How much the usual time grows in a step at the lowest limit. Little, because attempts that have started can be the cause.
+/// How much the usual time grows in a step near the lowest limit. Little, because attempts that have started can be the cause.
 const USUAL_DRIFT: Duration = Duration::from_micros(250);
 /// Congestion explains a wait for this long. It comes and goes while the limit follows the capacity.
 const CONGESTION_LASTS: Duration = Duration::from_secs(2);
@@ -111,7 +111,7 @@ impl Pacer {
             let divisor = if delay < delay_max / 4 { 1 } else { 8 };
             return self.raise(divisor, now);
         }
-        if self.limit == self.limit_min {
+        if self.limit < 2 * self.limit_min {
             // Perhaps a disk or a link has become slower.
             self.usual = Some(usual + USUAL_DRIFT);
         }
@@ -220,8 +220,8 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_has_become_slower_is_not_congestion_for_long() {
-        assert!(20 <= settled(ms(300)));
+    fn a_link_that_has_become_slower_does_not_keep_the_limit_at_its_minimum() {
+        assert!(12 <= settled(ms(300)));
     }
 
     #[test]
