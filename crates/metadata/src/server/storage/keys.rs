@@ -24,7 +24,7 @@ pub(crate) enum Key<'a> {
     /// 9. Value: `ProgressRecord`.
     Progress,
     /// 10. Value: the fingerprint of the cluster, and the index of this directory's first registration (8 bytes each,
-    /// big-endian).
+    ///     big-endian).
     Joined,
     /// 16, then the index (8 bytes, big-endian). Value: `Entry`.
     Entry(u64),
