@@ -61,9 +61,10 @@ impl Attempts {
         let mut state = self.state.lock();
         state.released.push(id);
         let failures = state.failures.range((id, 0)..=(id, LeaderId::MAX));
-        match failures.map(|(_, (count, _))| *count).max() {
-            Some(count) if ATTEMPTS_MAX <= count => Ok(()),
-            count => Err(format!("{id} was given up after {count:?} failures")),
+        // A new leader continues the count of an invocation in the backlog.
+        match failures.map(|(_, (count, _))| *count).sum::<u32>() {
+            count if ATTEMPTS_MAX <= count => Ok(()),
+            count => Err(format!("{id} was given up after {count} failures")),
         }
     }
 
