@@ -207,8 +207,18 @@ impl LogClient {
     /// Sends the pending appends of `sequencer` and reports failures to it; `out` is a reusable
     /// buffer.
     pub fn send(&self, sequencer: &mut Sequencer, out: &mut Vec<(NodeId, AppendRequest)>) {
+        self.send_except(&[], sequencer, out);
+    }
+
+    /// Like [`Self::send`], but the records for `delayed` wait.
+    pub(crate) fn send_except(
+        &self,
+        delayed: &[NodeId],
+        sequencer: &mut Sequencer,
+        out: &mut Vec<(NodeId, AppendRequest)>,
+    ) {
         out.clear();
-        sequencer.poll_send(out);
+        sequencer.poll_send_except(delayed, out);
         self.send_all(sequencer, out);
     }
 

@@ -4,6 +4,9 @@
 //! connections, detects lost messages, reads records for slow replicas, and promotes new replicas to
 //! voters. The leader's loop calls [`SegmentWriter::receive`], appends records, calls
 //! [`SegmentWriter::send`], and waits for [`SegmentWriter::changed`].
+//!
+//! A commit needs only a write quorum. The replicas of the last one get each record at once, and the
+//! others in batches. A replica that is faster with a batch takes the place of a slower one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +23,10 @@ use crate::reader::{LogReader, ReadError};
 use crate::record::Record;
 use crate::sequencer::{CatchUp, Fenced, Sequencer};
 
-/// How long replicas wait for the commit position if no further record carries it.
-const COMMIT_NOTICE_AFTER: Duration = Duration::from_millis(2);
+/// How long spare replicas wait for records, and all for the commit position if no record carries it.
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
+/// Larger batches are sent at once.
+const BATCH_BYTES_MAX: u64 = 256 << 10;
 /// How often lost messages and broken connections are looked for while replicas lack records.
 const TICK: Duration = Duration::from_millis(200);
 /// The time limit for reading records for a replica.
@@ -36,7 +41,11 @@ pub struct SegmentWriter {
     /// Reads and promotions. They are cancelled when this is dropped.
     tasks: JoinSet<Outcome>,
     promoting: bool,
-    committed_at: Option<Instant>,
+    /// The replicas that had stored the last record when it was committed.
+    quorum: Vec<NodeId>,
+    /// The other remote replicas, while their records wait for `next_batch`.
+    delayed: Vec<NodeId>,
+    next_batch: Instant,
     next_tick: Instant,
     replies: Vec<(NodeId, AppendReply)>,
     requests: Vec<(NodeId, AppendRequest)>,
@@ -63,7 +72,9 @@ impl SegmentWriter {
             mailbox,
             tasks: JoinSet::new(),
             promoting: false,
-            committed_at: None,
+            quorum: Vec::new(),
+            delayed: Vec::new(),
+            next_batch: now(),
             next_tick: now() + TICK,
             replies: Vec::new(),
             requests: Vec::new(),
@@ -100,7 +111,11 @@ impl SegmentWriter {
         self.mailbox.try_take(&mut self.replies);
         for (from, reply) in self.replies.drain(..) {
             if self.sequencer.on_ack(from, reply)? {
-                self.committed_at = Some(now());
+                let committed = self.sequencer.committed();
+                let stored = (self.sequencer.replicas())
+                    .filter(|(_, _, votes, acked)| *votes && committed <= *acked);
+                self.quorum.clear();
+                self.quorum.extend(stored.map(|(node, ..)| node));
             }
         }
         Ok(())
@@ -122,11 +137,16 @@ impl SegmentWriter {
             self.follow_connections();
             self.sequencer.tick();
         }
-        self.client.send(&mut self.sequencer, &mut self.requests);
-        let is_late = |at: Instant| at + COMMIT_NOTICE_AFTER <= now;
-        if self.owes_commit() && self.committed_at.is_none_or(is_late) {
-            self.client
-                .send_commit(&mut self.sequencer, &mut self.requests);
+        self.find_delayed();
+        if self.next_batch <= now && self.has_batch() {
+            self.next_batch = now + BATCH_INTERVAL;
+            self.delayed.clear();
+            self.client.send(&mut self.sequencer, &mut self.requests);
+            if self.owes_commit() {
+                (self.client).send_commit(&mut self.sequencer, &mut self.requests);
+            }
+        } else {
+            (self.client).send_except(&self.delayed, &mut self.sequencer, &mut self.requests);
         }
         self.read_for_replicas();
         self.promote();
@@ -137,14 +157,35 @@ impl SegmentWriter {
 
     /// When [`Self::send`] has something to do although no reply arrives.
     pub fn next_wake(&self) -> Option<Instant> {
-        let notice = self.committed_at.filter(|_| self.owes_commit());
-        let notice = notice.map(|at| at + COMMIT_NOTICE_AFTER);
+        let batch = self.has_batch().then_some(self.next_batch);
         let is_cut_off = self
             .sequencer
             .replicas()
             .any(|(_, connected, ..)| !connected);
         let tick = (is_cut_off || !self.sequencer.is_settled()).then_some(self.next_tick);
-        [notice, tick].into_iter().flatten().min()
+        [batch, tick].into_iter().flatten().min()
+    }
+
+    /// Finds the replicas whose records can wait, because the last quorum is still there.
+    fn find_delayed(&mut self) {
+        let (sequencer, quorum) = (&self.sequencer, &self.quorum);
+        self.delayed.clear();
+        let follows = |node: &NodeId| sequencer.unsent_bytes(*node).is_some();
+        if quorum.is_empty() || !quorum.iter().all(follows) {
+            return;
+        }
+        let can_wait = |node: &NodeId| {
+            let unsent = sequencer.unsent_bytes(*node);
+            *node != self.client.node()
+                && !quorum.contains(node)
+                && unsent.is_some_and(|bytes| (1..BATCH_BYTES_MAX).contains(&bytes))
+        };
+        let nodes = sequencer.replicas().map(|(node, ..)| node);
+        self.delayed.extend(nodes.filter(can_wait));
+    }
+
+    fn has_batch(&self) -> bool {
+        !self.delayed.is_empty() || self.owes_commit()
     }
 
     /// Whether replicas do not know the commit position and no further record carries it.
@@ -214,8 +255,8 @@ impl SegmentWriter {
             }
             Outcome::Promoted(voters, promotion) => {
                 self.promoting = false;
-                if promotion == Promotion::Enrolled && self.sequencer.on_enrolled(&voters) {
-                    self.committed_at = Some(now());
+                if promotion == Promotion::Enrolled {
+                    self.sequencer.on_enrolled(&voters);
                 }
             }
         }

@@ -255,13 +255,18 @@ impl Sequencer {
     /// Adds the appends to send. If one cannot be sent, call [`Self::on_disconnected`] (no
     /// connection) or [`Self::on_stalled`] (queue full).
     pub fn poll_send(&mut self, out: &mut Vec<(NodeId, AppendRequest)>) {
+        self.poll_send_except(&[], out);
+    }
+
+    /// Like [`Self::poll_send`], but the records for `delayed` wait.
+    pub fn poll_send_except(&mut self, delayed: &[NodeId], out: &mut Vec<(NodeId, AppendRequest)>) {
         let next = self.next();
         // Replicas at the same position share the records, so that the transport encodes them once.
         let mut shared: Option<(Lsn, Arc<[Record]>)> = None;
         for index in 0..self.replicas.len() {
             loop {
                 let replica = &self.replicas[index];
-                if replica.link != Link::Up {
+                if replica.link != Link::Up || delayed.contains(&replica.node) {
                     break;
                 }
                 // A delayed gap reply may have reset the stream to a position before later
@@ -300,6 +305,14 @@ impl Sequencer {
                 }
             }
         }
+    }
+
+    /// The size of the records that were not sent to a replica. `None` if it needs more than that.
+    pub fn unsent_bytes(&self, node: NodeId) -> Option<u64> {
+        let replica = self.replicas.iter().find(|found| found.node == node)?;
+        let follows = replica.link == Link::Up && self.window_first <= replica.sent;
+        (follows && !replica.probe && replica.caught_up.is_none())
+            .then(|| self.bytes_before(self.next()) - self.bytes_before(replica.sent))
     }
 
     /// Whether a replica does not know the current commit position. The leader waits briefly for a
