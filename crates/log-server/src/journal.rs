@@ -206,6 +206,11 @@ impl Journal {
         self.next
     }
 
+    /// The current file.
+    pub(crate) fn path(&self) -> &Path {
+        &self.current.path
+    }
+
     /// Whether a payload of this size requires another file.
     pub(crate) fn is_full(&self, payload: usize) -> bool {
         self.current.bytes < self.position + self.frame_bytes(payload)
@@ -262,9 +267,9 @@ impl Journal {
         async move { JournalFile::make(&*disk, &directory, number, bytes).await }
     }
 
-    /// Writes a frame durably. After an error, the content of the disk is unknown and the journal
-    /// must not be used again.
-    pub(crate) async fn append(&mut self, payload: &[u8]) -> Result<(), JournalError> {
+    /// Writes a frame durably, and returns the position of its payload in the current file. After an
+    /// error, the content of the disk is unknown and the journal must not be used again.
+    pub(crate) async fn append(&mut self, payload: &[u8]) -> Result<u64, JournalError> {
         assert!(!self.is_full(payload.len()), "the writer must rotate first");
         let bytes = self.frame_bytes(payload.len()) as usize;
         let frame = self.buffer.take(bytes);
@@ -279,9 +284,10 @@ impl Journal {
         frame[FRAME_HEAD..][..payload.len()].copy_from_slice(payload);
         frame[FRAME_HEAD + payload.len()..].fill(0);
         self.current.write(frame, self.position).await?;
+        let position = self.position + FRAME_HEAD as u64;
         self.position += bytes as u64;
         self.next += 1;
-        Ok(())
+        Ok(position)
     }
 
     fn frame_bytes(&self, payload: usize) -> u64 {
@@ -408,6 +414,10 @@ impl JournalFile {
     async fn write(&mut self, bytes: &[u8], at: u64) -> Result<(), JournalError> {
         let written = self.file.write(bytes, at).await;
         written.map_err(|source| error("write", &self.path, source))
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Deletes the file.

@@ -8,6 +8,7 @@
 //!
 //! A failed write or sync ends the process, because the content of the disk is then unknown.
 
+mod files;
 mod journal;
 mod keys;
 mod metrics;
@@ -15,6 +16,7 @@ mod platform;
 mod reclaim;
 mod record_sizes;
 mod request_check;
+mod retained;
 mod server;
 mod service;
 mod space;

@@ -5,7 +5,7 @@
 
 use std::error::Error;
 use std::io;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -39,6 +39,15 @@ pub trait Disk: Send + Sync + 'static {
 
     /// The first `bytes_max` bytes of a file.
     fn read(&self, file: &Path, bytes_max: u64) -> io::Result<Vec<u8>>;
+
+    /// A part of a file, which may be open for writing.
+    fn read_range(&self, file: &Path, bytes: Range<u64>) -> io::Result<Vec<u8>> {
+        let mut content = self.read(file, bytes.end)?;
+        if (content.len() as u64) < bytes.end {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(content.split_off(bytes.start as usize))
+    }
 
     /// Creates an empty file. Its content is durable after [`DiskFile::sync`].
     fn create(&self, file: &Path) -> io::Result<Box<dyn DiskFile>>;

@@ -83,6 +83,7 @@ impl LogServerOptions {
                 is_salted,
             },
             memory_bytes: self.memory_bytes,
+            free_space: self.free_space.clone(),
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Durable storage of a log server: a journal and a RocksDB database.
 //!
-//! A batch is durable when it is in the journal. The database keeps it in memory and writes it to
-//! its own files when a journal file is full. Start at [`Store::open`].
+//! A batch is durable when it is in the journal. Its records reach the database only if they live
+//! long or are read (see [`crate::retained`]), and its other changes at once. After a crash, the
+//! journal is replayed from the last frame that the database has completely. Start at
+//! [`Store::open`].
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -9,19 +11,22 @@ use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use abide_log::{BoxFuture, PublishedChain, Record, ReplicaLog, StorageId, StoredSegment};
+use abide_log::{PublishedChain, Record, ReplicaLog, StorageId, StoredSegment};
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
 use rocksdb::WriteBatch;
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
+use crate::files::{FileTask, Files, RETAINED_FILES_MAX};
 use crate::journal::{Journal, JournalError, JournalFile, JournalOptions, OpenedJournal};
 use crate::keys::{
     FORMAT, Key, chain_value, kind, put_record, read_chain, read_number, read_record, read_storage,
     storage_value,
 };
 use crate::metrics::Metrics;
-use crate::platform::{Database, DatabaseError, Disk, Join, Platform};
+use crate::platform::{Database, DatabaseError, Join, Platform};
+use crate::retained::{Location, Retained};
+use crate::space::FreeSpace;
 
 /// Why a log server's directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -70,8 +75,8 @@ pub enum StoreError {
 }
 
 /// Options of a store.
-#[derive(Debug, Clone)]
 pub(crate) struct StoreOptions {
+    pub free_space: FreeSpace,
     pub journal: JournalOptions,
     pub memory_bytes: usize,
 }
@@ -90,7 +95,12 @@ pub(crate) struct Store {
     directory: PathBuf,
     journal: Journal,
     db: Arc<dyn Database>,
+    retained: Arc<Retained>,
+    /// The next frame, and its parts: the records, the trims, and all changes except the records.
     batch: WriteBatch,
+    records: Vec<Location>,
+    trims: Vec<(PartitionId, Lsn)>,
+    marks: WriteBatch,
     value: Vec<u8>,
     free: Arc<Mutex<Vec<JournalFile>>>,
     asked_for_file: bool,
@@ -105,14 +115,7 @@ pub(crate) struct Store {
 #[derive(Clone)]
 pub(crate) struct Reader {
     db: Arc<dyn Database>,
-}
-
-/// Work for the task that manages journal files.
-enum FileTask {
-    /// Flush the database, then free these files.
-    Flush(Vec<JournalFile>),
-    /// Prepare the next file.
-    Make(BoxFuture<'static, Result<JournalFile, JournalError>>),
+    retained: Arc<Retained>,
 }
 
 /// The result of a read from disk.
@@ -121,8 +124,8 @@ pub(crate) enum DiskRead {
     Corrupt(Lsn),
 }
 
-/// Maximum number of free journal files. Further ones are deleted.
-const FREE_FILES_MAX: usize = 2;
+/// Larger buffers are released after their commit.
+const BATCH_KEPT_BYTES_MAX: usize = 4 << 20;
 
 impl Store {
     pub(crate) async fn open(
@@ -133,53 +136,43 @@ impl Store {
     ) -> Result<Opened, StoreError> {
         let disk = &platform.disk;
         let path = directory.join("db");
-        let database = |source| StoreError::Database {
-            directory: path.clone(),
-            source,
-        };
-        let db = disk
-            .open_database(&path, options.memory_bytes)
-            .map_err(database)?;
-        let stored = db.get(Key::Applied.encode().as_ref()).map_err(database)?;
-        let applied = stored.as_deref().and_then(read_number).unwrap_or(0);
+        let db = disk.open_database(&path, options.memory_bytes);
+        let db = db.map_err(|source| database_error(directory, source))?;
         let OpenedJournal {
             journal,
             free,
             replayed,
-        } = Journal::open(
-            platform,
-            &directory.join("journal"),
-            options.journal,
-            applied,
-            |frame| -> Result<(), StoreError> {
-                let mut batch = WriteBatch::from_data(frame.payload);
-                batch.put(Key::Applied.encode(), frame.number.to_le_bytes());
-                db.write(batch).map_err(database)
-            },
-        )
-        .await?;
+        } = Self::replay(directory, platform, &options.journal, &*db).await?;
         let free = Arc::new(Mutex::new(free));
         let (file_manager, work) = unbounded_channel();
         if !replayed.is_empty() {
             // Until the flush, the replayed frames are durable only in these files.
             let _ = file_manager.send(FileTask::Flush(replayed));
         }
-        let manage = manage_files(
-            db.clone(),
-            disk.clone(),
-            free.clone(),
-            work,
-            metrics.clone(),
-        );
+        let retained = Arc::new(Retained::new(disk.clone(), db.clone(), journal.path()));
+        let files = Files {
+            db: db.clone(),
+            disk: disk.clone(),
+            retained: retained.clone(),
+            free: free.clone(),
+            directory: directory.to_path_buf(),
+            free_space: options.free_space,
+            file_bytes: options.journal.file_bytes,
+            metrics: metrics.clone(),
+        };
         let file_manager_task = platform
             .threads
-            .spawn("log-files", Box::pin(manage))
+            .spawn("log-files", Box::pin(files.run(work)))
             .map_err(StoreError::Threads)?;
         let mut store = Self {
             directory: directory.to_path_buf(),
             journal,
             db: db.clone(),
+            retained: retained.clone(),
             batch: WriteBatch::default(),
+            records: Vec::new(),
+            trims: Vec::new(),
+            marks: WriteBatch::default(),
             value: Vec::new(),
             free,
             asked_for_file: false,
@@ -188,11 +181,9 @@ impl Store {
             _file_manager_task: file_manager_task,
         };
         let storage = store.storage(&*platform.random).await?;
-        let reader = Reader { db };
-        let logs = reader.logs();
-        let logs = logs.map_err(|problem| problem.found_in(path.clone()))?;
-        let chains = reader.chains();
-        let chains = chains.map_err(|problem| problem.found_in(path))?;
+        let reader = Reader { db, retained };
+        let found = reader.logs().and_then(|logs| Ok((logs, reader.chains()?)));
+        let (logs, chains) = found.map_err(|problem| problem.found_in(path))?;
         Ok(Opened {
             store,
             reader,
@@ -200,6 +191,25 @@ impl Store {
             logs,
             chains,
         })
+    }
+
+    /// Opens the journal, and writes the frames to the database that it may lack.
+    async fn replay(
+        directory: &Path,
+        platform: &Platform,
+        options: &JournalOptions,
+        db: &dyn Database,
+    ) -> Result<OpenedJournal, StoreError> {
+        let failed = |source| database_error(directory, source);
+        let stored = db.get(Key::Applied.encode().as_ref()).map_err(failed)?;
+        let applied = stored.as_deref().and_then(read_number).unwrap_or(0);
+        let journal = directory.join("journal");
+        Journal::open(platform, &journal, options.clone(), applied, |frame| {
+            let mut batch = WriteBatch::from_data(frame.payload);
+            batch.put(Key::Applied.encode(), frame.number.to_le_bytes());
+            db.write(batch).map_err(failed)
+        })
+        .await
     }
 
     async fn storage(
@@ -216,8 +226,7 @@ impl Store {
             })?;
         let Some(stored) = stored else {
             let storage = StorageId(random().max(1));
-            self.batch
-                .put(Key::Storage.encode(), storage_value(storage));
+            self.put(Key::Storage, &storage_value(storage));
             self.commit().await?;
             return Ok(storage);
         };
@@ -232,27 +241,31 @@ impl Store {
     }
 
     pub(crate) fn put_promise(&mut self, partition: PartitionId, epoch: Epoch) {
-        self.batch
-            .put(Key::Promised(partition).encode(), epoch.0.to_le_bytes());
+        self.put(Key::Promised(partition), &epoch.0.to_le_bytes());
     }
 
     pub(crate) fn put_segment(&mut self, partition: PartitionId, epoch: Epoch, base: Lsn) {
-        self.batch.put(
-            Key::Segment(partition, epoch).encode(),
-            base.0.to_le_bytes(),
-        );
+        self.put(Key::Segment(partition, epoch), &base.0.to_le_bytes());
     }
 
     pub(crate) fn put_chain(&mut self, partition: PartitionId, chain: &PublishedChain) {
-        self.batch
-            .put(Key::Chain(partition).encode(), chain_value(chain));
+        self.put(Key::Chain(partition), &chain_value(chain));
     }
 
     pub(crate) fn put_record(&mut self, partition: PartitionId, record: &Record, committed: Lsn) {
         self.value.clear();
         put_record(&mut self.value, record, committed);
-        let key = Key::Record(partition, record.epoch(), record.lsn());
+        let (epoch, lsn) = (record.epoch(), record.lsn());
+        let key = Key::Record(partition, epoch, lsn);
         self.batch.put(key.encode(), &self.value);
+        debug_assert!(self.batch.data().ends_with(&self.value));
+        let end = self.batch.size_in_bytes() as u64;
+        self.records.push(Location {
+            partition,
+            epoch,
+            lsn,
+            bytes: end - self.value.len() as u64..end,
+        });
     }
 
     pub(crate) fn trim(
@@ -262,16 +275,24 @@ impl Store {
         epochs: impl Iterator<Item = Epoch>,
         dead: &[Epoch],
     ) {
-        self.batch
-            .put(Key::Trimmed(partition).encode(), trimmed.0.to_le_bytes());
+        self.trims.push((partition, trimmed));
+        self.put(Key::Trimmed(partition), &trimmed.0.to_le_bytes());
         for epoch in epochs.chain(dead.iter().copied()) {
-            let from = Key::Record(partition, epoch, Lsn::ZERO).encode();
-            self.batch
-                .delete_range(from, Key::Record(partition, epoch, trimmed).encode());
+            let key = |lsn| Key::Record(partition, epoch, lsn).encode();
+            self.mark(|batch| batch.delete_range(key(Lsn::ZERO), key(trimmed)));
         }
         for epoch in dead {
-            self.batch.delete(Key::Segment(partition, *epoch).encode());
+            self.mark(|batch| batch.delete(Key::Segment(partition, *epoch).encode()));
         }
+    }
+
+    fn put(&mut self, key: Key, value: &[u8]) {
+        self.mark(|batch| batch.put(key.encode(), value));
+    }
+
+    fn mark(&mut self, change: impl Fn(&mut WriteBatch)) {
+        change(&mut self.batch);
+        change(&mut self.marks);
     }
 
     /// Whether there are changes to commit.
@@ -294,7 +315,7 @@ impl Store {
             let full = self.journal.rotate(ready, bytes).await?;
             self.metrics.rotations.increment(1);
             self.asked_for_file = false;
-            self.manage(FileTask::Flush(vec![full]));
+            self.retain(full)?;
         } else if !self.asked_for_file && (is_outdated || self.journal.is_half_full()) {
             self.asked_for_file = true;
             if self.free.lock().is_empty() {
@@ -302,14 +323,35 @@ impl Store {
                 self.manage(FileTask::Make(make));
             }
         }
-        let number = self.journal.next();
-        self.journal.append(self.batch.data()).await?;
-        self.batch.put(Key::Applied.encode(), number.to_le_bytes());
-        let batch = mem::take(&mut self.batch);
-        self.db.write(batch).map_err(|source| StoreError::Database {
-            directory: self.directory.join("db"),
-            source,
-        })
+        let position = self.journal.append(self.batch.data()).await?;
+        match bytes <= BATCH_KEPT_BYTES_MAX {
+            true => self.batch.clear(),
+            false => (self.batch, self.value) = Default::default(),
+        }
+        self.retained.add(position, self.records.drain(..));
+        if self.marks.is_empty() {
+            return Ok(());
+        }
+        for (partition, trimmed) in &self.trims {
+            self.retained.trim(*partition, *trimmed);
+        }
+        let written = self.db.write(mem::take(&mut self.marks));
+        if !mem::take(&mut self.trims).is_empty() {
+            self.manage(FileTask::Trimmed);
+        }
+        written.map_err(|source| database_error(&self.directory, source))
+    }
+
+    /// Passes a full file to the task. If that is far behind, the writer does its work, which slows down the appends.
+    fn retain(&self, full: JournalFile) -> Result<(), StoreError> {
+        let (last, files_max) = (self.journal.next() - 1, 2 * RETAINED_FILES_MAX);
+        if files_max < self.retained.rotate(full, last, self.journal.path()) {
+            let retired = self.retained.retire(files_max);
+            let retired = retired.map_err(|source| database_error(&self.directory, source))?;
+            self.manage(FileTask::Flush(retired.into_iter().collect()));
+        }
+        self.manage(FileTask::Rotated);
+        Ok(())
     }
 
     fn manage(&self, work: FileTask) {
@@ -319,52 +361,9 @@ impl Store {
     }
 }
 
-/// Flushes the database, frees journal files and prepares new ones.
-async fn manage_files(
-    db: Arc<dyn Database>,
-    disk: Arc<dyn Disk>,
-    free: Arc<Mutex<Vec<JournalFile>>>,
-    mut work: UnboundedReceiver<FileTask>,
-    metrics: Arc<Metrics>,
-) {
-    while let Some(work) = work.recv().await {
-        let kept = match work {
-            FileTask::Flush(files) => match db.flush().await {
-                Ok(()) => {
-                    metrics.flushes.increment(1);
-                    files
-                }
-                Err(error) => {
-                    metrics.flush_failures.increment(1);
-                    // The journal files are kept, and the next start replays them.
-                    tracing::error!(%error, "cannot flush the log database");
-                    continue;
-                }
-            },
-            FileTask::Make(make) => match make.await {
-                Ok(file) => vec![file],
-                Err(error) => {
-                    tracing::warn!(%error, "cannot prepare the next log journal file");
-                    continue;
-                }
-            },
-        };
-        for file in kept {
-            let spare = {
-                let mut free = free.lock();
-                match free.len() < FREE_FILES_MAX {
-                    true => {
-                        free.push(file);
-                        None
-                    }
-                    false => Some(file),
-                }
-            };
-            if let Some(Err(error)) = spare.map(|file| file.remove(&*disk)) {
-                tracing::warn!(%error, "cannot remove a spare log journal file");
-            }
-        }
-    }
+fn database_error(directory: &Path, source: DatabaseError) -> StoreError {
+    let directory = directory.join("db");
+    StoreError::Database { directory, source }
 }
 
 enum Problem {
@@ -506,6 +505,34 @@ impl Reader {
 
     /// Reads the records `[from, end)` of a segment until their size exceeds `bytes_max`.
     pub(crate) fn read(
+        &self,
+        partition: PartitionId,
+        epoch: Epoch,
+        from: Lsn,
+        end: Lsn,
+        bytes_max: usize,
+    ) -> DiskRead {
+        // One more than the files, because the first read copies nothing.
+        let mut reads_left = self.retained.len() + 1;
+        loop {
+            let read = self.read_database(partition, epoch, from, end, bytes_max);
+            reads_left -= 1;
+            if matches!(read, DiskRead::Records(_)) || reads_left == 0 {
+                return read;
+            }
+            match self.retained.copy_more() {
+                Ok(true) => {}
+                // Another thread may have copied it since the read.
+                Ok(false) => reads_left = 1,
+                Err(error) => {
+                    tracing::error!(%partition, lsn = %from, %error, "cannot read the log journal");
+                    return read;
+                }
+            }
+        }
+    }
+
+    fn read_database(
         &self,
         partition: PartitionId,
         epoch: Epoch,

@@ -3,6 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::future::ready;
 use std::io;
+use std::ops;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, Direction, IteratorMode, Options, Range,
     ReadOptions, UniversalCompactOptions, WriteBatch, WriteOptions,
 };
-use rustix::fs::OFlags;
+use rustix::fs::{Advice, OFlags, fadvise};
 use rustix::io::Errno;
 
 use crate::platform::{
@@ -91,10 +92,20 @@ impl Disk for SystemDisk {
     }
 
     fn read(&self, file: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+        self.read_range(file, 0..self.size(file)?.min(bytes_max))
+    }
+
+    fn read_range(&self, file: &Path, bytes: ops::Range<u64>) -> io::Result<Vec<u8>> {
+        wait_for_descriptors();
         let file = File::open(file)?;
-        let bytes = file.metadata()?.len().min(bytes_max);
-        let mut content = vec![0; usize::try_from(bytes).map_err(io::Error::other)?];
-        file.read_exact_at(&mut content, 0)?;
+        // Pages that were read during a direct write can be outdated.
+        fadvise(&file, 0, None, Advice::DontNeed)?;
+        fadvise(&file, 0, None, Advice::Random)?;
+        let length = usize::try_from(bytes.end - bytes.start).map_err(io::Error::other)?;
+        let mut content = vec![0; length];
+        file.read_exact_at(&mut content, bytes.start)?;
+        // Cached pages slow down direct writes.
+        fadvise(&file, 0, None, Advice::DontNeed)?;
         Ok(content)
     }
 
@@ -220,8 +231,7 @@ impl Database for SystemDatabase {
 fn options(memory_bytes: usize, open_files_max: usize) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
-    // Two journal files fit into one memtable. The database therefore flushes when a journal file
-    // is full, and records that were trimmed before that are never written.
+    // Two journal files fit into one memtable. The database therefore flushes when one is freed.
     options.set_write_buffer_size(memory_bytes.max(4 << 20) / 2);
     options.set_max_write_buffer_number(3);
     options.set_compression_type(DBCompressionType::Lz4);

@@ -12,9 +12,11 @@ use abide_types::{Epoch, Lsn, PartitionId};
 const LOG: PartitionId = PartitionId(1);
 const KIB: u64 = 1024;
 
+/// A disk without room to retain journal files.
 fn options() -> LogServerOptions {
     LogServerOptions {
         journal_file_bytes: 512 * KIB,
+        free_space: Arc::new(|_| Ok(32 << 20)),
         free_bytes_min: 1,
         fatal: Arc::new(|error| panic!("fatal: {error}")),
         ..LogServerOptions::default()
@@ -58,6 +60,9 @@ fn filled(directory: &Path) -> Arc<LogServer> {
     for lsn in 1..=40 {
         append(&server, LOG, lsn, 100 * KIB, 0);
     }
+    drop(server);
+    // The start copies the last journal file to the database.
+    let server = LogServer::open(directory, options()).unwrap();
     server.compact();
     server
 }
@@ -90,18 +95,70 @@ fn a_trim_frees_the_space_without_further_writes() {
 
     let server = LogServer::open(directory.path(), options()).unwrap();
     for (partition, from, count) in [(LOG, 39, 3), (PartitionId(2), 1, 1)] {
+        assert_readable(&server, partition, from, from + count);
+    }
+}
+
+fn assert_readable(server: &LogServer, partition: PartitionId, mut from: u64, end: u64) {
+    while from < end {
         let reply = server.read_blocking(&ReadRequest {
             partition,
             epoch: Epoch(1),
             from: Lsn(from),
-            end: Some(Lsn(from + count)),
+            end: Some(Lsn(end)),
             bytes_max: 1 << 20,
         });
-        let ReadOutcome::Records { records, .. } = reply.outcome else {
-            panic!("{:?}", reply.outcome);
-        };
-        assert_eq!(records.len() as u64, count);
+        match reply.outcome {
+            ReadOutcome::Records { records, .. } if !records.is_empty() => {
+                from += records.len() as u64;
+            }
+            outcome => panic!("record {from}: {outcome:?}"),
+        }
     }
+}
+
+/// A large disk, and no memory for recent records.
+fn retaining() -> LogServerOptions {
+    LogServerOptions {
+        free_space: Arc::new(|_| Ok(1 << 40)),
+        recent_bytes_max: 1,
+        ..options()
+    }
+}
+
+#[test]
+fn records_that_are_trimmed_soon_never_reach_the_database() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = LogServer::open(directory.path(), retaining()).unwrap();
+    for lsn in 1..=30 {
+        append(&server, LOG, lsn, 100 * KIB, lsn.saturating_sub(10));
+    }
+    drop(server);
+    assert!(size_of(&directory.path().join("db")) < 100 * KIB);
+    let server = LogServer::open(directory.path(), retaining()).unwrap();
+    assert_eq!(server.tail(LOG).trimmed, Lsn(20));
+    assert_readable(&server, LOG, 20, 31);
+}
+
+#[test]
+fn records_are_readable_in_the_journal_and_after_its_files_were_reused() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = LogServer::open(directory.path(), retaining()).unwrap();
+    for lsn in 1..=200 {
+        append(&server, LOG, lsn, 100 * KIB, 0);
+        if lsn == 2 || lsn == 12 {
+            assert_readable(&server, LOG, 1, lsn + 1);
+        }
+    }
+    assert_readable(&server, LOG, 1, 201);
+    drop(server);
+    let files = std::fs::read_dir(directory.path().join("journal")).unwrap();
+    assert!(
+        files.count() <= 19,
+        "8 retained, 10 free and the current one"
+    );
+    let server = LogServer::open(directory.path(), retaining()).unwrap();
+    assert_readable(&server, LOG, 1, 201);
 }
 
 #[test]

@@ -511,6 +511,9 @@ async fn a_corrupt_record_is_read_from_another_replica() {
     second.append(1);
     second.settle().await;
     cluster.kill(2).await;
+    // A start copies the journal to the database.
+    cluster.start(2);
+    cluster.kill(2).await;
     {
         let db = rocksdb::DB::open_default(cluster.path(2).join("db")).unwrap();
         let mut key = vec![6, 0, 3];
