@@ -103,6 +103,11 @@ impl PartitionClient {
         self.inner.partitions
     }
 
+    /// Follows the leaders of the partitions.
+    pub fn leaders(&self) -> watch::Receiver<Leaders> {
+        self.inner.leaders.clone()
+    }
+
     /// The partition that owns `id`.
     pub fn partition_of(&self, id: &InvocationId) -> PartitionId {
         partition_of(id.partition_key(), self.inner.partitions)

@@ -27,6 +27,7 @@ use tokio::sync::{Notify, watch};
 use crate::api::{Accepted, Finished, IngestOutcome, InvocationInfo, InvocationStatus, Outcome};
 use crate::protocol::{Request, Response};
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
+use crate::summary::{Listed, PartitionSummary, SummaryFilter};
 use crate::{Leader, Leaders, LocalPartitions, PartitionClient, Responder};
 
 /// Names and values of headers.
@@ -335,6 +336,24 @@ impl State {
         }
         page
     }
+
+    /// The first invocations in the order of the filter, without counts.
+    fn summary(&self, partition: PartitionId, filter: &SummaryFilter) -> PartitionSummary {
+        let table = Table::Invocation;
+        let rows = (partition, keys::table_start(table))..(partition, keys::table_end(table));
+        let listed = self.rows.range(rows).map(|((_, key), (value, _))| Listed {
+            created_at: Timestamp(state::Invocation::decode(value.clone()).unwrap().created_at),
+            id: keys::parse_invocation(key).unwrap(),
+        });
+        let mut latest: Vec<Listed> = listed.collect();
+        latest.sort_by(|one, other| filter.compare(one, other));
+        latest.truncate(filter.limit);
+        PartitionSummary {
+            latest,
+            complete: true,
+            ..PartitionSummary::default()
+        }
+    }
 }
 
 impl LocalPartitions for FakePartitions {
@@ -361,6 +380,9 @@ impl LocalPartitions for FakePartitions {
             },
             Request::ChangeInstance(request) => {
                 return self.change_instance(partition, request, responder);
+            }
+            Request::Summarize(filter) => {
+                Response::Summary(self.state().summary(partition, &filter))
             }
             other => panic!("the fake does not answer {other:?}"),
         };

@@ -23,6 +23,15 @@ impl Leaders {
     pub fn node_of(&self, partition: PartitionId) -> Option<NodeId> {
         self.0.get(&partition).map(|leader| leader.node)
     }
+
+    /// The partitions that each node leads, in order.
+    pub fn by_node(&self) -> BTreeMap<NodeId, Vec<PartitionId>> {
+        let mut nodes = BTreeMap::<_, Vec<_>>::new();
+        for (partition, leader) in &self.0 {
+            nodes.entry(leader.node).or_default().push(*partition);
+        }
+        nodes
+    }
 }
 
 impl FromIterator<(PartitionId, Leader)> for Leaders {

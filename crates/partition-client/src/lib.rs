@@ -20,6 +20,7 @@ pub mod instances;
 mod invocations;
 mod leaders;
 mod metrics;
+mod names;
 pub mod protocol;
 mod responder;
 pub mod rows;
@@ -29,6 +30,7 @@ pub mod source;
 mod summarize;
 pub mod summary;
 
+pub use abide_state_machine::mark_as_generated;
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};
 pub use invocations::describe_attempted;

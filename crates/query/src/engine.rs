@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use abide_access::Visible;
+use abide_partition_client::PartitionClient;
 use bytes::Bytes;
 use datafusion::arrow::error::ArrowError;
 use datafusion::catalog::{
@@ -32,6 +33,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::bounds::BoundedValues;
 use crate::error::QueryError;
 use crate::functions;
+use crate::indexes;
 use crate::output::{Answer, Encoder, Format};
 use crate::source::Sources;
 use crate::tables;
@@ -119,8 +121,10 @@ impl QueryEngine {
         let state = self.state.get_or_init(|| self.start());
         let mut state = state.clone().map_err(QueryError::Unavailable)?;
         let (sender, mut pieces) = mpsc::channel(BATCHES_BUFFERED);
+        let sees_all = visible.needs_everything().is_ok();
         state.config_mut().set_extension(Arc::new(visible));
         let task = QueryTask {
+            all_partitions: sees_all.then(|| self.sources.partitions.clone()),
             state,
             text,
             format,
@@ -177,6 +181,8 @@ impl QueryEngine {
 
 /// One running query.
 struct QueryTask {
+    /// Set if the client may read all invocations.
+    all_partitions: Option<PartitionClient>,
     state: SessionState,
     text: String,
     format: Format,
@@ -188,7 +194,10 @@ struct QueryTask {
 impl QueryTask {
     async fn run(self) -> Result<(), QueryError> {
         let context = SessionContext::new_with_state(self.state);
-        let plan = plan(&context, &self.text).await?;
+        let mut plan = plan(&context, &self.text).await?;
+        if let Some(partitions) = &self.all_partitions {
+            plan = indexes::narrow_to_ends(plan, partitions).await?;
+        }
         let frame = context.execute_logical_plan(plan).await?;
         let mut batches = frame.execute_stream().await?;
         let mut encoder = Encoder::new(self.format, &batches.schema()).map_err(cannot_encode)?;

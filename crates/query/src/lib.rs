@@ -14,6 +14,7 @@ mod engine;
 mod error;
 mod functions;
 mod guard;
+mod indexes;
 mod json;
 mod lookup;
 mod output;

@@ -414,7 +414,7 @@ fn values_of(filters: &[Expr], column: &str) -> Option<Vec<ScalarValue>> {
 }
 
 /// The same for a column of texts.
-fn texts_of(filters: &[Expr], column: &str) -> Option<BTreeSet<String>> {
+pub(crate) fn texts_of(filters: &[Expr], column: &str) -> Option<BTreeSet<String>> {
     let values = values_of(filters, column)?;
     Some(values.iter().filter_map(text).collect())
 }

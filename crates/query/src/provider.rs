@@ -8,6 +8,7 @@ use std::sync::Arc;
 use abide_partition_client::PartitionClient;
 use abide_partition_client::scan::{ScanPage, ScanRequest};
 use abide_schema::Schema;
+use abide_state_machine::keys::Table;
 use abide_types::PartitionId;
 use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
@@ -25,6 +26,7 @@ use futures::stream;
 
 use crate::column::{Column, batch, schema_of};
 use crate::guard::{self, Gate, Guard};
+use crate::indexes;
 use crate::lookup::{Lookup, PartitionRows, ScanPlan};
 use crate::source::Sources;
 
@@ -112,6 +114,9 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         self.definition.guard.check(&visible)?;
         let mut plan = self.definition.lookup.plan(filters, count, &registry)?;
         self.definition.lookup.narrow(&mut plan, &visible);
+        if self.definition.lookup.table == Table::Invocation {
+            indexes::narrow_to_keys(&mut plan, filters, &self.sources.partitions).await?;
+        }
         let projection = projection
             .cloned()
             .unwrap_or_else(|| (0..self.definition.columns.len()).collect());

@@ -109,6 +109,8 @@ pub enum Action {
         outcome: proto::Outcome,
         /// Its trace, if it has one.
         trace: Option<Box<proto::TraceContext>>,
+        /// When the first of its rows can be deleted.
+        purge_at: Timestamp,
     },
     /// The invocation is listed under another status.
     StatusChanged {

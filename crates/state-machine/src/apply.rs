@@ -194,18 +194,19 @@ impl Transaction<'_> {
             Some(Kind::MutateState(mutation)) => self.mutate_state(mutation)?,
             Some(Kind::RecordEvent(record)) => self.record_event(record)?,
             Some(Kind::PauseQueue(pause)) => self.pause_queue(&pause),
-            Some(Kind::AnnounceLeader(announce)) => self.announce(&announce),
+            Some(Kind::AnnounceLeader(announce)) => self.announce(&announce)?,
             None => {}
         }
         Ok(Reply::None)
     }
 
-    fn announce(&mut self, announce: &proto::AnnounceLeader) {
+    fn announce(&mut self, announce: &proto::AnnounceLeader) -> Result<(), StoreError> {
         if let Some(term) = self.term.after(announce) {
             self.term = term;
             self.store
                 .put(keys::table_start(Table::Term), term.to_bytes());
         }
+        self.begin_names()
     }
 
     /// Whether the behaviour of [`TERMS_SINCE`] is in force.

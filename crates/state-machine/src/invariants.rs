@@ -3,7 +3,7 @@
 //! The check reads nearly all rows, so only tests and the simulation call it. It assumes SDKs that use each completion id once.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 
 use abide_service_protocol::awaiting::{IsFailure, Progress};
 use abide_service_protocol::{Await, Command, MessageType, Notification, NotificationId};
@@ -12,11 +12,12 @@ use bytes::Bytes;
 
 use crate::backlog::read_lanes;
 use crate::events::EVENTS_MAX;
-use crate::journal::read_journal;
 use crate::journal_commands::object;
+use crate::journal_rows::{journal_rows, read_journal};
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::lifecycle::{decode_row, exclusive_object};
 use crate::mutations::Waiting;
+use crate::names::{NAMES_COMPLETE, lacks_name, name_of};
 use crate::proto::{Invocation, Promise, Schedule, Status, Timer};
 use crate::store::{Store, StoreError};
 
@@ -67,7 +68,8 @@ pub fn check_invariants(store: &dyn Store) -> Result<usize, CheckError> {
     check.timers = check.rows(Table::Timer)?;
     check.statuses()?;
     check.backlog()?;
-    check.numbered(Table::Journal, |row| 0..row.journal_length)?;
+    check.names()?;
+    check.numbered(Table::Journal, journal_rows)?;
     check.numbered(Table::Event, |row| {
         row.event_count.saturating_sub(EVENTS_MAX)..row.event_count
     })?;
@@ -118,6 +120,26 @@ impl Check<'_> {
         Ok(())
     }
 
+    fn names(&mut self) -> Result<(), CheckError> {
+        let mut found = self.rows(Table::Name)?;
+        let state = found.remove(&keys::table_start(Table::Name));
+        let mut expected = BTreeSet::new();
+        for (id, row) in &self.invocations {
+            ensure!(
+                !lacks_name(row) || state.as_deref() != Some(NAMES_COMPLETE),
+                "the names are complete without that of {id}"
+            );
+            let name = name_of(row).filter(|_| row.is_named);
+            expected.extend(name.map(|name| keys::name(name, id)));
+        }
+        let found: BTreeSet<Bytes> = found.into_keys().collect();
+        ensure!(
+            found == expected,
+            "the names are {found:x?} instead of {expected:x?}"
+        );
+        Ok(())
+    }
+
     fn backlog(&mut self) -> Result<(), CheckError> {
         let (mut expected, mut lengths) = (BTreeSet::new(), BTreeMap::new());
         for (id, row) in &self.invocations {
@@ -146,10 +168,10 @@ impl Check<'_> {
     }
 
     /// Checks that each invocation has exactly the rows with its `numbers` in `table`.
-    fn numbered(
+    fn numbered<Numbers: Iterator<Item = u32>>(
         &mut self,
         table: Table,
-        numbers: fn(&Invocation) -> Range<u32>,
+        numbers: fn(&Invocation) -> Numbers,
     ) -> Result<(), CheckError> {
         let invocations = self.invocations.iter();
         let mut expected = invocations.flat_map(|(id, row)| numbers(row).map(|at| (*id, at)));
@@ -174,7 +196,13 @@ impl Check<'_> {
 
     /// Checks the journal of an unfinished invocation.
     fn journal(&self, id: &InvocationId, row: &Invocation) -> Result<(), CheckError> {
-        let journal = read_journal(self.store, id, row.journal_length)?;
+        let journal = read_journal(self.store, id, row)?;
+        ensure!(
+            journal.len() == row.journal_length as usize,
+            "the journal of {id} has {} entries instead of {}",
+            journal.len(),
+            row.journal_length
+        );
         let mut wait = None;
         if row.status() == Status::Suspended {
             wait = Await::decode(row.awaiting.clone())

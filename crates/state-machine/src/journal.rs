@@ -1,7 +1,4 @@
-//! The journal of an invocation: appending entries, notifying running handlers, and resuming
-//! suspended ones.
-
-use std::ops::{ControlFlow, Range};
+//! The notifications in a journal: passing them to running handlers, and resuming suspended ones.
 
 use abide_service_protocol::awaiting::{IsFailure, Progress};
 use abide_service_protocol::{
@@ -9,14 +6,12 @@ use abide_service_protocol::{
 };
 use abide_types::InvocationId;
 use bytes::Bytes;
-use prost::Message as _;
 
 use crate::action::Action;
 use crate::apply::Transaction;
-use crate::keys;
-use crate::lifecycle::decode_row;
-use crate::proto::{self, Invocation, JournalEntry, Status};
-use crate::store::{Store, StoreError};
+use crate::journal_rows::visit_journal;
+use crate::proto::{self, Invocation, Status};
+use crate::store::StoreError;
 use crate::waits::Wait;
 
 /// Whether an entry of this type is a notification and not a command.
@@ -24,66 +19,7 @@ pub fn is_notification(ty: u16) -> bool {
     MessageClass::of(ty) == MessageClass::Notification
 }
 
-/// Reads the whole journal of an invocation, in order.
-pub fn read_journal(
-    store: &dyn Store,
-    id: &InvocationId,
-    length: u32,
-) -> Result<Vec<RawEntry>, StoreError> {
-    let mut entries = Vec::with_capacity(length as usize);
-    visit_journal(store, id, 0..length, &mut |entry| entries.push(entry))?;
-    Ok(entries)
-}
-
-fn visit_journal(
-    store: &dyn Store,
-    id: &InvocationId,
-    range: Range<u32>,
-    visit: &mut dyn FnMut(RawEntry),
-) -> Result<(), StoreError> {
-    let mut failure = None;
-    store.scan(
-        &keys::journal(id, range.start),
-        &keys::journal(id, range.end),
-        &mut |_, value| match decode_row::<JournalEntry>("decode journal entry", id, value.clone())
-        {
-            Ok(entry) => {
-                visit(RawEntry {
-                    ty: entry.ty as u16,
-                    payload: entry.payload,
-                });
-                ControlFlow::Continue(())
-            }
-            Err(error) => {
-                failure = Some(error);
-                ControlFlow::Break(())
-            }
-        },
-    )?;
-    failure.map_or(Ok(()), Err)
-}
-
 impl Transaction<'_> {
-    /// Appends an entry and returns its index.
-    pub(crate) fn append(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-        ty: u16,
-        payload: Bytes,
-    ) -> u32 {
-        let index = invocation.journal_length;
-        let row = JournalEntry {
-            ty: ty.into(),
-            payload,
-            at: self.at.0,
-        };
-        self.store
-            .put(keys::journal(id, index), row.encode_to_vec().into());
-        invocation.journal_length += 1;
-        index
-    }
-
     /// Appends a notification and passes it to the running handler, or resumes the suspended one.
     /// The caller saves the invocation.
     pub(crate) fn notify(
@@ -104,7 +40,7 @@ impl Transaction<'_> {
         entry: RawEntry,
         notification_id: NotificationId,
     ) -> Result<(), StoreError> {
-        let index = self.append(id, invocation, entry.ty, entry.payload.clone());
+        let index = self.append(id, invocation, entry.ty, entry.payload.clone())?;
         match invocation.status() {
             Status::Invoked => self.actions.push(Action::Notify {
                 id: *id,
@@ -153,8 +89,7 @@ impl Transaction<'_> {
         };
         let is_awaited = newest.is_none_or(|newest| wait.progress.awaits(newest));
         if is_awaited {
-            let entries = wait.next..invocation.journal_length;
-            visit_journal(self.store, id, entries, &mut |entry| {
+            visit_journal(self.store, id, invocation, wait.next, &mut |entry| {
                 if is_notification(entry.ty)
                     && let Ok(notification) = Notification::decode(&entry)
                 {
@@ -264,7 +199,7 @@ impl Transaction<'_> {
         invocation: &Invocation,
     ) -> Result<Vec<InvocationId>, StoreError> {
         let mut callees = Vec::new();
-        visit_journal(self.store, id, 0..invocation.journal_length, &mut |entry| {
+        visit_journal(self.store, id, invocation, 0, &mut |entry| {
             if entry.ty == MessageType::CallInvocationIdCompletion.code()
                 && let Ok(notification) = Notification::decode(&entry)
                 && let abide_service_protocol::NotificationResult::InvocationId(text) =

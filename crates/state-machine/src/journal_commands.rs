@@ -101,7 +101,7 @@ impl Transaction<'_> {
         ack: bool,
     ) -> Result<(), StoreError> {
         let entry = raw_entry(entry);
-        let index = self.append(id, invocation, entry.ty, entry.payload.clone());
+        let index = self.append(id, invocation, entry.ty, entry.payload.clone())?;
         let command_index = invocation.command_count;
         invocation.command_count += 1;
         // The invoker decoded it before it was proposed. An entry that fails to decode is stored

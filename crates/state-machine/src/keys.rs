@@ -18,7 +18,7 @@ use crate::proto;
 pub enum Table {
     /// `id(24)` → `Invocation`.
     Invocation = 1,
-    /// `id(24) index(4)` → `JournalEntry`.
+    /// `id(24) index(4)` → `JournalEntry`. Since version 6, row 0 can contain the next entries too.
     Journal = 2,
     /// `id(24)` → empty: the invoked invocations that are not in the backlog. A new leader starts them.
     Invoked = 3,
@@ -64,6 +64,9 @@ pub enum Table {
     Backlog = 20,
     /// `lane(16)` → `StoredLane`: the lanes of the backlog that are not empty. Since version 6.
     Lane = 21,
+    /// `hash(8) id(24)` → empty: the invocations by the hash of a name. Empty key → 1 if none is
+    /// missing, otherwise 0. Since version 6.
+    Name = 22,
 }
 
 /// The purpose of a timer.
@@ -226,6 +229,23 @@ pub fn scope_and_service(service: &str) -> (Option<&str>, &str) {
 /// Key of [`Table::Invoked`].
 pub fn invoked(id: &InvocationId) -> Bytes {
     with_id(Table::Invoked, id, 0).freeze()
+}
+
+/// Prefix of the rows of a name in [`Table::Name`].
+pub fn named(name: &str) -> Bytes {
+    let mut key = start(Table::Name, 8);
+    key.put_u64(xxhash_rust::xxh3::xxh3_64(name.as_bytes()));
+    key.freeze()
+}
+
+/// Key of [`Table::Name`].
+pub fn name(name: &str, id: &InvocationId) -> Bytes {
+    [&named(name)[..], &id.to_bytes()].concat().into()
+}
+
+/// The invocation in a key of [`Table::Name`].
+pub fn parse_name(key: &[u8]) -> Option<InvocationId> {
+    InvocationId::from_bytes(key.get(1 + 8..)?)
 }
 
 /// Key of [`Table::Lane`], or the prefix of a lane's rows in [`Table::Backlog`].

@@ -5,8 +5,10 @@
 //!
 //! - `lifecycle`: how an invocation is created, queued, started and completed
 //! - `backlog`: invoked invocations that wait on disk
-//! - `journal`: appending entries, and resuming suspended handlers
+//! - `journal_rows`: how entries are stored
+//! - `journal`: notifications, and resuming suspended handlers
 //! - `journal_commands`: the effects of each command of a handler
+//! - `names`: the index by idempotency keys
 //! - `promises`: the promises of workflows
 //! - `operations`, `restart`, `mutations`: the commands of operators
 //! - `object_state`: the state of objects and its limits
@@ -32,10 +34,12 @@ mod instances;
 mod invariants;
 mod journal;
 mod journal_commands;
+mod journal_rows;
 pub mod keys;
 mod lane;
 mod lifecycle;
 mod mutations;
+mod names;
 mod object_state;
 mod operations;
 mod position;
@@ -62,11 +66,13 @@ pub use backlog::read_lanes;
 pub use convert::{outcome_from_stored, outcome_to_stored};
 pub use events::EVENTS_MAX;
 pub use invariants::{CheckError, check_invariants};
-pub use journal::{is_notification, read_journal};
+pub use journal::is_notification;
 pub use journal_commands::attach_target_id;
+pub use journal_rows::{PACKED_ENTRIES_MAX, read_journal, unpack_entries};
 pub use lane::LaneId;
-pub use lifecycle::{expires_at, is_forgotten, listed_status};
+pub use lifecycle::{expires_at, is_forgotten, listed_status, purge_at};
 pub use mutations::{StateVersion, state_version};
+pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name, lacks_name, mark_as_generated};
 pub use object_state::{has_expired_state, last_state_use};
 pub use position::OutboxPosition;
 pub use retention::journal_expires_at;

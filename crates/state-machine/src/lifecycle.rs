@@ -129,8 +129,9 @@ impl Transaction<'_> {
             &mut invocation,
             MessageType::Input.code(),
             invoke.input,
-        );
+        )?;
         invocation.command_count = 1;
+        self.add_name(&id, &mut invocation);
         self.trace_start(&id, &invocation);
         let mut execute_at = None;
         if invoke.execute_at > self.at.0 {
@@ -223,13 +224,13 @@ impl Transaction<'_> {
         };
         let lock = keys::lock(&service, &key);
         if self.store.get(&lock)?.is_none() {
-            self.store.put(lock, Bytes::from(id));
+            self.store.create(lock, Bytes::from(id));
             self.start(id, invocation);
             return Ok(());
         }
         let (lsn, index) = self.unique();
         self.store
-            .put(keys::inbox(&service, &key, lsn, index), Bytes::from(id));
+            .create(keys::inbox(&service, &key, lsn, index), Bytes::from(id));
         invocation.inbox = Some(proto::OutboxPosition {
             lsn: lsn.0,
             index,
@@ -244,6 +245,10 @@ impl Transaction<'_> {
 
     /// Marks the invocation as running and asks the leader to start it.
     pub(crate) fn start(&mut self, id: &InvocationId, invocation: &mut Invocation) {
+        match invocation.status() {
+            Status::Invoked => self.store.put(keys::invoked(id), Bytes::new()),
+            _ => self.store.create(keys::invoked(id), Bytes::new()),
+        }
         self.set_status(id, invocation, Status::Invoked);
         invocation.awaiting = Bytes::new();
         invocation.paused_by = None;
@@ -254,7 +259,6 @@ impl Transaction<'_> {
         if invocation.running_at == 0 {
             invocation.running_at = self.at.0;
         }
-        self.store.put(keys::invoked(id), Bytes::new());
         self.ask_for_attempt(id, invocation, Vec::new());
     }
 
@@ -310,6 +314,8 @@ impl Transaction<'_> {
             Status::Suspended | Status::Paused | Status::Completed => {}
         }
         self.release_key(id, &mut invocation)?;
+        invocation.completed_at = self.at.0;
+        invocation.retained_from = self.latest().map_or(0, |latest| latest.0);
         self.actions.push(Action::Completed {
             id: *id,
             target: InvocationTarget::from(
@@ -320,6 +326,7 @@ impl Transaction<'_> {
             ),
             outcome: outcome.clone(),
             trace: invocation.trace.clone(),
+            purge_at: purge_at(&invocation),
         });
         if invocation.journal_retention_ms == 0 {
             self.delete_journal(id, &mut invocation);
@@ -328,8 +335,6 @@ impl Transaction<'_> {
         invocation.awaiting = Bytes::new();
         invocation.last_failure = None;
         invocation.paused_by = None;
-        invocation.completed_at = self.at.0;
-        invocation.retained_from = self.latest().map_or(0, |latest| latest.0);
         invocation.outcome = Some(outcome);
         self.expire_workflow_later(id, &invocation);
         self.save(id, &mut invocation);
@@ -544,6 +549,14 @@ pub fn listed_status(invocation: &Invocation) -> Option<Status> {
 pub fn expires_at(invocation: &Invocation) -> Timestamp {
     let retention = invocation.completion_retention_ms;
     retained_until(invocation, retention.max(COMPLETION_RETENTION_MIN_MS))
+}
+
+/// When the next rows of a completed invocation can be deleted: its journal, or all.
+pub fn purge_at(invocation: &Invocation) -> Timestamp {
+    let journal = (0 < invocation.journal_length && 0 < invocation.journal_retention_ms)
+        .then(|| retained_until(invocation, invocation.journal_retention_ms));
+    let whole = expires_at(invocation);
+    journal.map_or(whole, |journal| journal.min(whole))
 }
 
 /// The end of a retention of a completed invocation. Without one, nothing is kept, whatever the time is.

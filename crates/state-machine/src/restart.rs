@@ -13,7 +13,8 @@ use bytes::Bytes;
 use crate::action::{Reply, RestartOutcome};
 use crate::apply::Transaction;
 use crate::convert::outcome_to_stored;
-use crate::journal::{is_notification, read_journal};
+use crate::journal::is_notification;
+use crate::journal_rows::read_journal;
 use crate::lifecycle::random_seed;
 use crate::proto::{self, Invocation, Status};
 use crate::store::StoreError;
@@ -52,7 +53,7 @@ impl Transaction<'_> {
         if let Some(refused) = refusal(&old, restart) {
             return Ok(refused);
         }
-        let journal = read_journal(self.store, id, old.journal_length)?;
+        let journal = read_journal(self.store, id, &old)?;
         let Some(copied) = prefix(journal, restart.from) else {
             return Ok(RestartOutcome::Incomplete);
         };
@@ -80,7 +81,7 @@ impl Transaction<'_> {
             {
                 new.outcome = Some(outcome_to_stored(outcome));
             }
-            self.append(&new_id, &mut new, entry.ty, entry.payload);
+            self.append(&new_id, &mut new, entry.ty, entry.payload)?;
         }
         self.start_or_queue(&new_id, &mut new)?;
         self.save(&new_id, &mut new);

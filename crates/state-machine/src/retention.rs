@@ -25,6 +25,9 @@ impl Transaction<'_> {
     /// Deletes invocations whose retention has passed. The leader read an earlier state, so each one
     /// is checked again.
     pub(crate) fn purge_expired(&mut self, purge: &proto::Purge) -> Result<(), StoreError> {
+        if purge.completes_names {
+            self.complete_names();
+        }
         let mut rows = match purge.rows_max {
             rows if rows > 0 && self.has_terms() => rows as usize,
             _ => ALL,
@@ -86,6 +89,7 @@ impl Transaction<'_> {
             self.disarm_timer(&timer);
         }
         self.report_status(id, &invocation, listed_status(&invocation), None);
+        self.remove_name(id, &invocation);
         self.store.delete(keys::invocation(id));
         Ok(())
     }
@@ -93,25 +97,6 @@ impl Transaction<'_> {
     /// Deletes the journal and the events. The caller saves the invocation.
     pub(crate) fn delete_journal(&mut self, id: &InvocationId, invocation: &mut Invocation) {
         self.shorten_journal(id, invocation, &mut { ALL });
-    }
-
-    /// Deletes up to `rows` entries, the last ones first, and finally the events.
-    fn shorten_journal(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-        rows: &mut usize,
-    ) {
-        let length = invocation.journal_length;
-        let deleted = length.min(u32::try_from(*rows).unwrap_or(u32::MAX));
-        for index in length - deleted..length {
-            self.store.delete(keys::journal(id, index));
-        }
-        *rows -= deleted as usize;
-        invocation.journal_length -= deleted;
-        if invocation.journal_length == 0 {
-            self.delete_events(id, invocation);
-        }
     }
 
     /// Deletes the state and promises of a workflow when its retention has passed.

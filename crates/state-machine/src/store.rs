@@ -25,6 +25,11 @@ pub trait Store {
     /// Sets `key` to `value`.
     fn put(&mut self, key: Bytes, value: Bytes);
 
+    /// Like [`Self::put`] for a key that is absent. The store can forget a row that is deleted soon.
+    fn create(&mut self, key: Bytes, value: Bytes) {
+        self.put(key, value);
+    }
+
     /// Removes `key`. Does nothing if it is absent.
     fn delete(&mut self, key: Bytes);
 

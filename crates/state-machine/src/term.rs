@@ -48,6 +48,12 @@ pub const KEEPER_LEASES_SINCE: u32 = 6;
 /// Since this version, invocations can wait in the backlog, and leaders can refuse new ones.
 pub const BACKLOG_SINCE: u32 = 6;
 
+/// Since this version, the first entries of a journal share a row.
+pub(crate) const PACKED_SINCE: u32 = 6;
+
+/// Since this version, invocations can be found by their idempotency keys.
+pub(crate) const NAMES_SINCE: u32 = 6;
+
 /// The LSNs of two terms can overlap by fewer than this power of two. A recovery would have to lose
 /// more records.
 const LSNS_BITS: u32 = 20;

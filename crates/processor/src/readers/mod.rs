@@ -2,6 +2,7 @@
 
 mod scan;
 mod transfer;
+mod unpacked;
 
 pub(crate) use scan::Scans;
 pub(crate) use transfer::{Transfers, rows_of, unavailable};

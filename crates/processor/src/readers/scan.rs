@@ -26,6 +26,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use super::unpacked;
 use crate::event::{Event, Invoked, Question};
 
 /// Pages that a node reads at the same time.
@@ -211,38 +212,33 @@ fn read_page(reader: &PartitionReader, request: &ScanRequest) -> Result<ScanPage
     let (mut bytes, mut examined) = (0, 0);
     let mut failure = None;
     for range in &request.ranges {
-        let stretch = reader.stretch(&range.start, &range.end, CHANGED_ROWS_MAX);
-        let stretch = stretch.map_err(|error| unreadable(&error))?;
-        let mut next = stretch.end().cloned();
-        stretch
-            .scan(&mut |key, value| {
-                if page.rows.len() >= rows_max
-                    || bytes >= bytes_max
-                    || examined >= EXAMINED_ROWS_MAX
-                {
-                    next = Some(Bytes::copy_from_slice(key));
+        let mut next = None;
+        let end = unpacked::scan(reader, range, CHANGED_ROWS_MAX, &mut |key, value| {
+            if page.rows.len() >= rows_max || bytes >= bytes_max || examined >= EXAMINED_ROWS_MAX {
+                next = Some(Bytes::copy_from_slice(key));
+                return ControlFlow::Break(());
+            }
+            examined += 1;
+            match select(request, key, value) {
+                Ok(Some(value)) => {
+                    bytes += key.len() + value.len();
+                    page.rows.push(ScanRow {
+                        key: Bytes::copy_from_slice(key),
+                        value,
+                        attempt: None,
+                        last_heartbeat_at: None,
+                    });
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    failure = Some(error);
                     return ControlFlow::Break(());
                 }
-                examined += 1;
-                match select(request, key, value) {
-                    Ok(Some(value)) => {
-                        bytes += key.len() + value.len();
-                        page.rows.push(ScanRow {
-                            key: Bytes::copy_from_slice(key),
-                            value,
-                            attempt: None,
-                            last_heartbeat_at: None,
-                        });
-                    }
-                    Ok(None) => {}
-                    Err(error) => {
-                        failure = Some(error);
-                        return ControlFlow::Break(());
-                    }
-                }
-                ControlFlow::Continue(())
-            })
-            .map_err(|error| unreadable(&error))?;
+            }
+            ControlFlow::Continue(())
+        })
+        .map_err(|error| unreadable(&error))?;
+        let next = next.or(end);
         if let Some(reason) = failure {
             return Err(Response::Unreadable(reason));
         }
@@ -317,4 +313,54 @@ fn invoked(row: &ScanRow) -> Option<Invoked> {
     let status = row.status();
     let deferred = row.deferred;
     (status == Status::Invoked).then_some(Invoked { id, deferred })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use abide_partition_store::{PartitionStores, StoreOptions};
+    use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey};
+
+    use super::*;
+
+    #[test]
+    fn pages_of_any_size_show_each_packed_entry_as_a_row() {
+        let dir = tempfile::tempdir().unwrap();
+        let stores = PartitionStores::open(dir.path(), StoreOptions::default()).unwrap();
+        let mut store = stores.partition(PartitionId(0)).unwrap();
+        let id = InvocationId::new(PartitionKey(1), [2; 16]);
+        let entry = |ty: u32| state::JournalEntry {
+            ty,
+            ..Default::default()
+        };
+        let packed = vec![entry(1), entry(2), entry(3)];
+        let first = state::JournalEntry { packed, ..entry(0) };
+        store.put(keys::journal(&id, 0), first.encode_to_vec());
+        store.put(keys::journal(&id, 4), entry(4).encode_to_vec());
+        store.set_applied(Lsn(1));
+        for (indexes, rows_max) in [(0..5, 1), (0..5, 3), (2..5, 9), (1..3, 1), (4..5, 1)] {
+            let range = keys::journal(&id, indexes.start)..keys::journal(&id, indexes.end);
+            let mut request = ScanRequest {
+                ranges: vec![range],
+                rows_max,
+                bytes_max: BYTES_MAX,
+                ..ScanRequest::default()
+            };
+            let mut found = Vec::new();
+            loop {
+                let page = read_page(&store.reader(), &request).unwrap();
+                assert!(page.rows.len() <= rows_max);
+                found.extend(page.rows.into_iter().map(|row| (row.key, row.value)));
+                let Some(next) = page.next else { break };
+                request.continue_at(&next);
+            }
+            let row = |index| {
+                (
+                    keys::journal(&id, index),
+                    entry(index).encode_to_vec().into(),
+                )
+            };
+            assert_eq!(found, indexes.map(row).collect::<Vec<_>>());
+        }
+    }
 }

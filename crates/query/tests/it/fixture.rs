@@ -105,6 +105,7 @@ impl Rows {
             ty: entry.ty.into(),
             payload: entry.payload,
             at: CREATED,
+            packed: Vec::new(),
         };
         self.put(
             id.partition_key(),

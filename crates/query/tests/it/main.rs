@@ -8,6 +8,7 @@ mod cluster;
 mod extremes;
 mod fixture;
 mod grants;
+mod indexes;
 mod instances;
 mod schedules;
 mod scoped;

@@ -341,6 +341,7 @@ fn invalid_commands_change_nothing() {
         Kind::Pause(state::Pause::default()),
         Kind::Fail(state::Fail::default()),
         Kind::Purge(state::Purge {
+            completes_names: false,
             expired: vec![state::Expired::default()],
             rows_max: 0,
         }),

@@ -440,9 +440,9 @@ impl World {
     /// The types of the invocation's journal entries.
     pub fn journal(&self, id: &InvocationId) -> Vec<&'static str> {
         let store = &self.stores[usize::from(self.partition(id).0)];
-        let length = self.invocation(id).map_or(0, |row| row.journal_length);
+        let row = self.invocation(id).unwrap_or_default();
         let entries =
-            abide_state_machine::read_journal(store, id, length).expect("a map cannot fail");
+            abide_state_machine::read_journal(store, id, &row).expect("a map cannot fail");
         let name = |entry: RawEntry| MessageType::from_code(entry.ty).map_or("?", |ty| ty.name());
         entries.into_iter().map(name).collect()
     }

@@ -18,7 +18,8 @@ fn world() -> World {
 fn the_loss_of_any_row_of_an_invocation_is_noticed() {
     let store = world().stores.swap_remove(0);
     let mut tables = Vec::new();
-    for key in store.0.keys().filter(|key| key[0] != Table::Term as u8) {
+    // Rows with an empty key belong to the partition.
+    for key in store.0.keys().filter(|key| key.len() > 1) {
         let mut damaged = store.clone();
         damaged.0.remove(key);
         assert!(damaged.check().is_err(), "{key:?}");

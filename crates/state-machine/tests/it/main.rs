@@ -19,6 +19,7 @@ mod instances;
 mod invariants;
 mod mutations;
 mod object_state;
+mod packing;
 mod random;
 mod recovery;
 mod restart;

@@ -54,7 +54,7 @@ fn attempt(
         return;
     }
     let store = &world.stores[usize::from(world.partition(id).0)];
-    let journal = read_journal(store, id, invocation.journal_length).unwrap();
+    let journal = read_journal(store, id, &invocation).unwrap();
     let done = journal.iter().filter(|entry| entry.is_command()).count() - 1;
     let has = |wanted: u32| {
         journal
@@ -173,7 +173,7 @@ fn check(world: &World, invocations: &[InvocationId], expected: [u64; KEYS.len()
         let row = row(world, id).unwrap();
         assert_eq!(row.status(), state::Status::Completed);
         let store = &world.stores[usize::from(world.partition(id).0)];
-        let journal = read_journal(store, id, row.journal_length).unwrap();
+        let journal = read_journal(store, id, &row).unwrap();
         let mut seen = std::collections::BTreeSet::new();
         for entry in journal.iter().filter(|entry| entry.is_notification()) {
             let notification = Notification::decode(entry).unwrap().id;

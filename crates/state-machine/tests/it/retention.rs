@@ -77,7 +77,7 @@ fn a_command_deletes_a_limited_number_of_rows() {
     let mut world = World::new(1);
     let calls = [(); 2].map(|()| world.invoke("Svc", None, "go"));
     for call in &calls {
-        let steps = (1..30).map(|number| run("step", number));
+        let steps = (1..61).map(|number| run("step", number));
         world.effects(call, steps.chain([output(""), end()]).collect());
     }
     let rows = |world: &World| world.rows(Table::Journal) + world.rows(Table::Invocation);
@@ -90,6 +90,7 @@ fn a_command_deletes_a_limited_number_of_rows() {
             journal_only: false,
         });
         let purge = state::Purge {
+            completes_names: false,
             expired: expired.collect(),
             rows_max: 25,
         };
@@ -170,6 +171,7 @@ fn nothing_expires_by_a_clock_that_is_in_doubt_since_version_6() {
             journal_only: false,
         };
         let purge = Kind::Purge(state::Purge {
+            completes_names: false,
             expired: vec![expired],
             rows_max: 0,
         });

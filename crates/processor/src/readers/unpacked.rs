@@ -1,0 +1,64 @@
+//! Shows each journal entry as a row, although the first ones share one. Start at [`scan`].
+
+use std::ops::{ControlFlow, Range};
+
+use abide_partition_store::PartitionReader;
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::{PACKED_ENTRIES_MAX, StoreError, unpack_entries};
+use abide_types::InvocationId;
+use bytes::Bytes;
+use prost::Message as _;
+
+type Visit<'a> = dyn FnMut(&[u8], &Bytes) -> ControlFlow<()> + 'a;
+
+/// Passes the rows of a [stretch](PartitionReader::stretch) to `visit` until it breaks. Returns where the stretch ends, if that
+/// is before the end of the range.
+pub(super) fn scan(
+    reader: &PartitionReader,
+    range: &Range<Bytes>,
+    changed_max: usize,
+    visit: &mut Visit<'_>,
+) -> Result<Option<Bytes>, StoreError> {
+    let first_row = journal_key(&range.start)
+        .filter(|(_, index)| (1..=PACKED_ENTRIES_MAX).contains(index))
+        .map(|(id, _)| keys::journal(&id, 0)..keys::journal(&id, 1));
+    let mut end = None;
+    for part in first_row.iter().chain([range]) {
+        let stretch = reader.stretch(&part.start, &part.end, changed_max)?;
+        let mut flow = ControlFlow::Continue(());
+        stretch.scan(&mut |key, row| {
+            flow = visit_entries(key, row, range, visit);
+            flow
+        })?;
+        if flow.is_break() {
+            return Ok(None);
+        }
+        end = stretch.end().cloned();
+    }
+    Ok(end)
+}
+
+fn visit_entries(
+    key: &[u8],
+    row: &Bytes,
+    range: &Range<Bytes>,
+    visit: &mut Visit<'_>,
+) -> ControlFlow<()> {
+    let first = journal_key(key).filter(|(_, index)| *index == 0);
+    // The client reports a damaged row.
+    let unpack = |(id, _)| Some((id, unpack_entries(&id, row.clone()).ok()?));
+    let Some((id, entries)) = first.and_then(unpack) else {
+        return visit(key, row);
+    };
+    for (index, entry) in (0..).zip(entries) {
+        let key = keys::journal(&id, index);
+        if range.contains(&key) {
+            visit(&key, &entry.encode_to_vec().into())?;
+        }
+    }
+    ControlFlow::Continue(())
+}
+
+fn journal_key(key: &[u8]) -> Option<(InvocationId, u32)> {
+    keys::parse_journal(key).filter(|_| key[0] == Table::Journal as u8)
+}

@@ -1,0 +1,101 @@
+//! Queries that an index answers read few rows, and return the same as a scan.
+
+use abide_query::QueryOptions;
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::Status;
+use abide_state_machine::{NAMES_COMPLETE, NAMES_INCOMPLETE};
+use abide_types::PartitionId;
+use serde_json::{Value, json};
+
+use crate::fixture::{CREATED, PARTITIONS, Rows, Sql, sql_with, target};
+
+/// 300 invocations with the keys `k0`, `k1` and so on. The last two have the same time. Only the first `complete` partitions have names.
+fn sql(complete: u16) -> Sql {
+    let mut rows = Rows::default();
+    for number in 0..300 {
+        let key = format!("k{number}");
+        let id = rows.invocation(number, &target("S", None, "h"), Status::Completed, |row| {
+            row.idempotency_key = Some(key.clone());
+            row.completed_at = CREATED;
+            row.created_at = row.created_at.min(CREATED + 298_000);
+        });
+        if abide_types::partition_of(id.partition_key(), PARTITIONS).0 < complete {
+            rows.put(id.partition_key(), keys::name(&key, &id), Vec::new());
+        }
+    }
+    for partition in 0..PARTITIONS {
+        let state = if partition < complete {
+            NAMES_COMPLETE
+        } else {
+            NAMES_INCOMPLETE
+        };
+        (rows.0).insert_row(
+            PartitionId(partition),
+            keys::table_start(Table::Name),
+            state.into(),
+        );
+    }
+    sql_with(rows, QueryOptions::default())
+}
+
+/// The column `k` of a query, and the number of partitions whose invocations were all read.
+async fn ask(sql: &Sql, text: &str) -> (Value, usize) {
+    sql.partitions.forget_scans();
+    let rows = sql.rows(text).await;
+    let scans = sql.partitions.scans().into_iter();
+    let whole =
+        scans.filter(|(_, scan)| scan.ranges[0].start == keys::table_start(Table::Invocation));
+    (
+        rows.iter().map(|row| row["k"].clone()).collect(),
+        whole.count(),
+    )
+}
+
+#[tokio::test]
+async fn only_partitions_without_all_names_are_scanned_for_a_key() {
+    let text = "select idempotency_key as k from sys_invocation where idempotency_key in ('k7', 'k8', 'k9', 'x', 'y') order by k";
+    for complete in [0, 5, PARTITIONS] {
+        let scanned = usize::from(PARTITIONS - complete);
+        assert_eq!(
+            ask(&sql(complete), text).await,
+            (json!(["k7", "k8", "k9"]), scanned)
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_ends_of_the_list_need_no_scan() {
+    let sql = sql(0);
+    let all = usize::from(PARTITIONS);
+    let select = "select idempotency_key as k";
+    for (rest, keys, scanned) in [
+        (
+            "from sys_invocation order by created_at limit 2",
+            ["k0", "k1"],
+            0,
+        ),
+        (
+            "from sys_invocation order by created_at desc, k limit 2 offset 1",
+            ["k299", "k297"],
+            0,
+        ),
+        (
+            ", created_at from sys_invocation_status order by created_at desc, k limit 2",
+            ["k298", "k299"],
+            0,
+        ),
+        (
+            "from sys_invocation where idempotency_key like '%0' order by created_at desc limit 2",
+            ["k290", "k280"],
+            all,
+        ),
+        (
+            ", length(idempotency_key) as created_at from sys_invocation order by created_at desc, k limit 2",
+            ["k100", "k101"],
+            all,
+        ),
+    ] {
+        let text = format!("{select} {rest}");
+        assert_eq!(ask(&sql, &text).await, (json!(keys), scanned), "{text}");
+    }
+}
