@@ -8,6 +8,9 @@ use rocksdb::{
 /// The type of the database.
 pub(crate) type Db = DBWithThreadMode<MultiThreaded>;
 
+/// Values of this size are large. Rows with several journal entries are smaller.
+pub(crate) const BLOB_BYTES_MIN: usize = 4096;
+
 /// The share of the memory budget for overlays, in percent. RocksDB gets the rest.
 const OVERLAY_PERCENT: usize = 25;
 /// The share of RocksDB's memory for memtables, in percent. Memtables are charged to the block
@@ -98,7 +101,8 @@ fn database(memtables: &WriteBufferManager, open_files_max: usize) -> Options {
 fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
-    table.set_block_size(16 << 10);
+    // A backlog is read in random order, and each row costs the decompression of its block.
+    table.set_block_size(4 << 10);
     table.set_bloom_filter(10.0, false);
     table.set_optimize_filters_for_memory(true);
     // Charge filters and indexes to the budget.
@@ -121,6 +125,10 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     options.set_memtable_prefix_bloom_ratio(0.02);
     options.set_memtable_whole_key_filtering(true);
     options.set_compression_type(DBCompressionType::Lz4);
+    options.set_min_blob_size(BLOB_BYTES_MIN as u64);
+    options.set_blob_compression_type(DBCompressionType::Lz4);
+    options.set_blob_gc_age_cutoff(0.5);
+    options.set_blob_gc_force_threshold(0.5);
     options.set_target_file_size_base(32 << 20);
     options.set_max_bytes_for_level_base(128 << 20);
     // Rows are added and deleted at the head of queues and timers. Compact files with many

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME, Options};
 
+use crate::blobs::blob_files;
 use crate::layout::{APPLIED_KEY, FORMAT, ROWS_START, decode_applied};
 use crate::partition::{PartitionStore, Writer};
 use crate::shared::Shared;
@@ -254,12 +255,15 @@ impl Exported {
         })
     }
 
-    /// The names of the partition's table files.
+    /// The names of the partition's table and blob files.
     fn tables(&self) -> Result<BTreeSet<String>, rocksdb::Error> {
+        let family = self.db.cf_handle(&self.family);
+        let blobs = family.map(|family| blob_files(&self.db, family));
         let files = self.db.live_files()?.into_iter();
         Ok(files
             .filter(|file| file.column_family_name == self.family)
             .map(|file| file.name.trim_start_matches('/').to_owned())
+            .chain(blobs.transpose()?.into_iter().flatten())
             .collect())
     }
 

@@ -9,9 +9,11 @@
 //! **Invariant:** at any time and after any crash, RocksDB contains the state of a partition after
 //! exactly the records up to the stored applied LSN. The meaning of the rows is up to the caller.
 
+mod blobs;
 mod engine;
 mod error;
 mod export;
+mod idle;
 mod layout;
 mod merge;
 mod overlay;
@@ -22,6 +24,7 @@ mod shared;
 mod stores;
 mod verify;
 
+pub use blobs::BLOB_FILES_FEATURE;
 pub use error::{OpenError, is_corruption, needs_reopening};
 pub use export::{Export, ExportError, Exported};
 pub use partition::PartitionStore;

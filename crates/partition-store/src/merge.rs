@@ -35,7 +35,7 @@ pub(crate) fn scan<D: DBAccess>(
             (None, None) => break,
             (None, Some(_)) => true,
             (Some(_), None) => false,
-            (Some(least), Some(base_key)) if base_key < &least[..] => true,
+            (Some(least), Some(base_key)) if base_key < least => true,
             (Some(_), Some(_)) => false,
         };
         if in_base {
@@ -58,7 +58,7 @@ pub(crate) fn scan<D: DBAccess>(
             {
                 return Ok(());
             }
-            if base_key != Some(&least[..]) {
+            if base_key != Some(least) {
                 continue;
             }
         }

@@ -1,22 +1,29 @@
 //! The changes since the last spill, in memory.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::{self, Entry};
+use std::collections::BTreeSet;
+use std::collections::hash_map::Entry;
 use std::ops::Bound;
 
+use ahash::HashMap;
 use bytes::Bytes;
+use smallvec::SmallVec;
 
-/// The approximate memory overhead per row: two handles, the headers of their buffers, and a slot
-/// in the tree.
-const ROW_OVERHEAD_BYTES: usize = 160;
+/// The approximate memory overhead per row: its slots in the map and in the tree, and the header of
+/// its buffer.
+const ROW_OVERHEAD_BYTES: usize = 200;
 
-/// Changed rows, ordered by key.
+/// The keys of invocations and journals fit without a pointer.
+type Key = SmallVec<[u8; 32]>;
+
+/// Changed rows.
 ///
 /// Values are often slices of a log record and keep that record in memory. The memory is bounded by
 /// the records of one spill.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overlay {
-    rows: BTreeMap<Bytes, Row>,
+    rows: HashMap<Key, Row>,
+    /// The keys of `rows`. Most reads and writes are of rows that exist, and do not need their order.
+    order: BTreeSet<Key>,
     bytes: usize,
     tables: Tables,
 }
@@ -51,9 +58,15 @@ impl Tables {
 pub(crate) struct Row {
     /// `None` if the row is deleted.
     pub value: Option<Bytes>,
-    /// The first change in this overlay was a put, so the row may not exist below. If it is then
-    /// deleted, no deletion has to be written.
-    pub maybe_new: bool,
+    pub below: Below,
+}
+
+/// Whether a changed row exists below the overlay. If it does not, its deletion need not be written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Below {
+    Absent,
+    Unknown,
+    Likely,
 }
 
 impl Overlay {
@@ -70,54 +83,50 @@ impl Overlay {
         self.rows.get(key)
     }
 
-    pub fn put(&mut self, key: Bytes, value: Bytes) {
-        let added = value.len();
-        self.tables.insert(Tables::of(&key));
-        match self.rows.entry(key) {
-            Entry::Occupied(mut row) => {
-                let before = row.get_mut().value.replace(value);
-                self.bytes -= before.map_or(0, |value| value.len());
-                self.bytes += added;
-            }
-            Entry::Vacant(place) => {
-                self.bytes += place.key().len() + added + ROW_OVERHEAD_BYTES;
-                place.insert(Row {
-                    value: Some(value),
-                    maybe_new: true,
-                });
-            }
+    /// Sets a row. `below` applies if this is its first change.
+    pub fn put(&mut self, key: &[u8], value: Bytes, below: Below) {
+        self.tables.insert(Tables::of(key));
+        self.set(key, Some(value), below);
+    }
+
+    /// Deletes a row. `below` applies if this is its first change.
+    pub fn delete(&mut self, key: &[u8], below: Below) {
+        let known = self.rows.get(key).map(|row| row.below);
+        if below != Below::Absent && known != Some(Below::Absent) {
+            return self.set(key, None, below);
+        }
+        if let Some(row) = self.rows.remove(key) {
+            self.order.remove(key);
+            self.bytes -= ROW_OVERHEAD_BYTES + key.len() + row.bytes();
         }
     }
 
-    /// Deletes a row. If `below` is false, the row does not exist below, so no deletion is
-    /// recorded.
-    pub fn delete(&mut self, key: Bytes, below: bool) {
-        match self.rows.entry(key) {
-            Entry::Occupied(row) if !below => {
-                let (key, row) = row.remove_entry();
-                self.bytes -= ROW_OVERHEAD_BYTES + key.len();
-                self.bytes -= row.value.map_or(0, |value| value.len());
+    fn set(&mut self, key: &[u8], value: Option<Bytes>, below: Below) {
+        let new = Row { value, below };
+        self.bytes += new.bytes();
+        match self.rows.entry(Key::from_slice(key)) {
+            Entry::Occupied(row) => {
+                let row = row.into_mut();
+                self.bytes -= row.bytes();
+                row.value = new.value;
             }
-            Entry::Occupied(mut row) => {
-                let before = row.get_mut().value.take();
-                self.bytes -= before.map_or(0, |value| value.len());
-            }
-            Entry::Vacant(_) if !below => {}
             Entry::Vacant(place) => {
-                self.bytes += place.key().len() + ROW_OVERHEAD_BYTES;
-                place.insert(Row {
-                    value: None,
-                    maybe_new: false,
-                });
+                self.bytes += ROW_OVERHEAD_BYTES + key.len();
+                self.order.insert(Key::from_slice(key));
+                place.insert(new);
             }
         }
     }
 
     /// The rows in `[from, to)`. Empty if the range is empty.
-    pub fn range(&self, from: &[u8], to: &[u8]) -> btree_map::Range<'_, Bytes, Row> {
-        let to = to.max(from);
-        self.rows
-            .range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)))
+    pub fn range<'a>(
+        &'a self,
+        from: &[u8],
+        to: &[u8],
+    ) -> impl Iterator<Item = (&'a [u8], &'a Row)> + use<'a> {
+        let bounds = (Bound::Included(from), Bound::Excluded(to.max(from)));
+        let keys = self.order.range::<[u8], _>(bounds);
+        keys.map(|key| (&key[..], &self.rows[key]))
     }
 
     /// Copies the first `rows_max` rows in `[from, to)`. Also returns the first key that was not
@@ -126,15 +135,22 @@ impl Overlay {
         let mut copy = Self::default();
         for (key, row) in self.range(from, to) {
             if copy.rows.len() >= rows_max {
-                return (copy, Some(key.clone()));
+                return (copy, Some(Bytes::copy_from_slice(key)));
             }
-            copy.rows.insert(key.clone(), row.clone());
+            copy.set(key, row.value.clone(), row.below);
         }
         (copy, None)
     }
 
-    pub fn iter(&self) -> btree_map::Iter<'_, Bytes, Row> {
-        self.rows.iter()
+    /// All rows, in order.
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &Row)> {
+        self.order.iter().map(|key| (&key[..], &self.rows[key]))
+    }
+}
+
+impl Row {
+    pub fn bytes(&self) -> usize {
+        self.value.as_ref().map_or(0, Bytes::len)
     }
 }
 
@@ -143,21 +159,21 @@ impl Overlay {
 mod tests {
     use super::*;
 
-    fn key(text: &'static str) -> Bytes {
-        Bytes::from_static(text.as_bytes())
+    fn put(overlay: &mut Overlay, key: &str, value: &'static str, below: Below) {
+        overlay.put(key.as_bytes(), value.into(), below);
     }
 
     #[test]
     fn the_size_matches_the_rows() {
         let mut overlay = Overlay::default();
-        overlay.put(key("one"), key("first"));
+        put(&mut overlay, "one", "first", Below::Unknown);
         assert_eq!(overlay.bytes(), 8 + ROW_OVERHEAD_BYTES);
-        overlay.put(key("one"), key("2"));
+        put(&mut overlay, "one", "2", Below::Unknown);
         assert_eq!(overlay.bytes(), 4 + ROW_OVERHEAD_BYTES);
-        overlay.delete(key("one"), true);
+        overlay.delete(b"one", Below::Likely);
         assert_eq!(overlay.bytes(), 3 + ROW_OVERHEAD_BYTES);
-        overlay.delete(key("one"), true);
-        overlay.delete(key("one"), false);
+        overlay.delete(b"one", Below::Likely);
+        overlay.delete(b"one", Below::Absent);
         assert_eq!(overlay.bytes(), 0);
         assert_eq!(overlay.iter().count(), 0);
     }
@@ -165,19 +181,28 @@ mod tests {
     #[test]
     fn deletions_are_recorded_only_for_rows_that_may_exist_below() {
         let mut overlay = Overlay::default();
-        overlay.delete(key("never was"), false);
+        overlay.delete(b"never was", Below::Absent);
+        put(&mut overlay, "created", "value", Below::Absent);
+        overlay.delete(b"created", Below::Likely);
         assert_eq!(overlay.iter().count(), 0);
-        overlay.put(key("new"), key("value"));
-        overlay.delete(key("new"), true);
-        assert!(overlay.get(b"new").unwrap().maybe_new);
-        overlay.delete(key("old"), true);
-        assert!(!overlay.get(b"old").unwrap().maybe_new);
+        put(&mut overlay, "new", "value", Below::Unknown);
+        overlay.delete(b"new", Below::Likely);
+        assert_eq!(overlay.get(b"new").unwrap().below, Below::Unknown);
+    }
+
+    #[test]
+    fn a_deletion_remains_if_its_row_is_created_and_deleted_again() {
+        let mut overlay = Overlay::default();
+        overlay.delete(b"old", Below::Likely);
+        put(&mut overlay, "old", "value", Below::Absent);
+        overlay.delete(b"old", Below::Likely);
+        assert_eq!(overlay.get(b"old").unwrap().below, Below::Likely);
     }
 
     #[test]
     fn empty_and_inverted_ranges_have_no_rows() {
         let mut overlay = Overlay::default();
-        overlay.put(key("b"), key(""));
+        put(&mut overlay, "b", "", Below::Unknown);
         assert_eq!(overlay.range(b"a", b"c").count(), 1);
         assert_eq!(overlay.range(b"b", b"b").count(), 0);
         assert_eq!(overlay.range(b"c", b"a").count(), 0);

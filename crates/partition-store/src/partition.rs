@@ -12,9 +12,10 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 
 use crate::error::{OpenError, is_no_space, is_out_of_files};
+use crate::idle::Idle;
 use crate::layout::{OWN_TABLE, ROWS_START};
 use crate::merge;
-use crate::overlay::Tables;
+use crate::overlay::{Below, Tables};
 use crate::reader::PartitionReader;
 use crate::shared::{Frozen, Shared, bounds};
 use crate::stores::{PartitionLock, PartitionStores, open_error};
@@ -40,6 +41,7 @@ pub struct PartitionStore {
     pub(crate) durable: Lsn,
     pub(crate) next_check: Instant,
     pub(crate) next_flush: Instant,
+    idle: Idle,
     pub(crate) verifier: Verifier,
     lock: PartitionLock,
 }
@@ -95,6 +97,7 @@ impl PartitionStore {
             durable: Lsn::ZERO,
             next_check: now,
             next_flush: now + interval.mul_f64(0.5 + phase / 2.0),
+            idle: Idle::new(now),
             lock,
         };
         // A store that was dropped and reopened within one process can have rows that are not
@@ -137,20 +140,23 @@ impl PartitionStore {
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    /// Sets `key` to `value`. Both can be slices of larger buffers, which are then kept until the
-    /// next spill.
+    /// Sets `key` to `value`. The value can be a slice of a larger buffer, which is then kept until
+    /// the next spill.
     ///
     /// # Panics
     /// If the key is empty or starts with 0, which is the table of the store itself.
     pub fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        let key = key.into();
+        self.set(&key.into(), value.into(), Below::Unknown);
+    }
+
+    fn set(&mut self, key: &[u8], value: Bytes, below: Below) {
         assert!(
-            Tables::of(&key) != OWN_TABLE,
+            Tables::of(key) != OWN_TABLE,
             "table 0 is reserved for the store"
         );
         let mut current = self.shared.current.lock();
         current.settled = false;
-        Arc::make_mut(&mut current.active).put(key, value.into());
+        Arc::make_mut(&mut current.active).put(key, value, below);
     }
 
     /// Removes `key`. Does nothing if it is absent.
@@ -158,8 +164,11 @@ impl PartitionStore {
         let key = key.into();
         let mut current = self.shared.current.lock();
         current.settled = false;
-        let below = current.tables.contains(Tables::of(&key));
-        Arc::make_mut(&mut current.active).delete(key, below);
+        let below = match current.tables.contains(Tables::of(&key)) {
+            true => Below::Likely,
+            false => Below::Absent,
+        };
+        Arc::make_mut(&mut current.active).delete(&key, below);
     }
 
     /// Passes the rows in `[from, to)` to `visit` in order until it returns `Break`.
@@ -259,7 +268,7 @@ impl PartitionStore {
     /// # Errors
     /// A write to RocksDB failed, now or since the last call. The partition cannot continue.
     pub fn maintain(&mut self) -> Result<bool, StoreError> {
-        let options = self.shared.stores.options().clone();
+        let options = *self.shared.stores.options();
         let active_bytes = self.shared.current.lock().active.bytes();
         let all_bytes = self.count_overlay(active_bytes);
         let mut is_behind = false;
@@ -354,6 +363,10 @@ impl PartitionStore {
             let durable = self.shared.read_durable();
             let durable = durable.map_err(|source| self.shared.error("read a row", source))?;
             self.durable = self.durable.max(durable);
+        }
+        let unflushed = self.counted_bytes + self.shared.unflushed_bytes.load(Ordering::Relaxed);
+        if (self.idle).is_worth_a_flush(applied, unflushed, self.shared.stores.activity(), now) {
+            self.next_flush = now;
         }
         let due = self.next_flush <= now && self.durable < applied;
         if due && written {
@@ -480,6 +493,14 @@ impl Store for PartitionStore {
 
     fn put(&mut self, key: Bytes, value: Bytes) {
         Self::put(self, key, value);
+    }
+
+    fn create(&mut self, key: Bytes, value: Bytes) {
+        debug_assert!(
+            !matches!(self.get(&key), Ok(Some(_))),
+            "a created row is absent"
+        );
+        self.set(&key, value, Below::Absent);
     }
 
     fn delete(&mut self, key: Bytes) {

@@ -12,6 +12,8 @@ use abide_state_machine::StoreError;
 use abide_types::{Epoch, Lsn};
 use rocksdb::{WriteBatch, WriteOptions};
 
+use crate::blobs::Blobs;
+use crate::engine::BLOB_BYTES_MIN;
 use crate::error::OpenError;
 use crate::layout::{APPLIED_KEY, OWN_TABLE, encode_applied};
 use crate::overlay::{Overlay, Tables};
@@ -42,6 +44,7 @@ impl PartitionStore {
             current.tables = Tables::default();
         }
         self.shared.unflushed_bytes.store(0, Ordering::Relaxed);
+        *self.shared.blobs.lock() = Blobs::default();
         self.durable = Lsn::ZERO;
         self.count_overlay(0);
         if self.shared.family().is_none() {
@@ -72,12 +75,15 @@ impl PartitionStore {
         let family = (shared.stores.family(shared.family_name()))
             .map_err(|source| shared.error("create a column family", source))?;
         let mut batch = WriteBatch::default();
+        let mut wants_blobs = false;
         for (key, value) in rows {
+            wants_blobs |= BLOB_BYTES_MIN <= value.len() && shared.stores.allows_blobs();
             let table = Tables::of(key);
             assert!(table != OWN_TABLE, "table 0 is reserved for the store");
             tables.insert(table);
             batch.put_cf(&family, key, value);
         }
+        (shared.blobs.lock()).adjust(shared.stores.db(), &family, wants_blobs);
         (shared.stores.db())
             .write_opt(batch, &without_wal())
             .map_err(|source| shared.error("load rows", source))?;

@@ -8,10 +8,15 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::{Condvar, Mutex};
 use rocksdb::{BoundColumnFamily, FlushOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 
+use crate::blobs::Blobs;
+use crate::engine::BLOB_BYTES_MIN;
 use crate::error::OpenError;
 use crate::layout::{APPLIED_KEY, FORMAT, decode_applied, encode_applied};
-use crate::overlay::{Overlay, Tables};
+use crate::overlay::{Below, Overlay, Tables};
 use crate::stores::{PartitionStores, Simulation, family_name, open_error};
+
+/// A byte of a blob counts this many times toward the next flush.
+const BLOB_WEIGHT: usize = 5;
 
 /// The state that the owner, its writer thread and its readers share.
 pub(crate) struct Shared {
@@ -22,6 +27,7 @@ pub(crate) struct Shared {
     pub settled: Condvar,
     /// The number of bytes written to RocksDB since the last flush started.
     pub unflushed_bytes: AtomicUsize,
+    pub blobs: Mutex<Blobs>,
 }
 
 /// The latest state: `active` over `frozen` over RocksDB.
@@ -85,6 +91,7 @@ impl Shared {
             }),
             settled: Condvar::new(),
             unflushed_bytes: AtomicUsize::new(0),
+            blobs: Mutex::default(),
         })
     }
 
@@ -123,18 +130,24 @@ impl Shared {
         let mut batch = WriteBatch::with_capacity_bytes(frozen.overlay.bytes());
         let applied = encode_applied(frozen.applied, frozen.history);
         batch.put_cf(&family, APPLIED_KEY, applied);
+        let mut large_bytes = 0;
         for (key, row) in frozen.overlay.iter() {
+            if BLOB_BYTES_MIN <= row.bytes() && self.stores.allows_blobs() {
+                large_bytes += row.bytes();
+            }
             match &row.value {
                 Some(value) => batch.put_cf(&family, key, value),
                 // The row was created and deleted since the last spill. If it does not exist below,
                 // skip the deletion, which scans would have to step over. The check uses bloom
                 // filters and not the disk.
-                None if row.maybe_new && !db.key_may_exist_cf(&family, key) => {}
+                None if row.below == Below::Unknown && !db.key_may_exist_cf(&family, key) => {}
                 None => batch.delete_cf(&family, key),
             }
         }
-        self.unflushed_bytes
-            .fetch_add(batch.size_in_bytes(), Ordering::Relaxed);
+        self.blobs.lock().adjust(db, &family, 0 < large_bytes);
+        // Blobs are written once, so collecting more of them in memory gains nothing.
+        let weight = batch.size_in_bytes() + large_bytes * (BLOB_WEIGHT - 1);
+        self.unflushed_bytes.fetch_add(weight, Ordering::Relaxed);
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         // The rows are sorted, so each is inserted into the memtable next to the previous one.

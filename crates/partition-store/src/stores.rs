@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use abide_types::PartitionId;
@@ -16,6 +16,7 @@ use rocksdb::{
 
 use crate::engine::{Budget, Db, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
+use crate::idle::Activity;
 
 /// Marks the database as damaged, so that it is not opened again. Contains the reason.
 const CONDEMNED_FILE: &str = "CONDEMNED";
@@ -23,7 +24,7 @@ const CONDEMNED_FILE: &str = "CONDEMNED";
 const DESCRIPTORS_MIN: usize = 8;
 
 /// The memory and flush settings of the stores of a node.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Copy)]
 pub struct StoreOptions {
     /// The memory for all partitions: overlays, memtables, cached blocks and filters.
     pub memory_bytes: usize,
@@ -74,6 +75,8 @@ pub struct PartitionStores {
     open: Mutex<BTreeSet<PartitionId>>,
     /// The memory used by all overlays, as of each partition's last maintenance.
     overlays_bytes: AtomicUsize,
+    activity: Activity,
+    allows_blobs: AtomicBool,
 }
 
 impl PartitionStores {
@@ -114,7 +117,14 @@ impl PartitionStores {
             budget,
             open: Mutex::default(),
             overlays_bytes: AtomicUsize::new(0),
+            activity: Activity::default(),
+            allows_blobs: AtomicBool::new(false),
         }))
+    }
+
+    /// Writes large values in the format of [`crate::BLOB_FILES_FEATURE`] from now on.
+    pub fn allow_blobs(&self) {
+        self.allows_blobs.store(true, Ordering::Relaxed);
     }
 
     /// Deletes all rows of a partition that is not open, because it has moved to another node or
@@ -259,6 +269,14 @@ impl PartitionStores {
 
     pub(crate) fn options(&self) -> &StoreOptions {
         &self.options
+    }
+
+    pub(crate) fn allows_blobs(&self) -> bool {
+        self.allows_blobs.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.activity
     }
 
     pub(crate) fn overlays_bytes_max(&self) -> usize {

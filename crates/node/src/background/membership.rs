@@ -4,11 +4,12 @@
 //! a later start, or when the cluster requires a feature that it lacks. Start at [`run`].
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use abide_log_server::SALTED_JOURNAL_FEATURE;
 use abide_metadata::{NodeState as MembershipState, Nodes, Supports, View};
+use abide_partition_store::BLOB_FILES_FEATURE;
 use abide_processor::STATE_MACHINE_VERSION;
 use abide_schema::EXTENDED_RULES_FEATURE;
 use abide_sealing::{SEALED_CALLS_FEATURE, SEALED_HEADERS_FEATURE};
@@ -22,12 +23,13 @@ use crate::state::{Member, NodeState};
 /// Pause after a failed attempt to write the entry.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The names of optional cluster features that this version supports.
-const FEATURES: [&str; 5] = [
+const FEATURES: [&str; 6] = [
     abide_metadata::BINCODE_FEATURE,
     SALTED_JOURNAL_FEATURE,
     SEALED_HEADERS_FEATURE,
     SEALED_CALLS_FEATURE,
     EXTENDED_RULES_FEATURE,
+    BLOB_FILES_FEATURE,
 ];
 
 /// Checks the entry whenever the metadata changes.
@@ -88,6 +90,11 @@ fn use_features(view: &View, member: &Member) {
         && features.is_some_and(|features| features.contains(SALTED_JOURNAL_FEATURE))
     {
         server.salt_journal();
+    }
+    if let Some(stores) = member.stores.as_ref().and_then(Weak::upgrade)
+        && features.is_some_and(|features| features.contains(BLOB_FILES_FEATURE))
+    {
+        stores.allow_blobs();
     }
 }
 

@@ -8,7 +8,7 @@ use crate::state::Member;
 const BLOCK_CACHE: &str = "rocksdb.block-cache-usage";
 
 /// Metrics and the RocksDB properties that they show.
-const PROPERTIES: [(&str, &str); 11] = [
+const PROPERTIES: [(&str, &str); 12] = [
     (
         "abide_rocksdb_live_data_bytes",
         "rocksdb.estimate-live-data-size",
@@ -16,6 +16,10 @@ const PROPERTIES: [(&str, &str); 11] = [
     (
         "abide_rocksdb_sst_files_bytes",
         "rocksdb.total-sst-files-size",
+    ),
+    (
+        "abide_rocksdb_blob_files_bytes",
+        "rocksdb.total-blob-file-size",
     ),
     (
         "abide_rocksdb_memtables_bytes",

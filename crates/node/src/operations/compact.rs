@@ -181,7 +181,13 @@ impl Database {
     fn bytes(&self) -> u64 {
         const FILES: &str = "rocksdb.total-sst-files-size";
         let bytes = match self {
-            Self::Partitions(stores) => stores.property(FILES),
+            Self::Partitions(stores) => {
+                let properties = [FILES, "rocksdb.total-blob-file-size"];
+                properties
+                    .into_iter()
+                    .map(|name| stores.property(name))
+                    .sum()
+            }
             Self::Log(server) => server.property(FILES),
             Self::Metadata(server) => server.property(FILES),
         };

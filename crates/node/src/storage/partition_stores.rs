@@ -15,7 +15,7 @@ const DAMAGED: &str = "damaged-";
 /// has been trimmed; without another replica, an operator may need the files. Only the latest copy is kept, because a
 /// failing disk would otherwise fill up with copies.
 pub(crate) fn open(path: &Path, options: StoreOptions) -> Result<Arc<PartitionStores>, OpenError> {
-    match PartitionStores::open(path, options.clone()) {
+    match PartitionStores::open(path, options) {
         Err(damage) if damage.is_damage() => {
             let reason = error_chain(&damage);
             let aside = move_aside(path).map_err(|_| damage)?;

@@ -177,3 +177,58 @@ fn exports_of_another_partition_and_other_files_are_rejected() {
     assert!(Exported::open(&export.dir, PARTITION).is_err());
     drop(store);
 }
+
+#[test]
+fn an_export_has_the_large_values_of_its_partition_only() {
+    let dir = TempDir::new().unwrap();
+    let stores = PartitionStores::open(dir.path().join("stores"), options()).unwrap();
+    let mut store = stores.partition(PARTITION).unwrap();
+    let mut other = stores.partition(PartitionId(4)).unwrap();
+    let value = |lsn: u64| vec![lsn as u8; 10_000];
+    for lsn in 1..=3 {
+        if lsn == 2 {
+            stores.allow_blobs();
+        }
+        for store in [&mut store, &mut other] {
+            store.put(key(lsn), value(lsn));
+            store.set_applied(Lsn(lsn));
+            store.flush().unwrap();
+        }
+    }
+    let exported = export(&mut store, &dir.path().join("export"));
+    let exported = exported.recv().unwrap().unwrap();
+    let blobs = exported.files.iter().filter(|name| name.ends_with(".blob"));
+    assert_eq!(blobs.count(), 2);
+    let expected = (1..=3).map(|lsn| (key(lsn), value(lsn)));
+    assert_eq!(rows(&exported.dir), expected.collect());
+}
+
+#[test]
+fn deleted_large_values_free_their_space() {
+    let dir = TempDir::new().unwrap();
+    let stores = PartitionStores::open(dir.path(), options()).unwrap();
+    stores.allow_blobs();
+    let mut store = stores.partition(PARTITION).unwrap();
+    let mut compacted_bytes = |lsn, change: &dyn Fn(&mut PartitionStore)| {
+        change(&mut store);
+        store.set_applied(Lsn(lsn));
+        store.flush().unwrap();
+        stores.compact();
+        stores.property("rocksdb.live-blob-file-size").unwrap()
+    };
+    let mut all = 0;
+    for file in 1..=4 {
+        let rows = (file - 1) * 25..file * 25;
+        all = compacted_bytes(file, &|store| {
+            (rows.clone()).for_each(|row| store.put(key(row), vec![1; 10_000]));
+        });
+    }
+    // One value of each file remains.
+    let deleted = (0..100).filter(|row| row % 25 != 0);
+    let before = compacted_bytes(5, &|store| {
+        deleted.clone().for_each(|row| store.delete(key(row)));
+    });
+    assert_eq!(before, all);
+    let rest = compacted_bytes(6, &|store| store.put(key(1), vec![1]));
+    assert!(0 < rest && rest < all * 6 / 10, "{rest} of {all}");
+}

@@ -100,7 +100,7 @@ fn run(steps: &[Step]) {
         flush_interval: Duration::from_secs(3600),
         ..StoreOptions::default()
     };
-    let mut stores = PartitionStores::open(dir.path(), options.clone()).unwrap();
+    let mut stores = PartitionStores::open(dir.path(), options).unwrap();
     let mut store = stores.partition(PARTITION).unwrap();
     let mut model = Model::new();
     // Indexed by the applied LSN.
@@ -129,14 +129,14 @@ fn run(steps: &[Step]) {
                 store.flush().unwrap();
                 let applied = store.applied();
                 drop((store, stores));
-                stores = PartitionStores::open(dir.path(), options.clone()).unwrap();
+                stores = PartitionStores::open(dir.path(), options).unwrap();
                 store = stores.partition(PARTITION).unwrap();
                 assert_eq!(store.applied(), applied);
                 check_all(&store, &model);
             }
             Step::Crash => {
                 let copy = crate::crash::copy(dir.path());
-                let stores = PartitionStores::open(copy.path(), options.clone()).unwrap();
+                let stores = PartitionStores::open(copy.path(), options).unwrap();
                 let crashed = stores.partition(PARTITION).unwrap();
                 assert!(store.durable_applied() <= crashed.applied());
                 let applied = usize::try_from(crashed.applied().0).unwrap();

@@ -91,9 +91,10 @@ impl Machine {
         let mut kept = self.stores.lock();
         let options = &self.surroundings.settings.stores;
         let stores = kept.take().unwrap_or_else(|| {
-            let opened =
-                PartitionStores::open(self.directory().join("partitions"), options.clone());
-            opened.expect("the former process has closed the stores")
+            let opened = PartitionStores::open(self.directory().join("partitions"), *options);
+            let opened = opened.expect("the former process has closed the stores");
+            opened.allow_blobs();
+            opened
         });
         if options.simulation == Some(Simulation::Spills) {
             *kept = Some(Arc::clone(&stores));

@@ -1,0 +1,60 @@
+//! Keeps large values in blob files, so that compactions copy only their keys.
+//!
+//! RocksDB's collection of garbage copies old blobs in each compaction, however few are garbage. It is therefore switched on
+//! only while half of them are. Start at [`Blobs::adjust`].
+
+use std::collections::BTreeSet;
+
+use rocksdb::{AsColumnFamilyRef, DB};
+
+use crate::engine::Db;
+
+/// The feature that members announce if their exports include blob files.
+pub const BLOB_FILES_FEATURE: &str = "blob-files";
+
+/// The options of a column family that change while it is open.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Blobs {
+    writes: bool,
+    collects: bool,
+}
+
+impl Blobs {
+    /// Changes the options before a write. `wants_blobs` is set if it has large values that may be separated.
+    pub(crate) fn adjust(&mut self, db: &Db, family: &impl AsColumnFamilyRef, wants_blobs: bool) {
+        let property = |name| db.property_int_value_cf(family, name).ok().flatten();
+        let all = property("rocksdb.live-blob-file-size").unwrap_or(0);
+        let garbage = property("rocksdb.live-blob-file-garbage-size").unwrap_or(0);
+        let wanted = Self {
+            writes: self.writes || wants_blobs,
+            collects: all / 2 < garbage,
+        };
+        if wanted == *self {
+            return;
+        }
+        let (writes, collects) = (wanted.writes.to_string(), wanted.collects.to_string());
+        let options = [
+            ("enable_blob_files", &*writes),
+            ("enable_blob_garbage_collection", &*collects),
+        ];
+        match db.set_options_cf(family, &options) {
+            Ok(()) => *self = wanted,
+            // The rows are stored either way.
+            Err(error) => tracing::warn!(%error, "cannot change the options for large values"),
+        }
+    }
+}
+
+/// The names of the blob files of a column family. The C API lists them only in this text.
+pub(crate) fn blob_files(
+    db: &DB,
+    family: &impl AsColumnFamilyRef,
+) -> Result<BTreeSet<String>, rocksdb::Error> {
+    let text = db.property_value_cf(family, "rocksdb.sstables")?;
+    let name = |line: &str| {
+        let rest = line.trim_start().strip_prefix("blob_file_number: ")?;
+        let number: u64 = rest.split(' ').next()?.parse().ok()?;
+        Some(format!("{number:06}.blob"))
+    };
+    Ok(text.unwrap_or_default().lines().filter_map(name).collect())
+}
