@@ -15,8 +15,8 @@ use crate::text::{ByteCount, duration};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct WorkerConfig {
-    /// Interval between two searches for expired results and journals. Higher values read less.
-    /// Lower values free disk space sooner.
+    /// Longest interval between two searches for expired results and journals. A search also begins
+    /// when an eighth of them has expired. Higher values read less. Lower values free disk space sooner.
     #[serde(with = "duration")]
     pub cleanup_interval: Duration,
     /// Maximum number of timers that a partition keeps in memory. Later timers are read from disk
@@ -56,7 +56,7 @@ impl Default for WorkerConfig {
             num_timers_in_memory_limit: NonZeroU32::new(10_000).expect("not zero"),
             durability_mode: None,
             trim_delay_interval: Duration::from_secs(10 * 60),
-            trim_check_interval: Duration::from_secs(5),
+            trim_check_interval: Duration::from_secs(1),
             min_trim_records: NonZeroU32::new(1000).expect("not zero"),
             min_trim_size: ByteCount::mib(4),
             snapshots: SnapshotsConfig::default(),
@@ -82,10 +82,14 @@ pub struct InvokerConfig {
     /// and handlers that only wait for results are suspended. Higher values increase throughput.
     /// Lower values save memory and protect services. The default is lower on nodes with little memory.
     pub concurrent_invocations_limit: NonZeroU32,
-    /// Retries per second in the whole cluster for a handler with many failing invocations. Each
+    /// Retries per second on each node for a handler with many failing invocations. Each
     /// retry that succeeds allows five more. Higher values follow the retry policy more closely.
     /// Lower values leave more capacity for healthy handlers.
     pub failing_retries_per_second: NonZeroU32,
+    /// Calls of one handler that can always wait for their start on a node. Further ones are refused
+    /// with 429 while the handler is overloaded. Higher values absorb longer bursts. Lower values
+    /// keep the latency lower.
+    pub waiting_calls_limit: NonZeroU32,
     /// Maximum size of a message from a service. [default: `networking.message-size-limit`]
     pub message_size_limit: Option<ByteCount>,
     /// Size above which a message from a service causes a warning in the log.
@@ -147,7 +151,8 @@ impl Default for InvokerConfig {
             inactivity_timeout: Duration::from_secs(60),
             abort_timeout: Duration::from_secs(10 * 60),
             concurrent_invocations_limit: count(24_000),
-            failing_retries_per_second: count(100),
+            failing_retries_per_second: count(30),
+            waiting_calls_limit: count(512),
             message_size_limit: None,
             message_size_warning: ByteCount::mib(10),
             eager_state_size_limit: ByteCount::mib(32),

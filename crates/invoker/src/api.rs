@@ -26,6 +26,9 @@ pub struct PinnedDeployment {
     pub protocol: u16,
 }
 
+/// Something that only has to be dropped.
+pub type Guard = Box<dyn std::any::Any + Send + Sync>;
+
 /// One attempt of one invocation.
 #[derive(Debug)]
 pub struct Attempt {
@@ -57,6 +60,8 @@ pub struct Attempt {
     pub limit_key: Option<String>,
     /// The trace of the attempt, if it is traced.
     pub trace: Option<Box<AttemptTrace>>,
+    /// Dropped when the endpoint begins its response, or cannot be expected to do so soon.
+    pub unanswered: Option<Guard>,
 }
 
 /// The trace of an attempt.

@@ -145,6 +145,7 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
         timers_in_memory_max: worker.num_timers_in_memory_limit.get() as usize,
         attempts: AttemptLimits {
             failing_retries_rate: worker.invoker.failing_retries_per_second,
+            waiting_calls_max: worker.invoker.waiting_calls_limit.get() as usize,
             ..AttemptLimits::default()
         },
         cleanup_interval: worker.cleanup_interval,

@@ -18,6 +18,7 @@ use abide_types::{NodeIncarnation, PartitionId, Timestamp};
 use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
+use crate::handler_load::HandlerLoads;
 use crate::inbox::Inbox;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Metrics;
@@ -92,6 +93,7 @@ pub(crate) struct Context {
     pub(crate) invoker: Arc<dyn RunAttempts>,
     pub(crate) schema: watch::Receiver<Arc<Schema>>,
     pub(crate) inbox: Arc<Inbox>,
+    pub(crate) loads: Arc<HandlerLoads>,
     pub(crate) options: ProcessorOptions,
     pub(crate) snapshots: Arc<SnapshotRepository>,
     pub(crate) disk_full: DiskFull,

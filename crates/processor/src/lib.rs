@@ -15,6 +15,7 @@ mod context;
 pub mod describe;
 mod error;
 mod event;
+mod handler_load;
 mod inbox;
 mod leader;
 mod leader_watch;

@@ -82,9 +82,13 @@ pub struct AttemptLimits {
     pub waiting_max: usize,
     /// Recent attempts that all partitions together can run, however congested they are.
     pub recent_min: usize,
+    /// Calls of one handler that can always wait for their start on this node.
+    pub waiting_calls_max: usize,
+    /// Attempts of one handler on this node that can always wait for their service to begin them.
+    pub unanswered_max: usize,
     /// A handler counts as failing while this many of its invocations back off in the partition.
     pub failing_min: usize,
-    /// Retries of a failing handler in a second, in all partitions together.
+    /// Retries of a failing handler in a second, in all partitions of this node together.
     pub failing_retries_rate: NonZeroU32,
     /// Those that one partition starts at once.
     pub failing_retries_burst: NonZeroU32,
@@ -95,8 +99,10 @@ impl Default for AttemptLimits {
         Self {
             waiting_max: 256,
             recent_min: 256,
+            waiting_calls_max: 512,
+            unanswered_max: 256,
             failing_min: 16,
-            failing_retries_rate: const { NonZeroU32::new(100).unwrap() },
+            failing_retries_rate: const { NonZeroU32::new(30).unwrap() },
             failing_retries_burst: const { NonZeroU32::new(64).unwrap() },
         }
     }

@@ -95,6 +95,7 @@ impl PartitionManager {
                 invoker,
                 schema: dependencies.schema,
                 inbox,
+                loads: Arc::default(),
                 options: dependencies.options,
                 snapshots: dependencies.archive,
                 disk_full: dependencies.disk_full,

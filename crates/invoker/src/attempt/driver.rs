@@ -15,7 +15,7 @@ use http::Response;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::api::{Attempt, Demand, Effect, Effects, ToAttempt};
+use crate::api::{Attempt, Demand, Effect, Effects, Guard, ToAttempt};
 use crate::attempt::head;
 use crate::attempt::idle_limits::IDLE_MIN;
 use crate::attempt::plan::Plan;
@@ -110,6 +110,8 @@ pub(super) struct Driver<'a> {
     more_messages: bool,
     phase: Phase,
     has_head: bool,
+    /// See [`Attempt::unanswered`].
+    unanswered: Option<Guard>,
     /// Whether a registered instance has sent a message.
     has_frame: bool,
     /// Effects that are not delivered yet. Reading pauses until they are.
@@ -196,6 +198,8 @@ impl<'a> Driver<'a> {
         );
         let mut outgoing = Outgoing::default();
         let journal = std::mem::take(&mut attempt.journal);
+        // Without a bidirectional stream, the response begins when the handler ends.
+        let unanswered = attempt.unanswered.take().filter(|_| !plan.request_response);
         let start = start_message(attempt, journal.len(), plan.version);
         outgoing.put_message(MessageType::Start, &start);
         let is_function = remote.address.function.is_some();
@@ -220,6 +224,7 @@ impl<'a> Driver<'a> {
             more_messages: false,
             phase: Phase::Replaying,
             has_head: false,
+            unanswered,
             has_frame: false,
             effects: Vec::new(),
             effect_bytes: 0,
@@ -321,6 +326,7 @@ impl<'a> Driver<'a> {
                 return Poll::Pending;
             }
             if let Some(at) = self.suspect_at.take_if(|at| *at <= now()) {
+                self.unanswered = None;
                 let outages = &self.shared.outages;
                 self.demand = Some(outages.suspect(self.plan.deployment, at - SUSPECT_AFTER));
             } else if self.phase == Phase::Open && self.long_running.is_none() {
@@ -410,7 +416,7 @@ impl<'a> Driver<'a> {
             metrics, outages, ..
         } = self.shared;
         let (ty, deployment) = (self.plan.request_type(), self.plan.deployment);
-        (self.suspect_at, self.demand) = (None, None);
+        (self.suspect_at, self.demand, self.unanswered) = (None, None, None);
         let response = response.map_err(|error| {
             metrics.unanswered(ty);
             let cause = Cause::of_error(&error, now());
@@ -751,7 +757,7 @@ impl<'a> Driver<'a> {
     /// Ends the request, which makes the endpoint end its response.
     fn end(&mut self) {
         self.terminal = true;
-        (self.suspect_at, self.demand) = (None, None);
+        (self.suspect_at, self.demand, self.unanswered) = (None, None, None);
         self.outgoing.clear();
         self.journal = Vec::new().into_iter();
         self.phase = Phase::Closed;

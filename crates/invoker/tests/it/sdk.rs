@@ -66,6 +66,7 @@ fn next_attempt(
         partial_state: true,
         retry_count: 0,
         since_last_entry: Duration::ZERO,
+        unanswered: None,
         random_seed: 1,
         scope: None,
         limit_key: None,

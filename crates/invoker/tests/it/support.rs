@@ -377,6 +377,7 @@ impl Leader {
             partial_state: false,
             retry_count: 2,
             since_last_entry: Duration::from_millis(3),
+            unanswered: None,
             random_seed: 42,
             scope: None,
             limit_key: None,

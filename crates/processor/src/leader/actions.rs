@@ -34,6 +34,9 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
             queue,
             is_cancelled,
         } => {
+            if queue.is_some() && state.attempts.queues.book().version() > 0 {
+                state.waiters.leave_queue(&id);
+            }
             let started = Started {
                 id,
                 start: Start {
@@ -79,7 +82,9 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
             target,
             outcome,
             trace,
+            purge_at,
         } => {
+            state.expiring.add(purge_at);
             if let Some(trace) = trace {
                 let tracer = &state.context.options.tracer;
                 spans::ended(tracer, &id, &target, &outcome, &trace);

@@ -337,13 +337,14 @@ impl<'a> Leader<'a> {
         let (context, partition) = (state.context, state.partition);
         match part {
             Deadline::Timers => {
-                state
-                    .timers
-                    .fire_due(context, state.store, &mut state.proposals)?
+                let count = state.timers_allowed();
+                (state.timers).fire_due(context, state.store, &mut state.proposals, count)?;
             }
             Deadline::Attempts => {
                 start::run(state, &self.effects_sender, now)?;
                 self.schedule(Deadline::Keeper, now);
+                // The pace may no longer hold them back.
+                self.schedule(Deadline::Timers, now);
             }
             Deadline::Keeper => {
                 budgets::ask(state);
@@ -405,7 +406,9 @@ impl<'a> Leader<'a> {
         match part {
             // Timers do not fire until appending the waiting commands makes room.
             Deadline::Timers if !state.proposals.has_room() => None,
-            Deadline::Timers => state.timers.deadline(state.context, now),
+            // One that is due may have to wait until others are applied.
+            Deadline::Timers => (state.timers.deadline(state.context, now))
+                .filter(|at| now < *at || 0 < state.timers_allowed()),
             Deadline::Attempts => state.attempts.next_wake(),
             Deadline::Keeper => budgets::next_request(state, now),
             Deadline::Outbox => state.outbox.next_resend(),

@@ -20,6 +20,7 @@ use prost::Message as _;
 
 use super::attempts::running::Start;
 use crate::context::Clock;
+use crate::handler_load::Place;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Appended;
 
@@ -31,8 +32,8 @@ pub(crate) enum Callback {
     Invoke {
         id: InvocationId,
         target: Box<InvocationTarget>,
-        /// Whether the client waits for the result.
-        wait: bool,
+        /// Set if the client waits for the result.
+        call: Option<Place>,
         responder: Responder,
     },
     /// Count a message of a producer. The last message of a request answers for all of them.

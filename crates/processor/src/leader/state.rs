@@ -8,7 +8,7 @@ use abide_clock::Instant;
 use abide_log::BoxFuture;
 use abide_partition_client::Responder;
 use abide_partition_store::PartitionStore;
-use abide_state_machine::proto::Deferred;
+use abide_state_machine::proto::{Deferred, command::Kind};
 use abide_state_machine::{RULES_SINCE, WAITS_SINCE};
 use abide_types::{Epoch, InvocationId, PartitionId};
 use tokio::sync::OwnedSemaphorePermit;
@@ -19,6 +19,7 @@ use super::attempts::invoked::{Attempts, Waits};
 use super::clients::status_index::StatusIndex;
 use super::clients::waiters::Waiters;
 use super::deadlines::{Deadline, Deadlines};
+use super::maintenance::expiring::Expiring;
 use super::messages::inbound::Inbound;
 use super::messages::outbox::Outbox;
 use super::proposals::Proposals;
@@ -28,6 +29,9 @@ use super::rows::read_invocation;
 use super::time::timers::Timers;
 use crate::context::Context;
 use crate::error::PartitionError;
+
+/// The timers that can always be on their way into the log.
+const FIRING_MIN: usize = 8;
 
 /// Waits for a slot of the invoker.
 pub(crate) type SlotFuture = BoxFuture<'static, Option<OwnedSemaphorePermit>>;
@@ -52,6 +56,7 @@ pub(crate) struct LeaderState<'a> {
     pub(crate) inbound: Inbound,
     pub(crate) waiters: Waiters,
     pub(crate) index: StatusIndex,
+    pub(crate) expiring: Expiring,
     pub(crate) leases: Leases,
     pub(crate) instance_changes: InstanceChanges,
     /// Grants starts to the leaders of all partitions, if this one is the keeper.
@@ -89,7 +94,12 @@ impl<'a> LeaderState<'a> {
             version: 0,
             deadlines: Deadlines::new(abide_clock::now()),
             proposals: Proposals::new(&context.options),
-            attempts: Attempts::new(&context.options, context.partitions, abide_clock::now()),
+            attempts: Attempts::new(
+                &context.options,
+                context.partitions,
+                context.loads.clone(),
+                abide_clock::now(),
+            ),
             slot: None,
             permit: None,
             timers: Timers::default(),
@@ -97,6 +107,7 @@ impl<'a> LeaderState<'a> {
             inbound: Inbound::default(),
             waiters: Waiters::new(context.options.waiters_max),
             index: StatusIndex::new(abide_clock::now()),
+            expiring: Expiring::default(),
             leases: Leases::default(),
             instance_changes: InstanceChanges::new(epoch),
             keeper: None,
@@ -118,6 +129,18 @@ impl<'a> LeaderState<'a> {
         self.inbound
             .ask_for_messages(self.context.partitions, self.partition);
         Ok(self.attempts.load(self.store)?)
+    }
+
+    /// The number of timers that may fire now. While invocations wait for the pace, timers fire about as fast as attempts start.
+    /// Otherwise a million that are due at once would use the whole partition only to move to the backlog.
+    pub(crate) fn timers_allowed(&self) -> usize {
+        let allowed = self.context.options.timers_fired_max;
+        let Some(running) = self.attempts.running_if_paced() else {
+            return allowed;
+        };
+        let firing = (self.proposals.commands()).filter(|it| matches!(it, Kind::FireTimer(_)));
+        let firing_max = FIRING_MIN.max(running / 2);
+        allowed.min(firing_max.saturating_sub(firing.count()))
     }
 
     /// Answers a client when an invocation ends, or when it has waited long enough.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_log::{Found, LogReader, ReadError};
+use abide_log::{Found, LogReader, ReadError, Record};
 use abide_partition_client::protocol::Response;
 use abide_state_machine::StateMachine;
 use abide_types::{Epoch, Lsn};
@@ -21,8 +21,11 @@ use crate::log_trim::abandoned_end;
 use crate::status::PartitionRole;
 use crate::store_writes;
 
-/// How often a follower reads the log. It costs only freshness: the follower catches up before it leads.
-const FOLLOW_INTERVAL: Duration = Duration::from_millis(10);
+/// How often a follower reads the log, unless it is behind. It costs only freshness: the follower catches up before it leads.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(40);
+/// How often a follower reports its progress while records arrive and until it may have flushed them, so that they are trimmed soon.
+const BUSY_PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+const BUSY_FOR: Duration = Duration::from_secs(6);
 /// How often a replica checks whether a full disk has room again.
 pub(super) const DISK_FULL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a node that failed to lead requests another epoch.
@@ -49,6 +52,7 @@ pub(super) async fn follow(
     let now = abide_clock::now();
     let mut schedule = Schedule {
         progress_at: now + context.options.progress_interval,
+        busy_until: now,
         request_epoch_at: (assignment.as_ref())
             .filter(|assignment| assignment.leader == Some(context.node) && assignment.epoch == led)
             .map(|_| now + EPOCH_REQUEST_INTERVAL),
@@ -82,8 +86,11 @@ pub(super) async fn follow(
                     // The log may have been recovered without these records while they were read.
                     let chain = newest.borrow().clone();
                     if !check_history(&mut replica.store, &chain)? {
+                        let pause = pause_after(&context, &found);
                         apply_found(&context, &mut machine, &mut replica.store, found)?;
-                        read_after = abide_clock::now() + FOLLOW_INTERVAL;
+                        let now = abide_clock::now();
+                        read_after = now + pause;
+                        schedule.on_records(now);
                     }
                 }
                 Err(ReadError::Gone { .. }) => replica.stop.cancelled().await,
@@ -94,6 +101,15 @@ pub(super) async fn follow(
                 schedule.run_due(replica, assignment.as_ref(), led).await?;
             }
         }
+    }
+}
+
+/// The pause before the next read. A follower that is behind only lets other tasks run.
+fn pause_after(context: &Context, found: &Found) -> Duration {
+    let bytes: usize = found.records.iter().map(Record::weight).sum();
+    match bytes < context.options.read_bytes_max / 2 {
+        true => FOLLOW_INTERVAL,
+        false => Duration::from_millis(1),
     }
 }
 
@@ -114,6 +130,7 @@ async fn read(
 /// What a follower does from time to time.
 struct Schedule {
     progress_at: Instant,
+    busy_until: Instant,
     /// Set if this node is still assigned as leader of an epoch that it cannot use any more.
     request_epoch_at: Option<Instant>,
 }
@@ -121,6 +138,11 @@ struct Schedule {
 impl Schedule {
     fn next(&self) -> Instant {
         (self.request_epoch_at).map_or(self.progress_at, |at| at.min(self.progress_at))
+    }
+
+    fn on_records(&mut self, now: Instant) {
+        self.busy_until = now + BUSY_FOR;
+        self.progress_at = self.progress_at.min(now + BUSY_PROGRESS_INTERVAL);
     }
 
     async fn run_due(
@@ -136,7 +158,11 @@ impl Schedule {
             self.request_epoch_at = Some(now + EPOCH_REQUEST_INTERVAL);
         }
         if self.progress_at <= now {
-            self.progress_at = now + context.options.progress_interval;
+            let interval = context.options.progress_interval;
+            self.progress_at = match now < self.busy_until {
+                true => now + interval.min(BUSY_PROGRESS_INTERVAL),
+                false => now + interval,
+            };
             store_writes::maintain(&mut replica.store)?;
             // The leader trims records on nodes that left the replica set as soon as they are durable everywhere.
             let abandoned = abandoned_end(&context.view(), partition);

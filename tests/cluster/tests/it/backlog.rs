@@ -1,7 +1,8 @@
-//! More waiting invocations than a leader keeps in memory.
+//! More waiting invocations than a leader keeps in memory, and more calls than a cluster can complete.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::{Cluster, Options};
@@ -43,18 +44,34 @@ mod services {
             Ok(number)
         }
     }
+
+    pub(super) struct Till;
+
+    #[object]
+    impl Till {
+        /// Counts its calls, at most 20 in a second.
+        #[handler]
+        async fn pay(&self, ctx: ObjectContext<'_>, amount: u64) -> HandlerResult<u64> {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            let sum = ctx.get::<u64>("sum").await?.unwrap_or(0) + amount;
+            ctx.set("sum", sum);
+            Ok(sum)
+        }
+    }
 }
 
 async fn start() -> (Cluster, Shop) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let uri = format!("http://{}", listener.local_addr().unwrap());
     let shop = Shop::default();
-    let endpoint = Endpoint::builder().bind(shop.clone()).build();
+    let endpoint = Endpoint::builder().bind(shop.clone());
+    let endpoint = endpoint.bind(services::Till).build();
     tokio::spawn(HttpServer::new(endpoint).serve(listener));
     let options = Options {
         partitions: Some(1),
         config: "default-retry-policy = { initial-interval = \"10ms\", max-interval = \"10ms\" }\n\
-                 worker.invoker.failing-retries-per-second = 10"
+                 worker.invoker.failing-retries-per-second = 10\n\
+                 worker.invoker.waiting-calls-limit = 8"
             .to_owned(),
         ..Options::small()
     };
@@ -155,4 +172,31 @@ async fn held_invocations_wait_on_disk_and_complete_after_a_failover() {
     assert!(shop.charged.lock().unwrap().is_empty());
     pause(&cluster, node, false).await;
     assert_all_charged_once(&cluster, node, &shop).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_of_an_overloaded_key_are_refused_and_have_no_effect() {
+    let (cluster, _) = start().await;
+    let pay = async |key: &str, amount: u64| {
+        let target = format!("Till/{key}/pay");
+        cluster.call(0, &target, &json!(amount)).await
+    };
+    let is_refused = AtomicBool::new(false);
+    let caller = async || {
+        let mut paid = 0;
+        while !is_refused.load(Ordering::SeqCst) {
+            let answer = pay("busy", 1).await;
+            if answer.status.as_u16() != 429 {
+                answer.expect_success();
+                paid += 1;
+            } else if !is_refused.swap(true, Ordering::SeqCst) {
+                assert!(answer.headers.contains_key("retry-after"));
+                pay("quiet", 0).await.expect_success();
+            }
+        }
+        paid
+    };
+    let paid = futures::future::join_all((0..40).map(|_| caller())).await;
+    let sum = pay("busy", 0).await.expect_success();
+    assert_eq!(sum, json!(paid.into_iter().sum::<u64>()));
 }

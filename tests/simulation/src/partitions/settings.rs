@@ -193,6 +193,8 @@ fn processor(random: &Random) -> ProcessorOptions {
         attempts: AttemptLimits {
             waiting_max: size([1, 2], default.attempts.waiting_max),
             recent_min: size([16, 32], default.attempts.recent_min),
+            waiting_calls_max: size([1, 2], default.attempts.waiting_calls_max),
+            unanswered_max: size([1, 2], default.attempts.unanswered_max),
             failing_min: size([1, 2], default.attempts.failing_min),
             failing_retries_burst: random
                 .one_of([NonZeroU32::MIN, default.attempts.failing_retries_burst]),

@@ -322,7 +322,8 @@ mod tests {
     /// An invocation with a running attempt, whose queue has four places.
     fn running() -> (Attempts, InvocationId, mpsc::Receiver<ToAttempt>) {
         let id = InvocationId::from_bytes(&[1; 24]).unwrap();
-        let mut attempts = Attempts::new(&ProcessorOptions::default(), 1, abide_clock::now());
+        let options = ProcessorOptions::default();
+        let mut attempts = Attempts::new(&options, 1, Default::default(), abide_clock::now());
         let start = Start {
             incarnation: 1,
             number: 1,

@@ -4,8 +4,8 @@
 //! until retries succeed again. Start at [`Handlers::pop_ready`] and [`Handler::may_retry`].
 
 use std::collections::{BTreeSet, VecDeque};
-use std::num::NonZeroU32;
 use std::ops::{Index, IndexMut};
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::random::HashMap;
@@ -13,13 +13,13 @@ use abide_clock::{Bucket, Instant, Pace};
 use abide_types::InvocationId;
 
 use super::pacing::{PERIOD, Period, Recent};
+use crate::handler_load::{HandlerLoad, HandlerLoads, RetryShare};
+use crate::limits::AttemptLimits;
 
 /// A retry that makes progress pays for this many others. Above one, so that the rate grows exponentially after a recovery.
 const RETRIES_A_SUCCESS: u32 = 5;
-/// Calls are refused after one has waited this long for a saturated partition. Shorter bursts are absorbed.
-const OVERLOADED_AFTER: Duration = Duration::from_secs(1);
-/// From then on, as many calls can wait as start in one period, and at least these.
-const WAITING_CALLS_MIN: usize = 8;
+/// The attempts that each leader can run, however many of the other leaders the service has not answered.
+const RUNNING_MIN: usize = 4;
 /// Invocations that no client waits for are refused when the backlog needs this long to start.
 const BACKLOG_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -44,10 +44,10 @@ pub(super) enum Entry {
     Ready,
 }
 
-/// Two lines of invocations, with their times of arrival.
+/// Two lines of invocations.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
-    lines: [VecDeque<(Instant, InvocationId)>; 2],
+    lines: [VecDeque<InvocationId>; 2],
     next: usize,
 }
 
@@ -57,7 +57,7 @@ impl Lines {
     }
 
     pub(super) fn contains(&self, id: &InvocationId) -> bool {
-        self.lines.iter().flatten().any(|(_, entry)| entry == id)
+        self.lines.iter().flatten().any(|entry| entry == id)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -69,10 +69,10 @@ impl Lines {
             let line = &mut self.lines[self.next];
             self.next = 1 - self.next;
             for _ in 0..line.len() {
-                let (since, id) = line.pop_front()?;
+                let id = line.pop_front()?;
                 match entry(&id) {
                     Entry::Gone => {}
-                    Entry::NotYet => line.push_back((since, id)),
+                    Entry::NotYet => line.push_back(id),
                     Entry::Ready => return Some(id),
                 }
             }
@@ -98,9 +98,12 @@ pub(super) struct Handler {
     starts: Recent,
     begun: Instant,
     retries: Bucket,
+    /// Held while `limited` is not empty.
+    share: Option<RetryShare>,
+    /// The number of shares for which `retries` has its pace.
+    shares: u32,
     has_turn: bool,
-    /// Whether a call has waited for too long since the line of calls was empty.
-    is_overloaded: bool,
+    pub(super) load: Arc<HandlerLoad>,
 }
 
 impl Handler {
@@ -127,11 +130,9 @@ impl Handler {
         self.starts.get(Period::after(now - self.begun))[1]
     }
 
-    /// Whether a saturated partition refuses a call.
-    pub(super) fn refuses_call(&mut self, now: Instant) -> bool {
-        let calls = &self.ready.lines[Line::Urgent as usize];
-        self.is_overloaded |= (calls.front()).is_some_and(|(at, _)| *at + OVERLOADED_AFTER <= now);
-        self.is_overloaded && WAITING_CALLS_MIN.max(self.starts(now)) <= calls.len()
+    /// Whether its service has enough attempts that it has not begun.
+    pub(super) fn is_held_back(&self, now: Instant) -> bool {
+        RUNNING_MIN <= self.running && self.load.unanswered.is_full(now)
     }
 
     /// The length of the backlog from which a saturated partition refuses to add to it.
@@ -151,19 +152,20 @@ pub(super) struct Handlers {
     turns: VecDeque<HandlerId>,
     /// Those with limited invocations.
     limited: BTreeSet<HandlerId>,
-    retries: Pace,
+    limits: AttemptLimits,
+    loads: Arc<HandlerLoads>,
     begun: Instant,
 }
 
 impl Handlers {
-    /// A failing handler has one retry in each `interval`, and up to `burst` at once.
-    pub(super) fn new(interval: Duration, burst: NonZeroU32, now: Instant) -> Self {
+    pub(super) fn new(limits: AttemptLimits, loads: Arc<HandlerLoads>, now: Instant) -> Self {
         Self {
             all: Vec::new(),
             ids: HashMap::default(),
             turns: VecDeque::new(),
             limited: BTreeSet::new(),
-            retries: Pace::with_starts(interval, burst),
+            limits,
+            loads,
             begun: now,
         }
     }
@@ -189,9 +191,11 @@ impl Handlers {
             starts: Recent::default(),
             begun: self.begun,
             // The former leader may have used the burst, and a new one has more urgent work.
-            retries: Bucket::empty(self.retries, self.begun),
+            retries: Bucket::empty(retry_pace(&self.limits, 1), self.begun),
+            share: None,
+            shares: 1,
             has_turn: false,
-            is_overloaded: false,
+            load: self.loads.of(name, &self.limits, abide_clock::now()),
         });
         self.ids.insert(name.to_owned(), id);
         id
@@ -201,9 +205,9 @@ impl Handlers {
         (self.all.iter().enumerate()).map(|(index, handler)| (HandlerId(index), handler))
     }
 
-    pub(super) fn push_ready(&mut self, of: HandlerId, line: Line, id: InvocationId, now: Instant) {
+    pub(super) fn push_ready(&mut self, of: HandlerId, line: Line, id: InvocationId) {
         let handler = &mut self.all[of.0];
-        handler.ready.lines[line as usize].push_back((now, id));
+        handler.ready.lines[line as usize].push_back(id);
         if !std::mem::replace(&mut handler.has_turn, true) {
             self.turns.push_back(of);
         }
@@ -223,7 +227,6 @@ impl Handlers {
             let of = self.turns.pop_front()?;
             let handler = &mut self.all[of.0];
             let found = may_start(handler).then(|| handler.ready.pop(&entry));
-            handler.is_overloaded &= handler.ready.len(Line::Urgent) > 0;
             handler.has_turn = !handler.ready.is_empty();
             if handler.has_turn {
                 self.turns.push_back(of);
@@ -235,14 +238,10 @@ impl Handlers {
         None
     }
 
-    pub(super) fn push_limited(
-        &mut self,
-        of: HandlerId,
-        line: Line,
-        id: InvocationId,
-        now: Instant,
-    ) {
-        self.all[of.0].limited.lines[line as usize].push_back((now, id));
+    pub(super) fn push_limited(&mut self, of: HandlerId, line: Line, id: InvocationId) {
+        let handler = &mut self.all[of.0];
+        handler.limited.lines[line as usize].push_back(id);
+        (handler.share).get_or_insert_with(|| handler.load.share_retries());
         self.limited.insert(of);
     }
 
@@ -257,8 +256,13 @@ impl Handlers {
             let of = *self.limited.iter().find(is_open)?;
             let handler = &mut self.all[of.0];
             let found = handler.limited.pop(&entry);
+            let shares = handler.load.retry_shares();
+            if std::mem::replace(&mut handler.shares, shares) != shares {
+                handler.retries = (handler.retries).adjusted(retry_pace(&self.limits, shares), now);
+            }
             if found.is_none() || handler.limited.is_empty() {
                 self.limited.remove(&of);
+                handler.share = None;
             }
             if found.is_some() {
                 handler.retries.take(now);
@@ -272,6 +276,12 @@ impl Handlers {
         let handlers = self.limited.iter();
         handlers.map(|of| self.all[of.0].retries.opens_at()).min()
     }
+}
+
+/// The retries of one of the leaders that share them.
+fn retry_pace(limits: &AttemptLimits, shares: u32) -> Pace {
+    let interval = Duration::from_secs(shares.into()) / limits.failing_retries_rate.get();
+    Pace::with_starts(interval, limits.failing_retries_burst)
 }
 
 impl Index<HandlerId> for Handlers {
@@ -290,6 +300,8 @@ impl IndexMut<HandlerId> for Handlers {
 
 #[cfg(test)]
 mod tests {
+    use std::num::NonZeroU32;
+
     use abide_types::PartitionKey;
 
     use super::*;
@@ -301,7 +313,15 @@ mod tests {
     }
 
     fn handlers(now: Instant) -> (Handlers, HandlerId) {
-        let mut handlers = Handlers::new(SECOND, NonZeroU32::MIN.saturating_add(9), now);
+        handlers_of(Arc::default(), now)
+    }
+
+    fn handlers_of(loads: Arc<HandlerLoads>, now: Instant) -> (Handlers, HandlerId) {
+        let limits = AttemptLimits {
+            failing_retries_rate: NonZeroU32::MIN,
+            ..AttemptLimits::default()
+        };
+        let mut handlers = Handlers::new(limits, loads, now);
         let first = handlers.id("S/first");
         (handlers, first)
     }
@@ -312,10 +332,10 @@ mod tests {
         let (mut handlers, first) = handlers(now);
         let second = handlers.id("S/second");
         for number in 1..=3 {
-            handlers.push_ready(first, Line::Other, id(number), now);
+            handlers.push_ready(first, Line::Other, id(number));
         }
-        handlers.push_ready(first, Line::Urgent, id(4), now);
-        handlers.push_ready(second, Line::Other, id(5), now);
+        handlers.push_ready(first, Line::Urgent, id(4));
+        handlers.push_ready(second, Line::Other, id(5));
         let order = std::iter::from_fn(|| handlers.pop_ready(|_| true, |_| Entry::Ready));
         assert_eq!(order.collect::<Vec<_>>(), [4, 5, 1, 2, 3].map(id));
         assert!(!handlers.has_ready());
@@ -326,7 +346,7 @@ mod tests {
         let now = abide_clock::now();
         let (mut handlers, first) = handlers(now);
         for number in 0..99 {
-            handlers.push_limited(first, Line::Other, id(number), now);
+            handlers.push_limited(first, Line::Other, id(number));
         }
         let retries = |handlers: &mut Handlers| {
             std::iter::from_fn(|| handlers.pop_limited(now + SECOND, |_| Entry::Ready)).count()
@@ -338,18 +358,21 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_refused_from_a_long_wait_until_their_line_is_short() {
-        let now = abide_clock::now();
-        let (mut handlers, first) = handlers(now);
-        for number in 0..=WAITING_CALLS_MIN as u64 {
-            handlers.push_ready(first, Line::Urgent, id(number), now);
+    fn the_leaders_of_a_node_share_its_retries() {
+        let (now, loads) = (abide_clock::now(), Arc::<HandlerLoads>::default());
+        let (mut one, first) = handlers_of(loads.clone(), now);
+        let (mut other, _) = handlers_of(loads, now);
+        for number in 0..9 {
+            one.push_limited(first, Line::Other, id(number));
+            other.push_limited(first, Line::Other, id(number));
         }
-        let refuses = |handlers: &mut Handlers, at| handlers[first].refuses_call(at);
-        assert!(!refuses(&mut handlers, now), "a burst waits");
-        let later = now + OVERLOADED_AFTER;
-        assert!(refuses(&mut handlers, later));
-        handlers.pop_ready(|_| true, |_| Entry::Ready);
-        handlers.pop_ready(|_| true, |_| Entry::Ready);
-        assert!(!refuses(&mut handlers, later));
+        assert!(one.pop_limited(now + SECOND, |_| Entry::Ready).is_some());
+        assert_eq!(one.next_retry(), Some(now + 3 * SECOND));
+        drop(other);
+        assert!(
+            one.pop_limited(now + 3 * SECOND, |_| Entry::Ready)
+                .is_some()
+        );
+        assert_eq!(one.next_retry(), Some(now + 4 * SECOND));
     }
 }

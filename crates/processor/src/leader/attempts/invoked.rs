@@ -7,6 +7,7 @@ mod deferral;
 mod describe;
 mod invariants;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use super::backlog::Backlog;
 use super::handlers::{Entry, Handler, Handlers, Line};
 use super::pacing::Pacer;
 use super::running::{Phase, Running, Start, Urgency};
+use crate::handler_load::{HandlerLoads, Place};
 use crate::leader::admission::concurrency::{Queue, Queues};
 use crate::leader::rows::{invoked_ids, read_invocation};
 use crate::limits::{AttemptLimits, ProcessorOptions};
@@ -84,6 +86,8 @@ pub(crate) struct Attempts {
     /// Whether the state machine has a backlog. Otherwise all invocations stay in memory.
     pub(crate) can_defer: bool,
     pub(crate) pacer: Pacer,
+    /// Whether a ready invocation has waited for its service since this was last reset.
+    pub(crate) held_back: bool,
     limits: AttemptLimits,
     /// The number of running attempts, and of invocations in memory that back off or are limited.
     attempts: usize,
@@ -93,12 +97,16 @@ pub(crate) struct Attempts {
 
 impl Attempts {
     /// The state of a new leader, in a cluster with this number of `partitions`.
-    pub(crate) fn new(options: &ProcessorOptions, partitions: u16, now: Instant) -> Self {
+    pub(crate) fn new(
+        options: &ProcessorOptions,
+        partitions: u16,
+        loads: Arc<HandlerLoads>,
+        now: Instant,
+    ) -> Self {
         let limits = options.attempts;
-        let interval = Duration::from_secs(partitions.into()) / limits.failing_retries_rate.get();
         Self {
             running: HashMap::default(),
-            handlers: Handlers::new(interval, limits.failing_retries_burst, now),
+            handlers: Handlers::new(limits, loads, now),
             queues: Queues::new(now),
             scoped_first: false,
             backing_off: BTreeSet::new(),
@@ -106,6 +114,7 @@ impl Attempts {
             deferring: Vec::new(),
             can_defer: false,
             pacer: Pacer::new(limits.recent_min.div_ceil(partitions.into()), now),
+            held_back: false,
             limits,
             attempts: 0,
             retrying: 0,
@@ -321,7 +330,7 @@ impl Attempts {
         };
         match &running.queue {
             Some(queue) => self.queues.push(queue, running.start.incarnation, id, now),
-            None => (self.handlers).push_ready(running.handler, line_of(running), id, now),
+            None => (self.handlers).push_ready(running.handler, line_of(running), id),
         }
     }
 
@@ -482,8 +491,13 @@ impl Attempts {
         }
         probe::reached(Probe::RetriesLimited);
         let line = if is_next { Line::Other } else { Line::Urgent };
-        self.handlers.push_limited(running.handler, line, id, now);
+        self.handlers.push_limited(running.handler, line, id);
         self.set_phase(&id, Phase::Limited);
+    }
+
+    /// The number of running attempts, if further ones wait for the pace.
+    pub(crate) fn running_if_paced(&self) -> Option<usize> {
+        self.pacer.retry_at().map(|_| self.attempts)
     }
 
     /// Whether invocations wait for a slot.
@@ -497,17 +511,29 @@ impl Attempts {
             Eligible::All => usize::MAX,
             Eligible::Modest => self.attempts / 4,
         };
-        let may_start = |handler: &Handler| handler.running <= running_max;
-        if !self.queues.has_turns() {
-            return self.pop_unscoped(may_start);
-        }
+        let (now, held_back) = (abide_clock::now(), Cell::new(false));
+        let may_start = |handler: &Handler| {
+            let is_held_back = handler.is_held_back(now);
+            held_back.set(held_back.get() || is_held_back);
+            handler.running <= running_max && !is_held_back
+        };
         // Alternate, so that neither kind starves the other when slots are scarce.
-        self.scoped_first = !self.scoped_first;
-        if self.scoped_first {
+        self.scoped_first ^= self.queues.has_turns();
+        let found = if !self.queues.has_turns() {
+            self.pop_unscoped(may_start)
+        } else if self.scoped_first {
             (self.pop_scoped(may_start)).or_else(|| self.pop_unscoped(may_start))
         } else {
             (self.pop_unscoped(may_start)).or_else(|| self.pop_scoped(may_start))
-        }
+        };
+        self.held_back |= held_back.get();
+        found
+    }
+
+    /// Counts the attempt of an invocation among those that its service has not begun.
+    pub(crate) fn await_answer(&self, id: &InvocationId, now: Instant) -> Option<Place> {
+        let handler = &self.handlers[self.running.get(id)?.handler];
+        Some(handler.load.unanswered.enter(now))
     }
 
     fn pop_scoped(&mut self, may_start: impl Fn(&Handler) -> bool) -> Option<InvocationId> {

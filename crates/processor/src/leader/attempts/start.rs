@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::probe::{self, Probe};
-use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
+use abide_invoker::api::{Attempt, Effects, Guard, PinnedDeployment};
 use abide_partition_client::deployment_of;
 use abide_schema::{RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
@@ -40,7 +40,8 @@ pub(crate) fn run(
         }
     }
     let attempts = &mut state.attempts;
-    let is_paced = attempts.has_ready() && !attempts.pacer.has_room();
+    let held_back = std::mem::take(&mut attempts.held_back);
+    let is_paced = attempts.has_ready() && (held_back || !attempts.pacer.has_room());
     attempts.pacer.set_waiting(is_paced, now);
     attempts.propose_deferrals(&mut state.proposals, now, time);
     Ok(())
@@ -112,13 +113,17 @@ fn start_next(
             &row.client,
         );
         if !state.attempts.admit(&id, &target.service, subjects) {
+            state.waiters.leave_queue(&id);
             return Ok(true);
         }
     }
-    let journal = read_journal(state.store, &id, row.journal_length)?;
+    let journal = read_journal(state.store, &id, &row)?;
     let preloaded = preload(state, &row, &target)?;
     let state_limits = state_limits(&state.context.schema.borrow(), &target.service);
     let number = state.attempts.next_attempt();
+    let now = abide_clock::now();
+    state.waiters.leave_queue(&id);
+    let unanswered = state.attempts.await_answer(&id, now);
     let trace = (row.trace.as_deref()).and_then(|trace| spans::of_attempt(&id, trace));
     let Some(running) = state.attempts.get_mut(&id) else {
         return Ok(true);
@@ -135,11 +140,12 @@ fn start_next(
         state: preloaded.entries,
         partial_state: preloaded.is_partial,
         retry_count: running.retry_count,
-        since_last_entry: abide_clock::now() - running.last_entry,
+        since_last_entry: now - running.last_entry,
         random_seed: row.random_seed,
         scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
         limit_key: row.flow.and_then(|flow| flow.limit_key),
         trace,
+        unanswered: unanswered.map(|place| Box::new(place) as Guard),
     };
     state.context.metrics.attempt_started(state.partition);
     let handle = (state.context.invoker).start(permit, attempt, effects.clone());

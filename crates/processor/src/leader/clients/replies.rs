@@ -25,13 +25,19 @@ pub(crate) fn on_applied(
             Callback::Invoke {
                 id,
                 target,
-                wait,
+                call,
                 responder,
             },
             Reply::Invoked(invoked),
-        ) => match wait {
-            true => answer_caller(state, id, *target, invoked, responder),
-            false => responder.answer(Response::Accepted(Accepted {
+        ) => match call {
+            Some(place) => {
+                let is_new = invoked.new && state.attempts.get(&id).is_none();
+                answer_caller(state, id, *target, invoked, responder);
+                if is_new {
+                    state.waiters.queue(id, place);
+                }
+            }
+            None => responder.answer(Response::Accepted(Accepted {
                 new: invoked.new,
                 execute_at: invoked.execute_at,
             })),

@@ -10,14 +10,13 @@ use abide_partition_client::Responder;
 use abide_partition_client::api::IngestOutcome;
 use abide_partition_client::protocol::{Request, Response};
 use abide_partition_client::scan::AttemptInfo;
-use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, command::Kind};
+use abide_state_machine::{BACKLOG_SINCE, StoreError, keys};
 use abide_types::{InvocationId, InvocationTarget};
 
 use super::queries::{self, Leadership};
 use super::redeploy;
 use crate::event::{Invoked, Question};
-use crate::leader::attempts::running::Urgency;
 use crate::leader::attempts::start::state_limits;
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
@@ -39,14 +38,8 @@ pub(crate) fn on_request(
                 responder.answer(Response::Stopped("invalid invocation".to_owned()));
                 return Ok(());
             };
-            let urgency = if wait {
-                Urgency::Awaited
-            } else {
-                Urgency::None
-            };
             // A request that repeats an accepted one adds no work, and its client must not hear that it was refused.
-            if invoke.execute_at == 0
-                && state.attempts.refuses(target, urgency)
+            if is_refused(state, &invoke, target, wait)?
                 && read_invocation(state.store, &id)?.is_none()
             {
                 responder.answer(Response::Refused);
@@ -55,7 +48,7 @@ pub(crate) fn on_request(
             let callback = Callback::Invoke {
                 id,
                 target: Box::new(InvocationTarget::from(target)),
-                wait,
+                call: wait.then(|| state.attempts.calls_of(target).enter(abide_clock::now())),
                 responder,
             };
             (Kind::Invoke(invoke), callback)
@@ -102,6 +95,31 @@ pub(crate) fn on_request(
     };
     state.proposals.propose(command, callback);
     Ok(())
+}
+
+/// Whether a new invocation would add to an overload.
+fn is_refused(
+    state: &mut LeaderState<'_>,
+    invoke: &state::Invoke,
+    target: &state::Target,
+    is_call: bool,
+) -> Result<bool, StoreError> {
+    if state.version < BACKLOG_SINCE {
+        return Ok(false);
+    }
+    if !is_call {
+        return Ok(invoke.execute_at == 0 && state.attempts.refuses_send(target));
+    }
+    if !state.attempts.calls_of(target).is_full(abide_clock::now()) {
+        return Ok(false);
+    }
+    let Some(key) = (target.key.as_ref()).filter(|_| !state.attempts.has_ready_of(target)) else {
+        return Ok(true);
+    };
+    // The other calls may wait for other keys.
+    let service = keys::service_in(invoke.flow.as_deref(), &target.service);
+    let is_exclusive = target.handler_kind() == state::HandlerKind::Exclusive;
+    Ok(is_exclusive && state.store.get(&keys::lock(&service, key))?.is_some())
 }
 
 /// Adds what only the leader knows to the command of a client. Returns false if clients must not propose it.

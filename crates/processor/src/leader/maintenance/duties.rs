@@ -73,15 +73,17 @@ impl<'a> Maintenance<'a> {
         now: Instant,
         state: &mut LeaderState<'_>,
     ) -> Result<(), StoreError> {
-        if !self.retention.is_due(now, None) {
+        let time = state.context.expiry();
+        let pause_max = (state.expiring.is_worth_a_search(time)).then_some(Duration::ZERO);
+        if !self.retention.is_due(now, pause_max) {
             return Ok(());
         }
         if !self.may_delete(Table::Invocation, state) {
             self.retention.postpone(now);
             return Ok(());
         }
-        let time = state.context.expiry();
-        if let Some(purge) = retention::step(&mut self.retention, state.store, time, now)? {
+        let (sweep, expiring) = (&mut self.retention, &mut state.expiring);
+        if let Some(purge) = retention::step(sweep, expiring, state.store, time, now)? {
             probe::reached(Probe::RetentionPurged);
             state.proposals.propose(Kind::Purge(purge), Callback::None);
         }

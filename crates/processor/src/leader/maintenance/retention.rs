@@ -4,16 +4,20 @@ use std::ops::ControlFlow;
 
 use abide_clock::Instant;
 use abide_state_machine::proto::{self as state, Purge, Status};
-use abide_state_machine::{Store, StoreError, expires_at, journal_expires_at, keys};
+use abide_state_machine::{
+    NAMES_INCOMPLETE, Store, StoreError, expires_at, journal_expires_at, keys, lacks_name, purge_at,
+};
 use abide_types::Timestamp;
 use bytes::Bytes;
 use prost::Message as _;
 
+use super::expiring::Expiring;
 use super::sweep::Sweep;
 
 /// Examines the next invocations, and returns the command that deletes the expired ones among them.
 pub(super) fn step(
     sweep: &mut Sweep<'_>,
+    expiring: &mut Expiring,
     store: &dyn Store,
     time: Timestamp,
     now: Instant,
@@ -21,32 +25,51 @@ pub(super) fn step(
     let rows_max = sweep.deleted_rows_max();
     let mut expired = Vec::new();
     let mut deleted = 0_u32;
+    if !sweep.is_walking() {
+        *expiring = Expiring::default();
+        let names = store.get(&keys::table_start(keys::Table::Name))?;
+        expiring.completes_names = names.as_deref() == Some(NAMES_INCOMPLETE);
+    }
     sweep.step(store, now, |key, value| {
         // A damaged row is skipped here. It stops the partition when it is used.
-        if let (Some(id), Ok(row)) = (
+        let (Some(id), Ok(row)) = (
             keys::parse_invocation(key),
             state::Invocation::decode(value.clone()),
-        ) && row.status() == Status::Completed
-        {
-            let whole = expires_at(&row) <= time;
-            let journal = row.journal_length > 0 && journal_expires_at(&row) <= time;
-            if whole || journal {
-                expired.push(state::Expired {
-                    id: Bytes::from(id),
-                    incarnation: row.incarnation,
-                    journal_only: !whole,
-                });
-                let more = row.journal_length.saturating_add(row.event_count);
-                deleted = more.saturating_add(deleted).saturating_add(1);
-                if rows_max <= deleted {
-                    // Part of this invocation may remain, so the next step begins with it.
-                    return ControlFlow::Break(());
-                }
+        ) else {
+            return ControlFlow::Continue(());
+        };
+        expiring.completes_names &= !lacks_name(&row);
+        let whole = expires_at(&row) <= time;
+        let journal = row.journal_length > 0 && journal_expires_at(&row) <= time;
+        if row.status() != Status::Completed {
+            expiring.add_unfinished();
+        } else if whole || journal {
+            if !whole {
+                expiring.add(expires_at(&row));
             }
+            expired.push(state::Expired {
+                id: Bytes::from(id),
+                incarnation: row.incarnation,
+                journal_only: !whole,
+            });
+            let journal_rows = row.journal_length.saturating_sub(row.packed_entries);
+            let more = journal_rows.saturating_add(row.event_count);
+            deleted = more.saturating_add(deleted).saturating_add(1);
+            if rows_max <= deleted {
+                // Part of this invocation may remain, so the next step begins with it.
+                return ControlFlow::Break(());
+            }
+        } else {
+            expiring.add(purge_at(&row));
         }
         ControlFlow::Continue(())
     })?;
-    Ok((!expired.is_empty()).then_some(Purge { expired, rows_max }))
+    let completes_names = expiring.completes_names && !sweep.is_walking();
+    Ok((!expired.is_empty() || completes_names).then_some(Purge {
+        expired,
+        rows_max,
+        completes_names,
+    }))
 }
 
 #[cfg(test)]
@@ -64,7 +87,8 @@ mod tests {
 
     /// The number of invocations that the next step finds, when all have expired.
     fn found(sweep: &mut Sweep<'_>, rows: &MemoryRows) -> usize {
-        let purge = step(sweep, rows, Timestamp(u64::MAX), sweep.next_step());
+        let (expiring, now) = (&mut Expiring::default(), sweep.next_step());
+        let purge = step(sweep, expiring, rows, Timestamp(u64::MAX), now);
         purge.unwrap().map_or(0, |purge| purge.expired.len())
     }
 

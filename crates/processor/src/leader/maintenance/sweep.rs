@@ -105,7 +105,6 @@ impl<'a> Sweep<'a> {
     }
 
     /// Whether a walk has begun and not ended.
-    #[cfg(test)]
     pub(super) fn is_walking(&self) -> bool {
         self.at.is_some()
     }

@@ -194,6 +194,7 @@ impl World {
             invoker: handlers.clone(),
             schema: watch::channel(Arc::new(schema())).1,
             inbox,
+            loads: Arc::default(),
             options,
             snapshots: snapshots.expect("no destination"),
             disk_full: Arc::new(|| false),

@@ -89,15 +89,16 @@ impl Timers {
         due(self.near.first().or(self.horizon.as_ref())?)
     }
 
-    /// Proposes to fire the timers that are due, as far as there is room for their commands.
+    /// Proposes to fire up to `count` timers that are due, as far as there is room for their commands.
     pub(crate) fn fire_due(
         &mut self,
         context: &Context,
         store: &dyn Store,
         proposals: &mut Proposals<'_>,
+        count: usize,
     ) -> Result<(), StoreError> {
         let now = context.now();
-        for _ in 0..context.options.timers_fired_max {
+        for _ in 0..count {
             if !proposals.has_room() {
                 break;
             }

@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use super::{Attempts, Started, line_of};
 use crate::context::CLOCK_SKEW_MAX;
+use crate::handler_load::Wait;
 use crate::leader::attempts::backlog::Unread;
 use crate::leader::attempts::handlers::{Handler, Line};
 use crate::leader::attempts::running::{Phase, Running, Stored, Urgency};
@@ -34,24 +35,32 @@ const SCARCE_DIVISOR: usize = 64;
 const FEW_FAILURES: u32 = 3;
 
 impl Attempts {
-    /// Whether a new invocation is refused, because the partition is saturated and its handler has enough to do.
-    pub(crate) fn refuses(&mut self, target: &state::Target, urgency: Urgency) -> bool {
+    /// The calls of a handler that wait for their start on this node.
+    pub(crate) fn calls_of(&mut self, target: &state::Target) -> &Wait {
+        let handler = self.handlers.id(&target.name());
+        &self.handlers[handler].load.calls
+    }
+
+    /// Whether invocations of a handler wait for a slot.
+    pub(crate) fn has_ready_of(&self, target: &state::Target) -> bool {
+        let handler = self.handlers.find(&target.name());
+        handler.is_some_and(|handler| !self.handlers[handler].ready.is_empty())
+    }
+
+    /// Whether an invocation that no client waits for is refused, because the partition is saturated and its handler has enough
+    /// to do.
+    pub(crate) fn refuses_send(&self, target: &state::Target) -> bool {
         let now = abide_clock::now();
-        if !self.can_defer || !self.pacer.is_saturated(now) {
+        if !self.pacer.is_saturated(now) {
             return false;
         }
         let Some(handler) = self.handlers.find(&target.name()) else {
             return false;
         };
-        let (window, urgent_max) = (self.window(), self.urgent_max());
-        let handler = &mut self.handlers[handler];
-        if urgency == Urgency::Awaited {
-            let is_full = urgent_max <= handler.ready.len(Line::Urgent);
-            return handler.refuses_call(now) || is_full;
-        }
+        let handler = &self.handlers[handler];
         let lane = self.backlog.get(plain_lane(handler).id());
-        let backlog_max = handler.backlog_max(now).max(urgent_max as u64);
-        window <= handler.ready.len(Line::Other)
+        let backlog_max = handler.backlog_max(now).max(self.urgent_max() as u64);
+        self.window() <= handler.ready.len(Line::Other)
             && lane.is_some_and(|lane| backlog_max < lane.on_disk())
     }
 

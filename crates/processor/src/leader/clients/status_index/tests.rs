@@ -49,7 +49,12 @@ impl World {
         self.now = next;
         self.index.step(&self.rows, next).unwrap();
         self.index.answer_waiting(
-            &Attempts::new(&crate::ProcessorOptions::default(), 1, next),
+            &Attempts::new(
+                &crate::ProcessorOptions::default(),
+                1,
+                Default::default(),
+                next,
+            ),
             next,
         );
         self.index.next_step().is_some()
@@ -62,7 +67,12 @@ impl World {
         self.index.ask(
             filter,
             Responder::Local(sender),
-            &Attempts::new(&crate::ProcessorOptions::default(), 1, asked),
+            &Attempts::new(
+                &crate::ProcessorOptions::default(),
+                1,
+                Default::default(),
+                asked,
+            ),
             asked,
         );
         loop {
@@ -80,7 +90,12 @@ impl World {
     fn summarize(&mut self, filter: &SummaryFilter) -> PartitionSummary {
         (self.index).summarize(
             filter,
-            &Attempts::new(&crate::ProcessorOptions::default(), 1, self.now),
+            &Attempts::new(
+                &crate::ProcessorOptions::default(),
+                1,
+                Default::default(),
+                self.now,
+            ),
             self.now,
         )
     }
