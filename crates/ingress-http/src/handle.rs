@@ -1,13 +1,14 @@
 //! Handles one request. Start at [`IngressService::respond`].
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Instant;
 
 use abide_access::{Action, Denied, Sender, Target};
 use abide_listener::{BodyError, ByteBudget, ClientInfo, Reservation, read_body};
-use abide_partition_client::PartitionClient;
 use abide_partition_client::api::{AttachOutcome, Finished, NewInvocation, Outcome, RouteError};
 use abide_partition_client::instance_directory::InstanceDirectory;
+use abide_partition_client::{PartitionClient, mark_as_generated};
 use abide_schema::Schema;
 use abide_service_protocol::{Failure, NotificationId, invocation_code};
 use abide_types::{AwakeableId, InvocationId, InvocationTarget, Timestamp};
@@ -23,11 +24,13 @@ use crate::grants::Grants;
 use crate::metrics::{Metrics, RequestOutcome, Series};
 use crate::options::IngressOptions;
 use crate::path::{self, Mode, NamedHandler, ReadMode};
-use crate::plan::{self, Arrival, Operation};
+use crate::plan::{self, Arrival, Callee, Operation};
 use crate::rate::RateLimiter;
+use crate::refusals::Refusals;
 use crate::registry::{self, Registry};
 use crate::response::{self, Response};
 use crate::status::NodeStatus;
+use crate::turns::Turns;
 use crate::{cors, trace};
 
 /// The state that all requests share.
@@ -35,6 +38,8 @@ pub(crate) struct IngressService {
     pub(crate) options: IngressOptions,
     pub(crate) metrics: Metrics,
     partitions: PartitionClient,
+    turns: Turns,
+    refusals: Refusals,
     instances: InstanceDirectory,
     schema: watch::Receiver<Arc<Schema>>,
     status: Arc<dyn NodeStatus>,
@@ -82,7 +87,10 @@ impl IngressService {
         let permits = options
             .concurrent_requests_max
             .map(|max| Semaphore::new(max.get().min(Semaphore::MAX_PERMITS)));
+        let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         Self {
+            turns: Turns::new(partitions.leaders(), partitions.partition_count(), cores),
+            refusals: Refusals::default(),
             rate: RateLimiter::new(options.rate),
             options,
             metrics: Metrics::new(),
@@ -264,7 +272,14 @@ impl IngressService {
                 *series = self.metrics.of(&callee.handler.service, callee.mode);
                 let mode = callee.mode;
                 let (body, memory) = self.read(body).await?;
-                let mut invocation = plan::new_invocation(callee, parts, body, arrival())?;
+                // A query can contain a delay.
+                let target = callee.load_target().filter(|_| parts.uri.query().is_none());
+                let target = target.map(|target| self.refusals.target(target));
+                if target.is_some_and(|target| self.refusals.repeats(target, abide_clock::now())) {
+                    return Err(IngressError::Overloaded);
+                }
+                let arrival = self.arrival(&callee);
+                let mut invocation = plan::new_invocation(callee, parts, body, arrival)?;
                 invocation.client = sender.client().map(str::to_owned);
                 self.options.secret_headers.seal(&mut invocation.headers);
                 if self.options.tracer.is_on() {
@@ -273,10 +288,7 @@ impl IngressService {
                 // Do not keep an old schema in memory during a call, which can take days.
                 drop(schema);
                 series.admitted.increment(1);
-                match mode {
-                    Mode::Call => self.call(invocation, memory).await,
-                    Mode::Send => self.send(invocation).await,
-                }
+                self.invoke(mode, invocation, memory, target).await
             }
             Operation::Get {
                 read_mode,
@@ -320,6 +332,15 @@ impl IngressService {
         }
     }
 
+    fn arrival(&self, callee: &Callee<'_>) -> Arrival {
+        let mut arrival = arrival();
+        if callee.has_any_partition() {
+            let service = &callee.handler.service;
+            arrival.unique = self.turns.steer(service, arrival.unique, arrival.at);
+        }
+        arrival
+    }
+
     async fn serve_registry(
         &self,
         parts: &Parts,
@@ -356,6 +377,24 @@ impl IngressService {
             BodyError::Broken(reason) => IngressError::BodyBroken(reason),
             BodyError::NoMemory(_) => IngressError::TooManyRequests,
         })
+    }
+
+    /// `target` identifies the requests that share a refusal.
+    async fn invoke(
+        &self,
+        mode: Mode,
+        invocation: NewInvocation,
+        memory: Reservation,
+        target: Option<u64>,
+    ) -> Result<HandledRequest, IngressError> {
+        let handled = match mode {
+            Mode::Call => self.call(invocation, memory).await,
+            Mode::Send => self.send(invocation).await,
+        };
+        if let (Err(IngressError::Overloaded), Some(target)) = (&handled, target) {
+            self.refusals.add(target, abide_clock::now());
+        }
+        handled
     }
 
     async fn call(
@@ -485,13 +524,22 @@ fn announced_length(parts: &Parts) -> Option<u64> {
 }
 
 /// The current time and a new ULID: 48 bits of milliseconds, so that the ids of a partition key
-/// sort by age, and 80 random bits.
+/// sort by age, a mark, and 60 random bits.
 fn arrival() -> Arrival {
     const RANDOM_BITS: u32 = 80;
     let at = Timestamp::from_system(abide_clock::time_of_day());
     let random = rand::random::<u128>() & ((1 << RANDOM_BITS) - 1);
     Arrival {
         at,
-        unique: u128::from(at.0) << RANDOM_BITS | random,
+        unique: mark_as_generated(u128::from(at.0) << RANDOM_BITS | random),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_generated_key_has_the_mark_that_keeps_it_out_of_the_index() {
+        let key = ulid::Ulid::from(super::arrival().unique).to_string();
+        assert_eq!(&key[10..14], "ABDE");
     }
 }

@@ -22,12 +22,14 @@ mod path;
 mod plan;
 mod query;
 mod rate;
+mod refusals;
 mod registry;
 mod response;
 mod serve;
 mod status;
 mod subscribe;
 mod trace;
+mod turns;
 
 pub use options::IngressOptions;
 pub use rate::RateOptions;

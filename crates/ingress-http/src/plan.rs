@@ -4,6 +4,8 @@
 //! The order of the checks is part of the interface: [`operation`] does those before the body is
 //! read, and [`new_invocation`] those after it.
 
+use std::hash::Hash;
+
 use abide_access::Handler;
 use abide_partition_client::api::NewInvocation;
 use abide_schema::{ResolvedHandler, Schema, ServiceView};
@@ -64,6 +66,27 @@ pub(crate) struct Callee<'a> {
 }
 
 impl Callee<'_> {
+    /// What decides whether a leader refuses the request. `None` if it may repeat an accepted one, which is never refused.
+    pub(crate) fn load_target(&self) -> Option<impl Hash> {
+        let ResolvedHandler {
+            service, handler, ..
+        } = self.handler;
+        let is_new =
+            self.idempotency_key.is_none() && self.handler.service_kind != ServiceKind::Workflow;
+        is_new.then_some((
+            service,
+            handler,
+            &self.key,
+            &self.scope,
+            self.mode == Mode::Call,
+        ))
+    }
+
+    /// Whether only the generated idempotency key determines the partition.
+    pub(crate) fn has_any_partition(&self) -> bool {
+        self.key.is_none() && self.idempotency_key.is_none() && self.scope.is_none()
+    }
+
     /// The target as grants name it.
     pub(crate) fn target(&self) -> Handler<'_> {
         Handler {

@@ -1,0 +1,151 @@
+//! Chooses the partitions of invocations that can be in any.
+//!
+//! A record costs much more than a command in it. A busy ingress therefore sends such invocations to only a few partitions of
+//! each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. Start at
+//! [`Turns::steer`].
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use abide_partition_client::Leaders;
+use abide_types::{PartitionKey, Timestamp, partition_of};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use ulid::{ULID_LEN, Ulid};
+
+/// The length of a turn. Much longer than a call, and short enough to spread the data evenly.
+const TURN_MS: u64 = 4000;
+/// An ingress is busy after this many invocations in this turn or in the last one.
+const BUSY_FROM: u32 = 128;
+/// The number of cores that one leader can keep busy.
+const CORES_A_LEADER: usize = 4;
+/// The search for a key ends after this many times the expected tries. A partition can have no keys of a service.
+const TRIES_FACTOR: usize = 4;
+
+/// The partitions that have their turn.
+pub(crate) struct Turns {
+    partitions: u16,
+    /// The number of partitions of each node that have their turn together.
+    width: usize,
+    state: Mutex<State>,
+}
+
+struct State {
+    leaders: watch::Receiver<Leaders>,
+    turn: u64,
+    /// The invocations of this turn and of the last one.
+    counts: [u32; 2],
+    /// In order.
+    chosen: Arc<[u16]>,
+}
+
+impl Turns {
+    /// The turns in a cluster whose nodes have `cores` each.
+    pub(crate) fn new(
+        leaders: watch::Receiver<Leaders>,
+        partitions: u16,
+        cores: NonZeroUsize,
+    ) -> Self {
+        let state = State {
+            leaders,
+            turn: 0,
+            counts: [0; 2],
+            chosen: Arc::default(),
+        };
+        Self {
+            partitions,
+            width: cores.get().div_ceil(CORES_A_LEADER),
+            state: Mutex::new(state),
+        }
+    }
+
+    /// Returns `unique` or a slightly later ULID. As an idempotency key of `service`, it belongs to a partition that has its turn.
+    pub(crate) fn steer(&self, service: &str, unique: u128, at: Timestamp) -> u128 {
+        let Some(chosen) = self.chosen(at.0 / TURN_MS) else {
+            return unique;
+        };
+        let tries = TRIES_FACTOR * usize::from(self.partitions) / chosen.len();
+        let mut text = [0; ULID_LEN];
+        let has_turn = |candidate: &u128| {
+            let key = Ulid::from(*candidate).array_to_str(&mut text);
+            let key = PartitionKey::of_idempotency_key(service, key);
+            (chosen.binary_search(&partition_of(key, self.partitions).0)).is_ok()
+        };
+        (unique..).take(tries).find(has_turn).unwrap_or(unique)
+    }
+
+    /// Counts an invocation. Returns the partitions of this turn if the ingress is busy.
+    fn chosen(&self, turn: u64) -> Option<Arc<[u16]>> {
+        let mut state = self.state.lock();
+        if state.turn != turn || state.leaders.has_changed().unwrap_or(false) {
+            state.counts = match turn.abs_diff(state.turn) {
+                0 => state.counts,
+                1 => [0, state.counts[0].max(state.counts[1] / 2)],
+                _ => [0, 0],
+            };
+            let nodes = state.leaders.borrow_and_update().by_node();
+            let first = turn as usize * self.width;
+            let mut chosen: Vec<u16> = (nodes.values())
+                .flat_map(|led| {
+                    let indexes = first..first + self.width.min(led.len());
+                    indexes.map(|index| led[index % led.len()].0)
+                })
+                .collect();
+            chosen.sort_unstable();
+            (state.turn, state.chosen) = (turn, chosen.into());
+        }
+        state.counts[0] = state.counts[0].saturating_add(1);
+        let is_busy = state.counts.iter().any(|count| BUSY_FROM <= *count);
+        (is_busy && !state.chosen.is_empty()).then(|| state.chosen.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use abide_partition_client::Leader;
+    use abide_types::{Epoch, NodeId, PartitionId};
+
+    use super::*;
+
+    fn leaders(nodes: u16) -> Leaders {
+        let leader = |partition: u16| Leader {
+            node: NodeId((partition % nodes).into()),
+            epoch: Epoch(1),
+        };
+        (0..24).map(|it| (PartitionId(it), leader(it))).collect()
+    }
+
+    /// The partitions that receive more than a tenth of `count` invocations.
+    fn preferred(turns: &Turns, turn: u64, count: u32) -> Vec<u16> {
+        let mut counts = BTreeMap::<u16, u32>::new();
+        for number in 0..count {
+            let unique = turns.steer("S", u128::from(number) << 32, Timestamp(turn * TURN_MS));
+            let key = PartitionKey::of_idempotency_key("S", &Ulid::from(unique).to_string());
+            *counts.entry(partition_of(key, 24).0).or_default() += 1;
+        }
+        counts.retain(|_, received| count / 10 < *received);
+        counts.into_keys().collect()
+    }
+
+    #[test]
+    fn a_busy_ingress_uses_one_partition_of_each_node_in_turn() {
+        let (sender, receiver) = watch::channel(leaders(3));
+        let turns = Turns::new(receiver, 24, NonZeroUsize::MIN);
+        assert_eq!(preferred(&turns, 8, BUSY_FROM - 1), [0; 0]);
+        assert_eq!(preferred(&turns, 8, 1000), [0, 1, 2]);
+        assert_eq!(preferred(&turns, 9, 100), [3, 4, 5]);
+        sender.send_replace(leaders(2));
+        assert_eq!(preferred(&turns, 9, 100), [18, 19]);
+        sender.send_replace(Leaders::default());
+        assert_eq!(preferred(&turns, 9, 1000), [0; 0]);
+    }
+
+    #[test]
+    fn nodes_with_more_cores_use_more_partitions() {
+        let cores = NonZeroUsize::MIN.saturating_add(7);
+        let turns = Turns::new(watch::channel(leaders(2)).1, 24, cores);
+        assert_eq!(preferred(&turns, 1, 2000), [4, 5, 6, 7]);
+    }
+}
