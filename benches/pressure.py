@@ -1,5 +1,6 @@
-"""The cases of benches/compare that put a cluster under pressure: a large backlog, and overload."""
+"""The cases of benches/compare that put a cluster under pressure: a large backlog, overload, and a long history."""
 
+import statistics
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,6 +13,11 @@ BACKLOGS = {"retrying": "flaky", "sleeping": "wake", "delayed": "finish", "queue
 HELD = "service:Bench/finish"
 IN_FLIGHT = ["--in-flight", "256"]
 HEALTHY = ["--rate", "50"]
+QUERIES: dict[str, tuple[str, str, object]] = {
+    "counts by status": ("GET", "/api/v1/invocations/summary", None),
+    "newest invocations": ("POST", "/query", {"query": "select id from sys_invocation order by created_at desc limit 2"}),
+    "idempotency key": ("POST", "/query", {"query": "select id from sys_invocation where idempotency_key = 'needle'"}),
+}
 
 
 class Bench(Protocol):
@@ -23,8 +29,14 @@ class Bench(Protocol):
     def load_with_kill(self, workload: str, options: list[str]) -> Line:
         """Runs abide-load while a node is killed, and starts the node again."""
 
-    def call(self, handler: str, argument: object) -> int:
-        """Calls a handler of the service Bench."""
+    def call(self, handler: str, argument: object, key: str | None = None) -> int:
+        """Calls a handler of the service Bench, with an optional idempotency key."""
+
+    def restart(self) -> float:
+        """Kills all nodes and starts them again. Returns the seconds until a call has succeeded."""
+
+    def disk_mib(self) -> float:
+        """The size of the data of all nodes."""
 
     def admin(self, method: str, path: str, body: object) -> None:
         """Sends a request to the admin API."""
@@ -130,3 +142,25 @@ def measure_overload(bench: Bench, seconds: float) -> None:
     after = bench.epochs()
     if epochs is not None and after is not None:
         bench.note("overload: moved leaders", "", after - epochs)
+
+
+def measure_history(bench: Bench, stored: int, seconds: float) -> None:
+    """Compares an empty cluster with one that stores many invocations, and deletes others as fast as they arrive."""
+    empty = bench.load("steps", IN_FLIGHT, seconds, 2)["rate"]
+    bench.call("echo", 1, key="needle")
+    bench.load("echo", [*IN_FLIGHT, "--count", str(stored)], 24 * 3600, 0)
+    for what, (method, path, body) in QUERIES.items():
+        times = []
+        for _ in range(5):
+            start = time.monotonic()
+            bench.admin(method, path, body)
+            times.append(time.monotonic() - start)
+        bench.note(f"history: {what}", "ms", statistics.median(times) * 1000)
+    bench.admin("PATCH", "/services/Bench", {"idempotency_retention": "1s", "journal_retention": "1s"})
+    # Results are kept for at least a minute, and deleted when they are an eighth of all.
+    bench.load("steps", IN_FLIGHT, 60 + stored / 7 / empty, 0)
+    before = bench.disk_mib()
+    rate = bench.load("steps", IN_FLIGHT, seconds, 0)["rate"]
+    bench.note("history: rate / empty cluster", "", rate / empty)
+    bench.note("history: disk after / before that load", "", bench.disk_mib() / before)
+    bench.note("history: first call after all nodes were killed", "s", bench.restart())

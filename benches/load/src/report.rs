@@ -6,7 +6,7 @@ use crate::run::{Load, Outcome};
 
 /// Returns the result. Contains the usage of the server only if it was measured.
 pub fn line(label: &str, load: &Load, outcome: &Outcome) -> Value {
-    let requests = outcome.latencies.len();
+    let requests = outcome.completed;
     let seconds = outcome.counted.as_secs_f64();
     let ms = |micros: u64| micros as f64 / 1000.0;
     let mut line = json!({

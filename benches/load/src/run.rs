@@ -57,9 +57,11 @@ pub struct Outcome {
     pub latencies: Histogram<u64>,
     /// Those of calls that were refused with 429 or 503 and `Retry-After`.
     pub refusals: Histogram<u64>,
+    /// The number of successful calls that ended within the time of the measurement.
+    pub completed: u64,
     /// The number of failed calls.
     pub errors: u64,
-    /// The time from the end of the warm-up to the last call.
+    /// The time of the measurement.
     pub counted: Duration,
     /// The usage of the servers at the start of the measurement.
     pub before: Usage,
@@ -85,6 +87,7 @@ struct Shared {
 struct Results {
     latencies: Histogram<u64>,
     refusals: Histogram<u64>,
+    completed: u64,
     errors: u64,
     first_error: Option<String>,
 }
@@ -116,21 +119,27 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
         results: Mutex::new(Results {
             latencies: Histogram::new_with_bounds(1, 600_000_000, 3)?,
             refusals: Histogram::new_with_bounds(1, 600_000_000, 3)?,
+            completed: 0,
             errors: 0,
             first_error: None,
         }),
     });
-    let pids = load.pids.clone();
-    let before = tokio::spawn(async move {
-        tokio::time::sleep_until(count_from.into()).await;
-        process::usage(&pids)
-    });
+    let usage_at = |at: Instant| {
+        let pids = load.pids.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep_until(at.into()).await;
+            process::usage(&pids)
+        })
+    };
+    let (before, after) = (usage_at(count_from), usage_at(shared.stop_at));
     match load.rate {
         Some(rate) => open_loop(&shared, rate).await,
         None => closed_loop(&shared, load.in_flight.unwrap_or(1)).await,
     }
-    let counted = count_from.elapsed();
-    let after = process::usage(&load.pids);
+    let (counted, after) = match load.count {
+        Some(_) => (count_from.elapsed(), process::usage(&load.pids)),
+        None => (load.duration, after.await.unwrap_or_default()),
+    };
     let before = before.await.unwrap_or_default();
     let results = shared
         .results
@@ -142,6 +151,7 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
     Ok(Outcome {
         latencies: results.latencies.clone(),
         refusals: results.refusals.clone(),
+        completed: results.completed,
         errors: results.errors,
         counted,
         before,
@@ -197,11 +207,13 @@ impl Shared {
             Err(_) => Err("timed out".to_owned()),
         };
         let answer = outcome.as_ref().ok().copied();
-        if due < self.count_from {
+        let now = Instant::now();
+        if now < self.count_from {
             return answer;
         }
         let micros = u64::try_from(due.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
+        results.completed += u64::from(answer == Some(Answer::Done) && now < self.stop_at);
         match outcome {
             Ok(Answer::Done) => results.latencies.saturating_record(micros.max(1)),
             Ok(Answer::Refused) => results.refusals.saturating_record(micros.max(1)),
