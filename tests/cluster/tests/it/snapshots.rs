@@ -112,24 +112,13 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
         );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    // Make the victim the leader by killing the others, and check its state.
-    loop {
-        let leader = cluster.leader_of(0).await.node;
-        if leader == VICTIM {
-            break;
-        }
-        assert!(
-            Instant::now() < deadline,
-            "the victim did not become the leader"
-        );
-        cluster.kill(leader);
-        add(&cluster, VICTIM, "before", 51).await;
-        let led = cluster.leader_of(0).await.node == VICTIM;
-        cluster.start_node(leader);
-        cluster.wait_until_node_serves(leader).await;
-        if led {
-            break;
-        }
+    // Make the victim the leader, and check its state.
+    let name = format!("node{}", VICTIM + 1);
+    while cluster.leader_of(0).await.node != VICTIM {
+        let arguments = ["partitions", "move", "0", "--to", &name];
+        let moved = cluster.try_operator(&arguments).await;
+        assert!(Instant::now() < deadline, "not moved: {moved:?}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
     for counter in ["before", "meanwhile"] {
         let get = format!("{}/DrillCounter/{counter}/get", cluster.ingress(VICTIM));
