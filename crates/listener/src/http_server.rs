@@ -134,7 +134,9 @@ impl HttpServer {
                         refusal
                     }
                 };
-                if keeps_alive && (is_surplus || slot.connections.is_closing()) {
+                // The rest of such a body is not read, so no request can follow.
+                let is_unread = response.status() == StatusCode::PAYLOAD_TOO_LARGE;
+                if keeps_alive && (is_surplus || is_unread || slot.connections.is_closing()) {
                     let headers = response.headers_mut();
                     headers.insert(CONNECTION, HeaderValue::from_static("close"));
                 }

@@ -244,11 +244,10 @@ async fn large_bodies_are_rejected_with_and_without_content_length() {
     };
     let running = start(&FakePartitions::new(4), options).await;
     let announced = running
-        .exchange(
-            "POST /greeter/greet HTTP/1.1\nhost: x\ncontent-length: 5\nconnection: close\n\n12345",
-        )
+        .exchange("POST /greeter/greet HTTP/1.1\nhost: x\ncontent-length: 5\n\n12345")
         .await;
     assert!(announced.starts_with("HTTP/1.1 413"), "{announced}");
+    assert!(announced.contains("\nconnection: close\n"), "{announced}");
     assert!(
         announced.ends_with("\n\nlength limit exceeded"),
         "{announced}"

@@ -207,9 +207,7 @@ async fn oversized_bodies_are_rejected() {
     let large = json!("x".repeat(BODY_BYTES_MAX + 10)).to_string();
     let url = format!("{}/RustBasics/echo", world.cluster.ingress(0));
     // A server may close the connection before it has read the whole body, so an error is fine, too.
-    // Another client sends it, because the next call could reuse that connection while it closes.
-    let api = Api::default();
-    if let Ok(answer) = api.request(Method::POST, &url, JSON, large).await {
+    if let Ok(answer) = world.api.request(Method::POST, &url, JSON, large).await {
         assert_eq!(answer.status.as_u16(), 413, "{}", answer.text());
     }
     let fits = json!("x".repeat(BODY_BYTES_MAX / 4));
