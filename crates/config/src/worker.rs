@@ -86,9 +86,9 @@ pub struct InvokerConfig {
     /// retry that succeeds allows five more. Higher values follow the retry policy more closely.
     /// Lower values leave more capacity for healthy handlers.
     pub failing_retries_per_second: NonZeroU32,
-    /// Calls of one handler that can always wait for their start on a node. Further ones are refused
-    /// with 429 while the handler is overloaded. Higher values absorb longer bursts. Lower values
-    /// keep the latency lower.
+    /// Calls of one handler that wait for their start on a node before it can count as overloaded.
+    /// An overloaded handler keeps at least an eighth of them, and refuses further ones with 429.
+    /// Higher values absorb longer bursts. Lower values keep the latency lower.
     pub waiting_calls_limit: NonZeroU32,
     /// Maximum size of a message from a service. [default: `networking.message-size-limit`]
     pub message_size_limit: Option<ByteCount>,

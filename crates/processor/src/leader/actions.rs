@@ -34,9 +34,6 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
             queue,
             is_cancelled,
         } => {
-            if queue.is_some() && state.attempts.queues.book().version() > 0 {
-                state.waiters.leave_queue(&id);
-            }
             let started = Started {
                 id,
                 start: Start {
@@ -52,6 +49,9 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
                 },
             };
             state.attempts.start(started, abide_clock::now());
+            if state.attempts.is_restricted(&id) {
+                state.waiters.leave_queue(&id);
+            }
         }
         Action::Deferred { id, key, lane } => {
             (state.attempts).on_deferred(&id, key, *lane, state.context.now());

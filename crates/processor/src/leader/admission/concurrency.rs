@@ -148,6 +148,12 @@ impl Queues {
         }
     }
 
+    /// Whether a rule applies to a queue, or it is paused.
+    pub(crate) fn is_restricted(&self, queue: &Queue) -> bool {
+        let has_rule = |level: &String| self.rules.book.rule(level).is_some();
+        self.is_paused(queue) || queue.levels.iter().any(has_rule)
+    }
+
     /// Adds an invocation to its queue.
     pub(crate) fn push(
         &mut self,

@@ -17,6 +17,7 @@ use abide_types::{InvocationId, InvocationTarget};
 use super::queries::{self, Leadership};
 use super::redeploy;
 use crate::event::{Invoked, Question};
+use crate::handler_load::Wait;
 use crate::leader::attempts::start::state_limits;
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
@@ -38,8 +39,9 @@ pub(crate) fn on_request(
                 responder.answer(Response::Stopped("invalid invocation".to_owned()));
                 return Ok(());
             };
+            let calls = wait.then(|| state.attempts.calls_of(target).clone());
             // A request that repeats an accepted one adds no work, and its client must not hear that it was refused.
-            if is_refused(state, &invoke, target, wait)?
+            if is_refused(state, &invoke, target, calls.as_ref())?
                 && read_invocation(state.store, &id)?.is_none()
             {
                 responder.answer(Response::Refused);
@@ -48,7 +50,7 @@ pub(crate) fn on_request(
             let callback = Callback::Invoke {
                 id,
                 target: Box::new(InvocationTarget::from(target)),
-                call: wait.then(|| state.attempts.calls_of(target).enter(abide_clock::now())),
+                call: calls.map(|calls| calls.enter(abide_clock::now())),
                 responder,
             };
             (Kind::Invoke(invoke), callback)
@@ -97,20 +99,20 @@ pub(crate) fn on_request(
     Ok(())
 }
 
-/// Whether a new invocation would add to an overload.
+/// Whether a new invocation would add to an overload. If its client waits, it would join `calls`.
 fn is_refused(
-    state: &mut LeaderState<'_>,
+    state: &LeaderState<'_>,
     invoke: &state::Invoke,
     target: &state::Target,
-    is_call: bool,
+    calls: Option<&Wait>,
 ) -> Result<bool, StoreError> {
     if state.version < BACKLOG_SINCE {
         return Ok(false);
     }
-    if !is_call {
+    let Some(calls) = calls else {
         return Ok(invoke.execute_at == 0 && state.attempts.refuses_send(target));
-    }
-    if !state.attempts.calls_of(target).is_full(abide_clock::now()) {
+    };
+    if !calls.is_full(abide_clock::now()) {
         return Ok(false);
     }
     let Some(key) = (target.key.as_ref()).filter(|_| !state.attempts.has_ready_of(target)) else {

@@ -61,6 +61,17 @@ fn start(queues: &mut Queues) -> Vec<u64> {
 }
 
 #[test]
+fn only_its_own_rules_and_its_pause_restrict_a_queue() {
+    let mut queues = Queues::new(abide_clock::now());
+    set_book(&mut queues, book(&[("s/*", 1)]));
+    assert!(queues.is_restricted(&queue("svc", "s/a/x")));
+    let other = queue("svc", "other/a");
+    assert!(!queues.is_restricted(&other));
+    queues.pause(other.id().unwrap(), true, abide_clock::now());
+    assert!(queues.is_restricted(&other));
+}
+
+#[test]
 fn no_more_run_than_the_deepest_and_the_widest_level_allow() {
     let mut queues = Queues::new(abide_clock::now());
     set_book(
