@@ -17,11 +17,12 @@ use abide_types::{Lsn, NodeId};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::backup::{self, Backup, answer};
+use super::retention::Retention;
 use super::snapshots::SnapshotSchedule;
+use super::state_expiry;
 use super::sweep::Sweep;
 use super::tickets::Tickets;
 use super::trim::Trimming;
-use super::{retention, state_expiry};
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
 use crate::leader::state::LeaderState;
@@ -37,7 +38,7 @@ pub(crate) struct Maintenance<'a> {
     snapshots: SnapshotSchedule,
     backup: Backup,
     tickets: Tickets,
-    retention: Sweep<'a>,
+    retention: Retention<'a>,
     state_expiry: Sweep<'a>,
     /// The table whose sweep has waited longest for room.
     next_to_delete: Option<Table>,
@@ -55,7 +56,7 @@ impl<'a> Maintenance<'a> {
             snapshots: SnapshotSchedule::new(now),
             backup: Backup::default(),
             tickets: Tickets::default(),
-            retention: Sweep::new(Table::Invocation, &context.options, now),
+            retention: Retention::new(&context.options, now),
             state_expiry: Sweep::new(Table::State, &context.options, now),
             next_to_delete: None,
             next_check: now + context.snapshots.options.check_interval,
@@ -64,7 +65,7 @@ impl<'a> Maintenance<'a> {
 
     /// When [`Self::purge`] continues.
     pub(crate) fn next_purge(&self) -> Instant {
-        self.retention.next_step()
+        self.retention.sweep.next_step()
     }
 
     /// Proposes to delete the next invocations whose retention has passed.
@@ -75,15 +76,15 @@ impl<'a> Maintenance<'a> {
     ) -> Result<(), StoreError> {
         let time = state.context.expiry();
         let pause_max = (state.expiring.is_worth_a_search(time)).then_some(Duration::ZERO);
-        if !self.retention.is_due(now, pause_max) {
+        if !self.retention.sweep.is_due(now, pause_max) {
             return Ok(());
         }
         if !self.may_delete(Table::Invocation, state) {
-            self.retention.postpone(now);
+            self.retention.sweep.postpone(now);
             return Ok(());
         }
-        let (sweep, expiring) = (&mut self.retention, &mut state.expiring);
-        if let Some(purge) = retention::step(sweep, expiring, state.store, time, now)? {
+        let expiring = &mut state.expiring;
+        if let Some(purge) = self.retention.step(expiring, state.store, time, now)? {
             probe::reached(Probe::RetentionPurged);
             state.proposals.propose(Kind::Purge(purge), Callback::None);
         }

@@ -21,8 +21,6 @@ pub(crate) struct Expiring {
     all: u64,
     /// The number of those that expire until each time.
     counts: BTreeMap<u64, u64>,
-    /// Whether the table of names was incomplete when the search began, and has all that it has found.
-    pub(super) completes_names: bool,
 }
 
 impl Expiring {

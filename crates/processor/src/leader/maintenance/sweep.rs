@@ -12,6 +12,8 @@ use crate::limits::ProcessorOptions;
 
 /// A step ends early after this many bytes: rows contain results and state.
 pub(super) const BYTES_A_STEP: usize = 1 << 20;
+/// After a step that has found nothing, the next one reads this fraction of the rows. A backlog then does not delay other work.
+const FRUITLESS_DIVISOR: usize = 16;
 /// When a new leader begins its first walk at the latest. Not after a whole interval, because leaders can change more often.
 const FIRST_WALK_AFTER: Duration = Duration::from_secs(30);
 /// The shortest pause between two walks that a retention can demand.
@@ -28,6 +30,8 @@ pub(super) struct Sweep<'a> {
     pause: Range<Instant>,
     /// Where the next step begins; `None` between two walks.
     at: Option<Bytes>,
+    /// The number of rows that it reads.
+    rows_max: usize,
 }
 
 impl<'a> Sweep<'a> {
@@ -39,6 +43,7 @@ impl<'a> Sweep<'a> {
             next_step: first_walk.min(now + SETTINGS_WITHIN),
             pause: now..first_walk,
             at: None,
+            rows_max: options.cleanup_rows_max,
         }
     }
 
@@ -76,7 +81,7 @@ impl<'a> Sweep<'a> {
         let from = from.unwrap_or_else(|| keys::table_start(self.table));
         let (mut rows, mut bytes) = (0, 0);
         store.scan(&from, &keys::table_end(self.table), &mut |key, value| {
-            let is_full = self.options.cleanup_rows_max <= rows || BYTES_A_STEP <= bytes;
+            let is_full = self.rows_max <= rows || BYTES_A_STEP <= bytes;
             if is_full || visit(key, value).is_break() {
                 self.at = Some(Bytes::copy_from_slice(key));
                 return ControlFlow::Break(());
@@ -90,6 +95,14 @@ impl<'a> Sweep<'a> {
             None => self.end_walk(now),
         }
         Ok(())
+    }
+
+    /// Adapts the next step to whether the last one has found something to delete.
+    pub(super) fn adapt(&mut self, has_found: bool) {
+        self.rows_max = match has_found || !self.is_walking() {
+            true => self.options.cleanup_rows_max,
+            false => self.options.cleanup_rows_max.div_ceil(FRUITLESS_DIVISOR),
+        };
     }
 
     /// Leaves out one step.
