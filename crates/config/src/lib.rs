@@ -7,6 +7,7 @@
 
 mod cgroup;
 mod invocations;
+mod kubernetes;
 mod listening;
 mod load;
 mod memory;
@@ -17,26 +18,29 @@ mod registry_file;
 mod restate;
 mod root;
 mod snapshots;
+mod spelling;
 mod storage;
 mod text;
 mod tls;
 mod validate;
+mod variables;
 mod worker;
 
 pub use cgroup::available_memory;
 pub use invocations::{OnMaxAttempts, RetryPolicy};
+pub use kubernetes::KubernetesConfig;
 pub use listening::{
     AdminConfig, IngestionConfig, IngressConfig, KafkaClusterConfig, ListenMode, MetricsConfig,
     QueryEngineConfig, RateLimitConfig,
 };
-pub use load::{ConfigError, Warning};
+pub use load::{ConfigError, Warning, host_name};
 pub use metadata::{MetadataClientConfig, MetadataServerConfig};
 pub use networking::NetworkingConfig;
 pub use restate::adopt_restate_variables;
 pub use root::{Config, LogFormat};
 pub use snapshots::{DurabilityMode, ObjectStoreRetryPolicy, SnapshotsConfig};
 pub use storage::{LogServerConfig, PartitionStoreConfig};
-pub use text::{ByteCount, ByteCountError, DurationError, parse_duration};
+pub use text::ByteCount;
 pub use tls::{AccessConfig, AccessMode, IssuerConfig, TlsConfig, TlsMode};
 pub use validate::InvalidValue;
 pub use worker::{InvokerConfig, WorkerConfig};

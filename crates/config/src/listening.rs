@@ -71,7 +71,8 @@ pub struct IngressConfig {
     /// Headers whose values are encrypted in journals and schedules, so that queries, snapshots and
     /// backups do not reveal them. Handlers receive the values.
     pub secret_headers: Vec<String>,
-    /// Websites whose scripts can use the ingress, such as `https://shop.example.com`. [default: all]
+    /// Websites whose scripts can use the ingress, such as `https://shop.example.com` or
+    /// `https://*.example.com`. [default: all]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_origins: Vec<String>,
     /// Maximum time for requests in progress to finish when the node stops.

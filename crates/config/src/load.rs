@@ -3,27 +3,23 @@
 //! Defaults, the file and the environment are merged, converted to [`Config`] and checked. Start
 //! at [`Config::load`].
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use abide_input::text::{decode, line_of};
 use config::{ConfigError as SourceError, File, FileFormat};
-use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
-use toml::{Table, Value};
+use toml::Table;
 
-use crate::obsolete::{self, OBSOLETE_KEYS, ObsoleteKey};
-use crate::registry_file;
+use crate::obsolete::{self, ObsoleteKey};
 use crate::root::Config;
 use crate::text::ByteCount;
 use crate::validate::InvalidValue;
+use crate::variables::{self, Variables};
+use crate::{registry_file, spelling};
 
-/// Prefix of environment variables.
-pub(crate) const PREFIX: &str = "ABIDE_";
 /// Maximum number of names in a warning.
 const NAMES_SHOWN: usize = 10;
-/// Separator between the levels of the tree in environment variables.
-const NESTING: &str = "__";
 /// Kafka properties and headers whose name contains one of these words are not shown.
 const SECRET_WORDS: [&str; 8] = [
     "auth", "cookie", "jaas", "key", "password", "secret", "token", "username",
@@ -67,6 +63,13 @@ pub enum Warning {
     /// An environment variable starts with `ABIDE_` but does not match an option. This is not an
     /// error, because orchestrators set such variables for services with the name `abide`.
     UnknownVariable(String),
+    /// An environment variable has the words of an option, with other separators. It sets that option.
+    Misspelled {
+        /// Its name.
+        name: String,
+        /// The documented name.
+        right: String,
+    },
     /// Settings for the Restate server do not match an option, or have a value that is invalid here.
     WithoutEquivalent(Vec<String>),
     /// An option has a new name.
@@ -95,7 +98,7 @@ pub enum Warning {
 }
 
 impl Warning {
-    fn obsolete(origin: String, obsolete: ObsoleteKey) -> Self {
+    pub(crate) fn obsolete(origin: String, obsolete: ObsoleteKey) -> Self {
         let ObsoleteKey { key, replacement } = obsolete;
         match replacement {
             Some(replacement) => Self::Renamed {
@@ -114,6 +117,7 @@ impl fmt::Display for Warning {
             Self::UnknownVariable(name) => {
                 write!(f, "ignoring unknown environment variable {name}")
             }
+            Self::Misspelled { name, right } => write!(f, "reading {name} as {right}"),
             Self::WithoutEquivalent(names) => {
                 let (shown, more) = names.split_at(names.len().min(NAMES_SHOWN));
                 let shown = shown.join(", ");
@@ -160,10 +164,15 @@ impl Config {
         path: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Self, Vec<Warning>), ConfigError> {
-        let (variables, mut warnings) = sort_variables(environment);
+        let mut warnings = Vec::new();
+        let variables = variables::sort(environment, &mut warnings)?;
+        let file = path.map(read_file).transpose()?;
         let mut sources = config::Config::builder();
-        if let Some(path) = path {
-            let mut file = read_file(path)?;
+        if let Some((path, text)) = &file {
+            let mut file = text.parse::<Table>().map_err(|error| ConfigError::Syntax {
+                path: path.to_path_buf(),
+                problem: error.to_string(),
+            })?;
             let origin = path.display().to_string();
             let obsolete = obsolete::upgrade(&mut file).into_iter();
             warnings.extend(obsolete.map(|key| Warning::obsolete(origin.clone(), key)));
@@ -172,9 +181,10 @@ impl Config {
                 origin: origin.clone(),
                 key,
             }));
+            spelling::correct(&mut file);
             sources = sources.add_source(File::from_str(&file.to_string(), FileFormat::Toml));
         }
-        let mut overrides = nest(&variables)?;
+        let mut overrides = variables::nest(&variables)?;
         // Only inline tables, such as `ABIDE_WORKER={...}`, can still contain obsolete keys.
         for obsolete in obsolete::upgrade(&mut overrides) {
             let section = obsolete.key.split('.').next().unwrap_or_default();
@@ -182,8 +192,9 @@ impl Config {
             let origin = variable.map_or_else(String::new, |variable| variable.name.clone());
             warnings.push(Warning::obsolete(origin, obsolete));
         }
+        spelling::correct(&mut overrides);
         sources = sources.add_source(File::from_str(&overrides.to_string(), FileFormat::Toml));
-        let origin = Origin { path, variables };
+        let origin = Origin { file, variables };
         let merged = sources.build().map_err(|error| origin.locate(&error))?;
         let mut config: Self =
             (merged.clone().try_deserialize()).map_err(|error| origin.locate(&error))?;
@@ -193,7 +204,15 @@ impl Config {
         if config.node_name.is_empty() {
             config.node_name = host_name();
         }
-        config.validate()?;
+        config
+            .validate()
+            .map_err(|invalid| match origin.of(invalid.key) {
+                Some(origin) => {
+                    let problem = invalid.to_string();
+                    ConfigError::Value { origin, problem }
+                }
+                None => invalid.into(),
+            })?;
         Ok((config, warnings))
     }
 
@@ -225,122 +244,55 @@ impl Config {
     }
 }
 
-fn read_file(path: &Path) -> Result<Table, ConfigError> {
-    let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
+fn read_file(path: &Path) -> Result<(&Path, String), ConfigError> {
+    let text = std::fs::read(path).and_then(|bytes| decode(&bytes));
+    let text = text.map_err(|source| ConfigError::Read {
         path: path.to_owned(),
         source,
     })?;
-    text.parse()
-        .map_err(|error: toml::de::Error| ConfigError::Syntax {
-            path: path.to_owned(),
-            problem: error.to_string(),
-        })
-}
-
-/// An environment variable that sets an option.
-struct Variable {
-    name: String,
-    value: String,
-}
-
-/// Returns the variables by the key that they set, and warnings about the others.
-fn sort_variables(
-    environment: impl IntoIterator<Item = (String, String)>,
-) -> (BTreeMap<String, Variable>, Vec<Warning>) {
-    let known = fields_of::<Config>();
-    let mut variables = BTreeMap::new();
-    let mut warnings = Vec::new();
-    for (name, value) in environment {
-        let Some(rest) = name.strip_prefix(PREFIX) else {
-            continue;
-        };
-        let key = rest
-            .split(NESTING)
-            .map(|part| part.to_ascii_lowercase().replace('_', "-"))
-            .collect::<Vec<_>>()
-            .join(".");
-        let section = key.split('.').next().unwrap_or_default();
-        if !known.contains(&section) {
-            warnings.push(Warning::UnknownVariable(name));
-            continue;
-        }
-        let obsolete = OBSOLETE_KEYS.into_iter().find(|known| known.key == key);
-        let Some(obsolete) = obsolete else {
-            variables.insert(key, Variable { name, value });
-            continue;
-        };
-        warnings.push(Warning::obsolete(name.clone(), obsolete));
-        if let Some(key) = obsolete.replacement {
-            let variable = Variable { name, value };
-            variables.entry(key.to_owned()).or_insert(variable);
-        }
-    }
-    (variables, warnings)
-}
-
-/// Converts the variables to a tree. Values that look like a list or a table are parsed as TOML.
-/// Other values stay text, which is converted to a number or a boolean where necessary.
-fn nest(variables: &BTreeMap<String, Variable>) -> Result<Table, ConfigError> {
-    let mut root = Table::new();
-    for (key, Variable { name, value }) in variables {
-        let invalid = |problem: String| ConfigError::Value {
-            origin: name.clone(),
-            problem,
-        };
-        let value = if value.trim_start().starts_with(['[', '{']) {
-            let line: Table = format!("value = {value}")
-                .parse()
-                .map_err(|error| invalid(format!("invalid list or table: {error}")))?;
-            line["value"].clone()
-        } else {
-            Value::String(value.clone())
-        };
-        let (parents, last) = key.rsplit_once('.').unwrap_or(("", key));
-        let mut table = &mut root;
-        for part in parents.split('.').filter(|part| !part.is_empty()) {
-            let next = table
-                .entry(part)
-                .or_insert_with(|| Value::Table(Table::new()));
-            table = next
-                .as_table_mut()
-                .ok_or_else(|| invalid(format!("`{part}` is not a section")))?;
-        }
-        table.insert(last.to_owned(), value);
-    }
-    Ok(root)
+    Ok((path, text))
 }
 
 /// The sources of the values, for error messages.
 struct Origin<'a> {
-    path: Option<&'a Path>,
-    variables: BTreeMap<String, Variable>,
+    /// The path and the content of the file.
+    file: Option<(&'a Path, String)>,
+    variables: Variables,
 }
 
 impl Origin<'_> {
     fn locate(&self, error: &SourceError) -> ConfigError {
         let (key, problem) = explain(error);
-        let variable = self
-            .variables
-            .iter()
-            .find(|(name, _)| key.as_deref() == Some(name) || problem_names(&problem, name));
-        let origin = match (variable, self.path) {
-            (Some((_, variable)), _) => variable.name.clone(),
-            (None, Some(path)) => path.display().to_string(),
-            (None, None) => "environment".to_owned(),
-        };
+        // Such an error has the key of the section.
+        let unknown = (problem.strip_prefix("unknown field `")).and_then(|it| it.split('`').next());
+        let path: Vec<&str> = key.as_deref().into_iter().chain(unknown).collect();
+        let origin = self
+            .of(&path.join("."))
+            .unwrap_or_else(|| match &self.file {
+                Some((path, _)) => path.display().to_string(),
+                None => "environment".to_owned(),
+            });
         let problem = match key {
             Some(key) => format!("`{key}`: {problem}"),
             None => problem,
         };
         ConfigError::Value { origin, problem }
     }
-}
 
-/// Whether the problem is that the last part of `key` is unknown. Such an error does not contain
-/// the key.
-fn problem_names(problem: &str, key: &str) -> bool {
-    let last = key.rsplit('.').next().unwrap_or(key);
-    problem.starts_with(&format!("unknown field `{last}`"))
+    /// The variable that sets `key`, or else its place in the file.
+    fn of(&self, key: &str) -> Option<String> {
+        let parts = |key| str::split(key, ['.', '[']);
+        let is_related = |set| parts(set).zip(parts(key)).all(|(a, b)| a == b);
+        if let Some((_, variable)) = self
+            .variables
+            .iter()
+            .find(|(set, _)| is_related(set.as_str()))
+        {
+            return Some(variable.name.clone());
+        }
+        let (path, text) = self.file.as_ref()?;
+        Some(format!("{}:{}", path.display(), line_of(text, parts(key))?))
+    }
 }
 
 /// Splits an error of the `config` library into the key and the description.
@@ -365,59 +317,9 @@ fn explain(error: &SourceError) -> (Option<String>, String) {
 }
 
 /// The host name of this machine.
-fn host_name() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    match name.trim() {
-        "" => "localhost".to_owned(),
-        name => name.to_owned(),
+pub fn host_name() -> String {
+    match rustix::system::uname().nodename().to_str() {
+        Ok("") | Err(_) => "localhost".to_owned(),
+        Ok(name) => name.to_owned(),
     }
-}
-
-/// The names of the fields of a struct, as serde expects them.
-fn fields_of<T: DeserializeOwned>() -> &'static [&'static str] {
-    struct FieldNames(Option<&'static [&'static str]>);
-
-    #[derive(Debug)]
-    struct Done;
-
-    impl fmt::Display for Done {
-        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("only the names of the fields are read")
-        }
-    }
-
-    impl std::error::Error for Done {}
-
-    impl de::Error for Done {
-        fn custom<M: fmt::Display>(_: M) -> Self {
-            Self
-        }
-    }
-
-    impl<'de> Deserializer<'de> for &mut FieldNames {
-        type Error = Done;
-
-        fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Done> {
-            Err(Done)
-        }
-
-        fn deserialize_struct<V: Visitor<'de>>(
-            self,
-            _: &'static str,
-            fields: &'static [&'static str],
-            _: V,
-        ) -> Result<V::Value, Done> {
-            self.0 = Some(fields);
-            Err(Done)
-        }
-
-        serde::forward_to_deserialize_any! {
-            bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit
-            unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
-        }
-    }
-
-    let mut names = FieldNames(None);
-    let _ = T::deserialize(&mut names);
-    names.0.unwrap_or_default()
 }

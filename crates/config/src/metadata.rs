@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use abide_input::address::host_and_port;
 use serde::{Deserialize, Serialize};
 
 use crate::text::duration;
@@ -21,6 +22,14 @@ pub struct MetadataClientConfig {
     /// a new leader. Lower values report failures sooner.
     #[serde(with = "duration")]
     pub request_timeout: Duration,
+}
+
+impl MetadataClientConfig {
+    /// The valid `addresses`, as `host:port`.
+    pub fn hosts_and_ports(&self) -> Vec<String> {
+        let parsed = self.addresses.iter().map(|text| host_and_port(text));
+        parsed.flatten().collect()
+    }
 }
 
 impl Default for MetadataClientConfig {

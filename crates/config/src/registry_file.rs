@@ -156,7 +156,10 @@ fn set(config: &mut Table, option: &str, value: Value) -> bool {
 
 /// The number of copies that a record needs, from the number of replicas.
 fn quorum(replicas: Value) -> Option<Value> {
-    Some(Value::Integer(replicas.as_integer()? / 2 + 1))
+    let quoted = || replicas.as_str()?.trim().parse().ok();
+    Some(Value::Integer(
+        replicas.as_integer().or_else(quoted)? / 2 + 1,
+    ))
 }
 
 fn log_format(format: Value) -> Option<Value> {

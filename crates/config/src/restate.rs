@@ -7,8 +7,9 @@ use std::path::Path;
 
 use toml::{Table, Value};
 
-use crate::load::{PREFIX, Warning};
+use crate::load::Warning;
 use crate::root::Config;
+use crate::variables::PREFIX;
 
 const RESTATE_PREFIX: &str = "RESTATE_";
 /// The variable with the path of a configuration file.

@@ -10,11 +10,12 @@ use abide_types::{ReplicationSpec, Role};
 use serde::{Deserialize, Serialize};
 
 use crate::invocations::RetryPolicy;
+use crate::kubernetes::KubernetesConfig;
 use crate::listening::{AdminConfig, IngressConfig, ListenMode, MetricsConfig};
 use crate::metadata::{MetadataClientConfig, MetadataServerConfig};
 use crate::networking::NetworkingConfig;
 use crate::storage::LogServerConfig;
-use crate::text::{ByteCount, duration, duration_option, ip, replication, roles, strip_address};
+use crate::text::{ByteCount, duration, duration_option, ip, replication, roles};
 use crate::tls::{AccessConfig, TlsConfig};
 use crate::worker::WorkerConfig;
 
@@ -148,6 +149,9 @@ pub struct Config {
     pub log_server: LogServerConfig,
     /// Partition processors and the invocation of services.
     pub worker: WorkerConfig,
+    /// A node that is a pod of a StatefulSet.
+    #[serde(skip_serializing_if = "KubernetesConfig::is_unset")]
+    pub kubernetes: KubernetesConfig,
 }
 
 impl Default for Config {
@@ -196,6 +200,7 @@ impl Default for Config {
             metadata_server: MetadataServerConfig::default(),
             log_server: LogServerConfig::default(),
             worker: WorkerConfig::default(),
+            kubernetes: KubernetesConfig::default(),
         }
     }
 }
@@ -234,8 +239,8 @@ impl Config {
     }
 
     /// The configured `host:port` of the node port for other nodes.
-    pub fn advertised_host_port(&self) -> Option<&str> {
-        self.advertised_address.as_deref().map(strip_address)
+    pub fn advertised_host_port(&self) -> Option<String> {
+        abide_input::address::host_and_port(self.advertised_address.as_ref()?).ok()
     }
 
     /// Maximum size of a request body.
@@ -292,7 +297,7 @@ impl TryFrom<String> for LogFormat {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        match text.as_str() {
+        match text.to_ascii_lowercase().as_str() {
             "pretty" => Ok(Self::Pretty),
             "compact" => Ok(Self::Compact),
             "json" => Ok(Self::Json),

@@ -20,6 +20,10 @@ pub struct SnapshotsConfig {
     /// URLs that operators can use for backups, including all folders below them. [default: all]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backup_destinations: Vec<String>,
+    /// File with at least 32 random characters, the same on all nodes. With it, backups contain the
+    /// tokens and the key for secret headers, encrypted. [default: backups contain neither]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_key_file: Option<std::path::PathBuf>,
     /// Interval between two snapshots of a partition. Higher values upload less. Lower values
     /// shorten the logs that new replicas read. [default: no time-based snapshots]
     #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]

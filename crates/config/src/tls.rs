@@ -56,6 +56,13 @@ pub struct IssuerConfig {
     /// provider]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<String>,
+    /// PEM file with the authority of the provider's certificate. [default: the authorities of the
+    /// machine]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authority_file: Option<PathBuf>,
+    /// File with a token for the requests for keys. [default: none]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_file: Option<PathBuf>,
     /// Claim with the grants, such as `caller on Checkout`. A dot leads to a member, as in
     /// `realm_access.roles`.
     pub claim: String,

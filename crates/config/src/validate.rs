@@ -3,10 +3,11 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use abide_types::duration;
+use abide_input::origin::OriginPattern;
+use abide_input::{address, duration};
 
 use crate::root::Config;
-use crate::text::{ByteCount, strip_address};
+use crate::text::ByteCount;
 use crate::tls::{AccessMode, TlsMode};
 
 /// A value that is out of range or conflicts with another option.
@@ -98,11 +99,22 @@ impl Config {
     }
 
     fn validate_addresses(&self) -> Result<(), InvalidValue> {
-        if let Some(address) = &self.advertised_address {
-            check_address("advertised-address", address)?;
+        if let Some(text) = &self.advertised_address {
+            check_parsed("advertised-address", text, address::host_and_port(text))?;
         }
-        for address in &self.metadata_client.addresses {
-            check_address("metadata-client.addresses", address)?;
+        for text in &self.metadata_client.addresses {
+            check_parsed(
+                "metadata-client.addresses",
+                text,
+                address::host_and_port(text),
+            )?;
+        }
+        for text in &self.ingress.allowed_origins {
+            check_parsed(
+                "ingress.allowed-origins",
+                text,
+                text.parse::<OriginPattern>(),
+            )?;
         }
         let (node, ingress, admin) = (self.node_bind(), self.ingress_bind(), self.admin_bind());
         let mut pairs = vec![
@@ -518,18 +530,17 @@ fn size_between(
     check(value <= max, key, value, format!("use {max} or less"))
 }
 
-/// Accepts `host:port`, `http://host:port` and `http://host:port/`.
-fn check_address(key: &'static str, address: &str) -> Result<(), InvalidValue> {
-    let bare = strip_address(address);
-    let valid = bare.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty()
-            && !host.contains(['/', ' '])
-            && port.parse::<u16>().is_ok_and(|port| port > 0)
-    });
+/// Returns an error if the parser of `text` has rejected it.
+fn check_parsed<T>(
+    key: &'static str,
+    text: &str,
+    parsed: Result<T, impl Display>,
+) -> Result<(), InvalidValue> {
+    let hint = parsed.as_ref().err().map(ToString::to_string);
     check(
-        valid,
+        parsed.is_ok(),
         key,
-        format!("'{address}'"),
-        "use the format host:port, such as 10.0.0.1:5122",
+        format!("'{text}'"),
+        hint.unwrap_or_default(),
     )
 }

@@ -1,6 +1,7 @@
 //! Allows scripts of other websites to call the ingress. See `docs/interfaces/ingress-http.md`,
 //! "Cross-origin requests".
 
+use abide_input::origin::OriginPattern;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use http_body_util::Full;
@@ -13,9 +14,10 @@ const VARY: HeaderValue = HeaderValue::from_static(
 );
 
 /// The website whose script sent the request, unless it is not `allowed`.
-pub(crate) fn origin(request: &HeaderMap, allowed: &[String]) -> Option<HeaderValue> {
+pub(crate) fn origin(request: &HeaderMap, allowed: &[OriginPattern]) -> Option<HeaderValue> {
     let origin = request.get(header::ORIGIN)?;
-    let is_allowed = allowed.is_empty() || allowed.iter().any(|allowed| allowed == origin);
+    let matches = |pattern: &OriginPattern| origin.to_str().is_ok_and(|it| pattern.matches(it));
+    let is_allowed = allowed.is_empty() || allowed.iter().any(matches);
     is_allowed.then(|| origin.clone())
 }
 

@@ -4,9 +4,9 @@ use std::str::Utf8Error;
 use std::time::Duration;
 
 use abide_access::Denied;
+use abide_input::duration::DurationError;
 use abide_partition_client::api::RouteError;
 use abide_schema::{InputError, ResolveError};
-use abide_types::duration::DurationError;
 use abide_types::{DeploymentId, IdError, LimitKeyError, NameError};
 use http::StatusCode;
 use http::header::ToStrError;

@@ -24,7 +24,7 @@ pub struct IngressOptions {
     /// library.
     pub http2_streams_max: Option<NonZeroU32>,
     /// Websites whose scripts can use the ingress. Empty means all.
-    pub allowed_origins: Vec<String>,
+    pub allowed_origins: Vec<abide_input::origin::OriginPattern>,
     /// Decides whether a request needs a token.
     pub access: Arc<AccessControl>,
     /// Headers whose values are encrypted in journals.

@@ -7,11 +7,12 @@
 use std::hash::Hash;
 
 use abide_access::Handler;
+use abide_input::duration;
 use abide_partition_client::api::NewInvocation;
 use abide_schema::{ResolvedHandler, Schema, ServiceView};
 use abide_types::{
     AwakeableId, ConcurrencyScope, HandlerKind, InvocationId, ServiceKind, Timestamp, check_name,
-    duration, parse_limit_key,
+    parse_limit_key,
 };
 use bytes::Bytes;
 use http::request::Parts;

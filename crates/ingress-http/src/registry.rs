@@ -48,7 +48,9 @@ pub(crate) enum Route {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Registration {
+    #[serde(alias = "service_id")]
     service_id: String,
+    #[serde(alias = "instance_id")]
     instance_id: String,
     ip: IpAddr,
     port: NonZeroU16,
@@ -101,7 +103,10 @@ pub(crate) fn route(path: &str) -> Option<Result<Route, IngressError>> {
     let kind = (segments.next()?, segments.next()?);
     let mut id = || {
         let id = decode_segment(segments.next()?);
-        Some(id.map(|id| id.into_owned()).map_err(IngressError::BadKey))
+        Some(
+            id.map(|id| id.trim().to_owned())
+                .map_err(IngressError::BadKey),
+        )
     };
     let ids = match kind {
         ("registry", "instances") | ("discovery", "instances" | "subscribe") => (id(), id(), id()),
@@ -186,7 +191,11 @@ impl Registry<'_> {
     }
 
     async fn register(&self, body: &Bytes) -> Result<Response, IngressError> {
-        let wanted: Registration = serde_json::from_slice(body).map_err(IngressError::BadJson)?;
+        let parsed = serde_json::from_slice(&abide_input::text::in_utf8(body));
+        let mut wanted: Registration = parsed.map_err(IngressError::BadJson)?;
+        for id in [&mut wanted.service_id, &mut wanted.instance_id] {
+            *id = id.trim().to_owned();
+        }
         check(&wanted).map_err(IngressError::BadInstance)?;
         self.allow(Action::Deploy, &wanted.service_id)?;
         let metadata = wanted.metadata.into_iter();

@@ -1,5 +1,4 @@
-//! Converts a record of a topic to an invocation. See `docs/interfaces/operations.md`, "Kafka
-//! records".
+//! Converts a record of a topic to an invocation. See `docs/kafka.md`.
 
 use abide_partition_client::api::{NewInvocation, Produced};
 use abide_schema::{ResolveError, Schema, Subscription};

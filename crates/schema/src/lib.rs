@@ -19,13 +19,14 @@ mod schema;
 mod settings;
 mod subscriptions;
 
+pub use abide_input::Rate;
 pub use document::DocumentError;
 pub use function::{FunctionArn, FunctionArnError};
 pub use id_token::IdToken;
 pub use kafka::{KafkaCluster, KafkaProperties, Subscription, is_secret_property};
 pub use limits::{
-    EXTENDED_RULES_FEATURE, Limits, Pattern, PatternError, Precondition, PreconditionFailed, Rate,
-    RateError, RateUnit, Rule, RuleBook, RuleBookError, RuleChange, SubjectKind,
+    EXTENDED_RULES_FEATURE, Limits, Pattern, PatternError, Precondition, PreconditionFailed,
+    RATE_PERIODS_FEATURE, Rule, RuleBook, RuleBookError, RuleChange, SubjectKind,
 };
 pub use notes::Note;
 pub use object_state::{StateExpiry, StateLimits};

@@ -13,10 +13,12 @@ use abide_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub use self::pattern::{Pattern, PatternError, SubjectKind};
-pub use self::settings::{Limits, Rate, RateError, RateUnit};
+pub use self::settings::Limits;
 
 /// The cluster feature of rules for other subjects than scopes, and of other limits than concurrency.
 pub const EXTENDED_RULES_FEATURE: &str = "extended-rules";
+/// The feature that members announce if they can read rates with [any period](abide_input::Rate::has_usual_period).
+pub const RATE_PERIODS_FEATURE: &str = "rate-periods";
 
 /// One rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -201,15 +203,19 @@ impl RuleBook {
         })
     }
 
-    /// Whether earlier versions of the program cannot read or apply the rules.
-    pub fn is_extended(&self) -> bool {
-        let mut rules = self.rules.iter();
-        rules.any(|(pattern, rule)| {
+    /// The features without which a program cannot read or apply the rules.
+    pub fn features(&self) -> impl Iterator<Item = &'static str> {
+        self.rules.iter().flat_map(|(pattern, rule)| {
             let plain = Limits {
                 concurrency: rule.limits.concurrency,
                 ..Limits::default()
             };
-            pattern.kind() != SubjectKind::Scope || rule.limits != plain
+            let is_extended = pattern.kind() != SubjectKind::Scope || rule.limits != plain;
+            let has_period = (rule.limits.rate).is_some_and(|rate| !rate.has_usual_period());
+            let extended = is_extended.then_some(EXTENDED_RULES_FEATURE);
+            extended
+                .into_iter()
+                .chain(has_period.then_some(RATE_PERIODS_FEATURE))
         })
     }
 
@@ -391,7 +397,7 @@ mod tests {
         for (subject, expected) in table {
             assert_eq!(found(subject).as_deref(), expected, "{subject}");
         }
-        assert!(book.has_subjects() && book.is_extended());
+        assert!(book.has_subjects() && book.features().any(|it| it == EXTENDED_RULES_FEATURE));
         assert!(!RuleBook::default().has_subjects());
     }
 
@@ -415,7 +421,7 @@ mod tests {
     fn stored_rules_of_earlier_versions_are_read() {
         let stored = br#"{"version":3,"rules":{"a":{"concurrency":2,"disabled":false,"version":3,"modified_at":7}}}"#;
         let book = RuleBook::from_json(stored).unwrap();
-        assert!(!book.is_extended());
+        assert_eq!(book.features().next(), None);
         assert_eq!(book.to_json(), stored);
     }
 }

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use abide_input::duration;
 use abide_service_protocol::ErrorCode;
-use abide_types::{HandlerKind, ServiceKind, duration};
+use abide_types::{HandlerKind, ServiceKind};
 
 use crate::schema::{Deployment, Handler, ProtocolType, ServiceRevision};
 use crate::settings::{Defaults, Overrides};

@@ -202,7 +202,7 @@ impl Schema {
         // one.
         let newest_first = self.deployments().rev();
         let mut newest_first = newest_first.filter(|deployment| {
-            deployment.uri == uri
+            abide_input::address::is_same(&deployment.uri, uri)
                 && routing_headers.iter().all(|header| {
                     deployment.additional_headers.get(header) == additional_headers.get(header)
                 })

@@ -5,7 +5,6 @@
 
 mod codec;
 mod concurrency_scope;
-pub mod duration;
 mod error_chain;
 mod ids;
 mod partitioning;

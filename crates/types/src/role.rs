@@ -57,7 +57,7 @@ impl FromStr for Role {
     fn from_str(text: &str) -> Result<Self, RoleError> {
         Self::ALL
             .into_iter()
-            .find(|role| role.name() == text)
+            .find(|role| role.name() == text.trim().to_ascii_lowercase().replace('_', "-"))
             .ok_or_else(|| RoleError(text.to_owned()))
     }
 }

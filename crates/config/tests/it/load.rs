@@ -99,7 +99,7 @@ fn a_formatted_configuration_is_accepted() {
     let headers = &mut config.worker.invoker.additional_request_headers;
     headers.insert("x-cluster".to_owned(), "mine".to_owned());
     assert_eq!(load(&config.to_toml(), &[]).unwrap(), config);
-    assert_eq!(config.advertised_host_port(), Some("here:5122"));
+    assert_eq!(config.advertised_host_port().unwrap(), "here:5122");
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn the_environment_overrides_the_file() {
 fn unknown_variables_cause_a_warning() {
     let environment = owned(&[
         ("ABIDE_PORT", "tcp://10.0.0.1:80"),
-        ("ABIDE_NODENAME", "n1"),
+        ("ABIDE_NODE_NAEM", "n1"),
         ("ABIDE_NODE_NAME", "n1"),
         ("ABIDE_WORKER__CLEANUP_INTERVAL", "1h"),
         ("PATH", "/bin"),
@@ -169,8 +169,63 @@ fn unknown_variables_cause_a_warning() {
     let (_, warnings) = Config::load(None, environment).unwrap();
     assert_eq!(
         warnings,
-        ["ABIDE_PORT", "ABIDE_NODENAME"].map(|name| Warning::UnknownVariable(name.to_owned()))
+        ["ABIDE_PORT", "ABIDE_NODE_NAEM"].map(|name| Warning::UnknownVariable(name.to_owned()))
     );
+}
+
+#[test]
+fn other_spellings_give_the_same_configuration() {
+    let clean = "roles = ['worker', 'log-server']\nlog-format = 'json'\nlisten-mode = 'tcp'\n\
+        default-journal-retention = '0s'\nrocksdb-total-memory-size = '2 GiB'\ndefault-replication = 3\n\
+        [worker.invoker]\nabort-timeout = '5m'\nno-proxy = ['a', 'b']";
+    let file = "\u{feff}Roles = 'worker, Log_Server'\r\nlogFormat = 'JSON'\r\nlisten_mode = 'TCP'\r\n\
+        default-journal-retention = 0\r\nrocksdb-total-memory-size = '2Gi'\r\n[replication]\r\nfactor = '5'\r\n\
+        [worker.invoker]\r\nabort_timeout = '5 Minutes'\r\nno-proxy = 'a,b'";
+    let variables = [
+        ("ABIDE_ROLES", "worker,log-server\r"),
+        ("ABIDE_LOG_FORMAT", "JSON\r"),
+        ("ABIDE_LISTEN__MODE", "\"tcp\""),
+        ("ABIDE_DEFAULT_JOURNAL_RETENTION", "0"),
+        ("ABIDE_ROCKSDB_TOTAL_MEMORY_SIZE", "2048Mi"),
+        ("ABIDE_DEFAULT_REPLICATION", "3\r"),
+        ("ABIDE_WORKER_INVOKER_ABORT_TIMEOUT", "300S"),
+        ("ABIDE_WORKER__INVOKER_NO_PROXY", "a, b"),
+    ];
+    let clean = load(clean, &[]).unwrap();
+    assert_eq!(load(file, &[]).unwrap(), clean);
+    assert_eq!(load("", &variables).unwrap(), clean);
+}
+
+#[test]
+fn a_mistyped_variable_never_leaves_a_node_open() {
+    let tls = "[tls]\ncertificate-file = 'a'\nkey-file = 'b'\nauthority-file = 'c'";
+    let variables = [
+        ("ABIDE_ACCESS_MODE", "required"),
+        ("ABIDE_TLS_MODE", "Required"),
+    ];
+    let (config, warnings) = load_with_warnings(tls, &variables).unwrap();
+    assert_eq!(config.access.mode, abide_config::AccessMode::Required);
+    assert_eq!(
+        warnings[0].to_string(),
+        "reading ABIDE_ACCESS_MODE as ABIDE_ACCESS__MODE"
+    );
+    for name in [
+        "ABIDE_ACCESS_MODE",
+        "ABIDE_ACESS_MODE",
+        "ABIDE_ACCESS__MOD",
+        "ABIDE_ACCESS",
+    ] {
+        let message = error_message("", &[(name, "required")]);
+        assert!(message.starts_with(name), "{message}");
+    }
+}
+
+#[test]
+fn a_tilde_is_the_home_directory() {
+    let mut config = load("base-dir = '~/data'\n[tls]\nkey-file = '~other/key'", &[]).unwrap();
+    config.expand_home("/users/ada".as_ref());
+    assert_eq!(config.base_dir.to_str(), Some("/users/ada/data"));
+    assert_eq!(config.tls.key_file, Some("~other/key".into()));
 }
 
 #[test]
@@ -289,12 +344,12 @@ fn errors_contain_the_key_the_value_and_a_hint() {
         (
             "bind-prot = 1",
             &[],
-            "FILE: unknown field `bind-prot`, expected one of `roles`, `node-name`",
+            "FILE:1: unknown field `bind-prot`, expected one of `roles`, `node-name`",
         ),
         (
             "[worker.invoker]\nabort-timout = '1s'",
             &[],
-            "unknown field `abort-timout`, expected one of `inactivity-timeout`",
+            "FILE:2: `worker.invoker`: unknown field `abort-timout`, expected one of `inactivity-timeout`",
         ),
         (
             "[worker]\ncleanup-interval = 'soon'",
@@ -337,7 +392,7 @@ fn errors_contain_the_key_the_value_and_a_hint() {
             &[("ABIDE_ROLES", "[worker")],
             "ABIDE_ROLES: invalid list or table",
         ),
-        ("", &[("ABIDE_ROLES", "worker")], "ABIDE_ROLES: "),
+        ("", &[("ABIDE_ROLES", "worker,cook")], "ABIDE_ROLES: "),
         (
             "",
             &[("ABIDE_LOG_FORMAT", "xml")],
@@ -411,7 +466,8 @@ fn values_out_of_range_are_rejected() {
         ),
     ];
     for (file, expected) in cases {
-        assert_eq!(error_message(file, &[]), expected, "{file}");
+        let line = file.lines().count();
+        assert_eq!(error_message(file, &[]), format!("FILE:{line}: {expected}"));
     }
 }
 

@@ -46,13 +46,7 @@ $ abide-server --config-file deploy/config/abide.toml --dump-config
 | environment variable | `ABIDE_WORKER__INVOKER__ABORT_TIMEOUT=5m`. `__` separates the levels. |
 | list or table in an environment variable | `ABIDE_METADATA_CLIENT__ADDRESSES='[\"node1:5122\", \"node2:5122\"]'`, in TOML syntax |
 
-| type | examples |
-| --- | --- |
-| duration | `10s`, `1m`, `1s 500ms`, `1d`, `PT1M30S` |
-| size | `4096`, `512 MB` (1 MB = 1000² bytes), `32 MiB` (1 MiB = 1024² bytes) |
-
-The node does not start if the file contains an unknown key or if a value is invalid. Unknown environment
-variables and old names of options only cause a warning in the log.
+[Input](input.md) describes values, other spellings of keys, and what happens to unknown ones.
 ";
 
 /// A struct or an enum of the crate.

@@ -217,7 +217,7 @@ async fn a_preflight_request_is_allowed() {
 #[tokio::test]
 async fn only_allowed_websites_can_read_responses() {
     let options = IngressOptions {
-        allowed_origins: vec!["https://shop.example".to_owned()],
+        allowed_origins: vec!["Shop.example/".parse().unwrap()],
         ..IngressOptions::default()
     };
     let running = start(&FakePartitions::new(4), options).await;

@@ -167,7 +167,8 @@ impl Key {
             path: path.to_owned(),
             reason: reason.to_string(),
         };
-        let mut keys = PrivatePkcs8KeyDer::pem_slice_iter(&pem);
+        let text = abide_input::text::in_utf8(&pem).into_owned();
+        let mut keys = PrivatePkcs8KeyDer::pem_slice_iter(&text);
         let der = keys
             .next()
             .ok_or_else(|| bad_pem(&"no private key found"))?

@@ -15,9 +15,10 @@ use abide_rpc::proto::partition::{
     ArchiveRequest, Cut, Hold, archive_reply::Kind as Answer, archive_request::Kind as Ask,
 };
 use abide_rpc::proto::snapshots::backup_progress::Step;
+use abide_sealing::BackupKey;
 use abide_snapshots::{
     BackedUpDocument, BackedUpPartition, BackupManifest, Backups, ClusterId, Destination,
-    MADE_WITHIN, RepositoryError, SnapshotRef, new_id,
+    MADE_WITHIN, RepositoryError, SnapshotRef,
 };
 use abide_types::{PartitionId, Timestamp};
 use futures::future::join_all;
@@ -35,6 +36,21 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The metadata documents in a backup: settings of users, but neither nodes nor placement.
 const DOCUMENTS: [&str; 3] = [keys::CLUSTER, keys::SCHEMA, keys::LIMITS];
+
+/// Those that it contains only with a key.
+const SECRETS: [&str; 2] = [keys::ACCESS, keys::HEADER_KEY];
+
+/// A backup to create.
+pub struct Order {
+    /// Its id, from [`abide_snapshots::new_id`].
+    pub id: String,
+    /// Where it is stored.
+    pub destination: Destination,
+    /// Encrypts the tokens and the key for headers. Without it, they are left out.
+    pub key: Option<BackupKey>,
+    /// Whether a schedule may delete it.
+    pub is_scheduled: bool,
+}
 
 /// Why a backup failed.
 #[derive(Debug, thiserror::Error)]
@@ -86,24 +102,22 @@ type Attempt<'a> = Pin<Box<dyn Future<Output = Result<BackupManifest, BackupErro
 type Reading<'a> =
     Pin<Box<dyn Future<Output = Result<Vec<BackedUpDocument>, BackupError>> + Send + 'a>>;
 
-/// Backs the cluster up to `destination`.
+/// Backs the cluster up.
 ///
 /// # Errors
 /// No backup was created.
 pub async fn back_up(
     metadata: &Metadata,
     router: &PartitionClient,
-    destination: Destination,
+    order: &Order,
     progress: &Progress,
 ) -> Result<BackupManifest, BackupError> {
-    let url = destination.url().to_owned();
-    let backups = Backups::at(destination);
-    let id = new_id();
+    let (backups, id) = (Backups::at(order.destination.clone()), &order.id);
     let begun = Timestamp::from_system(time_of_day());
-    backups.begin(&id, begun.0).await?;
-    let making: Attempt<'_> = Box::pin(attempts(metadata, router, &backups, (&id, &url), progress));
+    backups.begin(id, begun.0).await?;
+    let making: Attempt<'_> = Box::pin(attempts(metadata, router, &backups, order, progress));
     let made = timeout(MADE_WITHIN, making).await;
-    if let Err(error) = backups.end(&id).await {
+    if let Err(error) = backups.end(id).await {
         tracing::warn!(id, %error, "cannot remove the marker of the running backup; backups at this destination cannot be deleted for a while");
     }
     made.unwrap_or(Err(BackupError::TimedOut(MADE_WITHIN)))
@@ -113,13 +127,13 @@ async fn attempts(
     metadata: &Metadata,
     router: &PartitionClient,
     backups: &Backups,
-    (id, url): (&str, &str),
+    order: &Order,
     progress: &Progress,
 ) -> Result<BackupManifest, BackupError> {
     let mut attempt = 1;
     loop {
         let outcome: Attempt<'_> =
-            Box::pin(one_attempt(metadata, router, backups, (id, url), progress));
+            Box::pin(one_attempt(metadata, router, backups, order, progress));
         match outcome.await {
             Err(error @ BackupError::Partition { .. }) if attempt < MAX_ATTEMPTS => {
                 tracing::warn!(%error, attempt, "backup failed, retrying");
@@ -136,7 +150,7 @@ async fn one_attempt(
     metadata: &Metadata,
     router: &PartitionClient,
     backups: &Backups,
-    (id, url): (&str, &str),
+    order: &Order,
     progress: &Progress,
 ) -> Result<BackupManifest, BackupError> {
     let view = metadata.view();
@@ -146,7 +160,7 @@ async fn one_attempt(
     let hold: u64 = abide_clock::random::bits();
     let begun = now();
     let created_at = Timestamp::from_system(time_of_day());
-    let cuts = cuts(router, &partitions, hold, url).await;
+    let cuts = cuts(router, &partitions, hold, order.destination.url()).await;
     // Resumes all partitions, also after a failure.
     let release = partitions
         .iter()
@@ -165,18 +179,27 @@ async fn one_attempt(
     )
     .await?;
     // After the cuts, so that the documents contain everything that the partitions refer to.
-    let reading: Reading<'_> = Box::pin(documents(metadata));
+    let plain = |_: &str, value: &[u8]| String::from_utf8(value.to_vec()).ok();
+    let reading: Reading<'_> = Box::pin(read(metadata, &DOCUMENTS, plain));
     let documents = reading.await?;
+    let mut secrets = Vec::new();
+    if let Some(key) = &order.key {
+        let reading: Reading<'_> =
+            Box::pin(read(metadata, &SECRETS, |name, it| key.seal(name, it)));
+        secrets = reading.await?;
+    }
     let snapshots = wait_for_uploads(router, cuts, progress).await?;
     let manifest = BackupManifest {
         format: 1,
-        id: id.to_owned(),
+        id: order.id.clone(),
         cluster: cluster_id,
         partitions: cluster.partitions,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         created_at: created_at.0,
         snapshots,
         documents,
+        secrets,
+        scheduled: order.is_scheduled,
     };
     backups.finish(&manifest).await?;
     Ok(manifest)
@@ -267,9 +290,14 @@ async fn wait_for_uploads(
     }
 }
 
-async fn documents(metadata: &Metadata) -> Result<Vec<BackedUpDocument>, BackupError> {
+/// Reads the documents among `keys` that exist.
+async fn read(
+    metadata: &Metadata,
+    keys: &[&'static str],
+    encode: impl Fn(&str, &[u8]) -> Option<String>,
+) -> Result<Vec<BackedUpDocument>, BackupError> {
     let mut documents = Vec::new();
-    for key in DOCUMENTS {
+    for &key in keys {
         let wrong = |reason: String| BackupError::Document {
             key: key.to_owned(),
             reason,
@@ -279,8 +307,8 @@ async fn documents(metadata: &Metadata) -> Result<Vec<BackedUpDocument>, BackupE
             .await
             .map_err(|error| wrong(error.to_string()))?;
         if let Some(stored) = stored {
-            let value = String::from_utf8(stored.value.to_vec())
-                .map_err(|error| wrong(error.to_string()))?;
+            let value =
+                encode(key, &stored.value).ok_or_else(|| wrong("cannot encode it".to_owned()))?;
             documents.push(BackedUpDocument {
                 key: key.to_owned(),
                 value,

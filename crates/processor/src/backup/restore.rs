@@ -2,7 +2,8 @@
 
 use abide_metadata::{ClusterDocument, Document as _, Versioned, keys};
 use abide_rpc::proto::snapshots::{Backup, Document, PlanRestoreReply};
-use abide_snapshots::BackupManifest;
+use abide_sealing::BackupKey;
+use abide_snapshots::{BackedUpDocument, BackupManifest};
 use abide_types::{PartitionId, error_chain};
 use bytes::Bytes;
 
@@ -12,8 +13,12 @@ use crate::snapshots::Origin;
 /// The settings and the initial documents of a cluster that is restored from the backup at `url`.
 ///
 /// # Errors
-/// The backup contains an invalid document.
-pub fn plan_restore(url: &str, manifest: BackupManifest) -> Result<PlanRestoreReply, BackupError> {
+/// The backup contains an invalid document, or its secrets have another key than `backup_key`.
+pub fn plan_restore(
+    url: &str,
+    manifest: BackupManifest,
+    backup_key: Option<&BackupKey>,
+) -> Result<PlanRestoreReply, BackupError> {
     let mut reply = PlanRestoreReply {
         backup: Some(summary(&manifest)),
         ..PlanRestoreReply::default()
@@ -34,6 +39,16 @@ pub fn plan_restore(url: &str, manifest: BackupManifest) -> Result<PlanRestoreRe
             reply.zones = replication.zones.into();
             reply.regions = replication.regions.into();
         } else {
+            reply.documents.push(Document { key, value });
+        }
+    }
+    if let Some(backup_key) = backup_key {
+        for BackedUpDocument { key, value } in manifest.secrets {
+            let reason = "it was encrypted with another `worker.snapshots.backup-key-file`";
+            let value = backup_key.open(&key, &value);
+            let value = value
+                .ok_or_else(|| invalid(&key, reason.to_owned()))?
+                .into();
             reply.documents.push(Document { key, value });
         }
     }
@@ -69,5 +84,7 @@ pub fn summary(manifest: &BackupManifest) -> Backup {
             .map(|found| found.snapshot.bytes)
             .sum(),
         version: manifest.version.clone(),
+        has_secrets: !manifest.secrets.is_empty(),
+        scheduled: manifest.scheduled,
     }
 }

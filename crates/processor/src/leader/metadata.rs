@@ -37,6 +37,10 @@ impl AppliedMetadata {
         self.view_version = view.version;
         announce(view, state);
         self.update_rules(view, state)?;
+        let is_paused = view.raw(keys::PAUSED).is_some();
+        if std::mem::replace(&mut state.attempts.is_paused, is_paused) != is_paused {
+            state.deadlines.touch(Deadline::Attempts);
+        }
         let table = &view.partition_table;
         if table.version == self.table_version {
             return Ok(None);

@@ -54,7 +54,7 @@ fn windows(zone: Tz, year: i32) -> Vec<Vec<DateTime<Tz>>> {
 
 /// Whether both libraries have the same offset. They contain different releases of the time zone data.
 fn has_same_offset(at: &DateTime<Tz>) -> bool {
-    let zone = time_zone(at.timezone().name()).unwrap();
+    let zone = abide_input::time::zone(at.timezone().name()).unwrap();
     let offset = zone.to_offset(jiff::Timestamp::from_second(at.timestamp()).unwrap());
     offset.seconds() == at.offset().fix().local_minus_utc()
 }
@@ -107,7 +107,7 @@ fn all_time_zones_equal_the_reference_when_their_clocks_change() {
         .into_iter()
         .chain(samoa)
     {
-        assert!(time_zone(zone.name()).is_some(), "{zone}");
+        assert!(abide_input::time::zone(zone.name()).is_some(), "{zone}");
         for window in windows(zone, year) {
             // Many zones have the same rules.
             let local: Vec<_> = window.iter().map(DateTime::naive_local).collect();

@@ -85,6 +85,8 @@ pub(crate) struct Attempts {
     deferring: Vec<InvocationId>,
     /// Whether the state machine has a backlog. Otherwise all invocations stay in memory.
     pub(crate) can_defer: bool,
+    /// Whether the whole cluster is paused, so that nothing starts.
+    pub(crate) is_paused: bool,
     pub(crate) pacer: Pacer,
     /// Whether a ready invocation has waited for its service since this was last reset.
     pub(crate) held_back: bool,
@@ -113,6 +115,7 @@ impl Attempts {
             backlog: Backlog::default(),
             deferring: Vec::new(),
             can_defer: false,
+            is_paused: false,
             pacer: Pacer::new(limits.recent_min.div_ceil(partitions.into()), now),
             held_back: false,
             limits,
@@ -508,7 +511,7 @@ impl Attempts {
 
     /// Whether invocations wait for a slot.
     pub(crate) fn has_ready(&self) -> bool {
-        self.handlers.has_ready() || self.queues.has_turns()
+        !self.is_paused && (self.handlers.has_ready() || self.queues.has_turns())
     }
 
     /// Removes the next invocation that may start. One with unapplied effects moves to the end of the queue.

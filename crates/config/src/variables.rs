@@ -1,0 +1,127 @@
+//! The environment variables that set options. Start at [`sort`].
+
+use std::collections::BTreeMap;
+
+use abide_input::names::is_same;
+use abide_input::shape::{self, Shape};
+use abide_input::text::unquoted;
+use toml::{Table, Value};
+
+use crate::load::{ConfigError, Warning};
+use crate::obsolete::OBSOLETE_KEYS;
+use crate::root::Config;
+
+/// Prefix of environment variables.
+pub(crate) const PREFIX: &str = "ABIDE_";
+/// Separator between the levels of the tree in environment variables.
+const NESTING: &str = "__";
+
+/// An environment variable that sets an option.
+pub(crate) struct Variable {
+    pub(crate) name: String,
+    value: String,
+}
+
+/// The variables by the key that they set.
+pub(crate) type Variables = BTreeMap<String, Variable>;
+
+/// Finds the key of each variable, and warns about those without one.
+pub(crate) fn sort(
+    environment: impl IntoIterator<Item = (String, String)>,
+    warnings: &mut Vec<Warning>,
+) -> Result<Variables, ConfigError> {
+    let mut variables = Variables::new();
+    for (name, value) in environment {
+        let Some(rest) = name.strip_prefix(PREFIX) else {
+            continue;
+        };
+        let key = rest
+            .to_ascii_lowercase()
+            .replace(NESTING, ".")
+            .replace('_', "-");
+        let words: Vec<&str> = rest.split('_').filter(|word| !word.is_empty()).collect();
+        let meant = option_of(&[], &words).filter(|meant| *meant != key);
+        let section = key.split('.').next().unwrap_or_default();
+        let value = unquoted(&value).to_owned();
+        let replacement = if let Some(obsolete) = OBSOLETE_KEYS.iter().find(|it| it.key == key) {
+            warnings.push(Warning::obsolete(name.clone(), *obsolete));
+            obsolete.replacement.map(str::to_owned)
+        } else if let Some(key) = &meant {
+            let right = key
+                .to_ascii_uppercase()
+                .replace('.', NESTING)
+                .replace('-', "_");
+            let (name, right) = (name.clone(), [PREFIX, &right].concat());
+            warnings.push(Warning::Misspelled { name, right });
+            meant
+        } else if fields(&[]).contains(&section) {
+            variables.insert(key, Variable { name, value });
+            continue;
+        } else if value.eq_ignore_ascii_case("required") {
+            // The node would start without the protection that its operator expects.
+            let problem = "unknown variable: use ABIDE_ACCESS__MODE or ABIDE_TLS__MODE".to_owned();
+            return Err(ConfigError::Value {
+                origin: name,
+                problem,
+            });
+        } else {
+            warnings.push(Warning::UnknownVariable(name));
+            continue;
+        };
+        if let Some(key) = replacement {
+            variables.entry(key).or_insert(Variable { name, value });
+        }
+    }
+    Ok(variables)
+}
+
+fn fields(path: &[&str]) -> &'static [&'static str] {
+    match shape::at::<Config>(path) {
+        Shape::Fields(fields) => fields,
+        _ => &[],
+    }
+}
+
+/// The key of the option in the section `path` that has these words, however they are separated.
+fn option_of(path: &[&str], words: &[&str]) -> Option<String> {
+    if words.is_empty() {
+        return fields(path).is_empty().then(|| path.join("."));
+    }
+    (1..=words.len()).rev().find_map(|count| {
+        let (first, rest) = (words[..count].concat(), &words[count..]);
+        let field = fields(path).iter().find(|field| is_same(field, &first))?;
+        option_of(&[path, &[field]].concat(), rest)
+    })
+}
+
+/// Converts the variables to a tree. Values that look like a list or a table are parsed as TOML.
+/// Other values stay text, which is converted to a number or a boolean where necessary.
+pub(crate) fn nest(variables: &Variables) -> Result<Table, ConfigError> {
+    let mut root = Table::new();
+    for (key, Variable { name, value }) in variables {
+        let invalid = |problem: String| ConfigError::Value {
+            origin: name.clone(),
+            problem,
+        };
+        let value = if value.trim_start().starts_with(['[', '{']) {
+            let line: Table = format!("value = {value}")
+                .parse()
+                .map_err(|error| invalid(format!("invalid list or table: {error}")))?;
+            line["value"].clone()
+        } else {
+            Value::String(value.clone())
+        };
+        let (parents, last) = key.rsplit_once('.').unwrap_or(("", key));
+        let mut table = &mut root;
+        for part in parents.split('.').filter(|part| !part.is_empty()) {
+            let next = table
+                .entry(part)
+                .or_insert_with(|| Value::Table(Table::new()));
+            table = next
+                .as_table_mut()
+                .ok_or_else(|| invalid(format!("`{part}` is not a section")))?;
+        }
+        table.insert(last.to_owned(), value);
+    }
+    Ok(root)
+}

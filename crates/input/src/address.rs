@@ -1,0 +1,110 @@
+//! Addresses, such as `http://localhost:9080`, `localhost:9080` and `9080`.
+
+use http::Uri;
+
+use crate::text;
+
+/// A text that is not an address.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct AddressError(String);
+
+/// Parses a URL. The scheme is `http` by default, and a port alone is on `localhost`. Equal addresses have equal texts.
+pub fn url(text: &str) -> Result<Uri, AddressError> {
+    let invalid = |reason: &dyn ToString| AddressError(reason.to_string());
+    let text = text::unquoted(text);
+    let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
+    let scheme = scheme.to_ascii_lowercase();
+    if !["http", "https"].contains(&&*scheme) {
+        return Err(invalid(&format!(
+            "the scheme '{scheme}' is not supported, use http or https"
+        )));
+    }
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let (user, host) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+    let host = match host.trim_start_matches(':').parse::<u16>() {
+        Ok(port) if rest == text && !host.starts_with("::") => format!("localhost:{port}"),
+        _ => host.to_ascii_lowercase(),
+    };
+    if host.is_empty() || host.starts_with(':') {
+        return Err(invalid(&"the host is missing"));
+    }
+    let url = format!("{scheme}://{user}{host}{path}").parse::<Uri>();
+    let url = url.map_err(|error| invalid(&error))?;
+    match url.host() == Some(&host) || url.port_u16().is_some() {
+        true => Ok(url),
+        false => Err(invalid(&"the port must be a number up to 65535")),
+    }
+}
+
+/// Whether two texts name the same URL.
+pub fn is_same(one: &str, other: &str) -> bool {
+    one == other || url(one).is_ok_and(|one| url(other).is_ok_and(|other| one == other))
+}
+
+/// Parses the address of a node port, and returns it as `host:port`.
+pub fn host_and_port(text: &str) -> Result<String, AddressError> {
+    let url = url(text)
+        .ok()
+        .filter(|url| url.scheme_str() == Some("http") && url.path() == "/");
+    let parts = url.as_ref().and_then(|url| url.host().zip(url.port_u16()));
+    match parts {
+        // Other machines cannot reach `localhost`, so it must be explicit.
+        Some((host, port @ 1..)) if text.to_ascii_lowercase().contains(host) => {
+            Ok(format!("{host}:{port}"))
+        }
+        _ => Err(AddressError(
+            "use the format host:port, such as 10.0.0.1:5122".to_owned(),
+        )),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spellings_of_a_url_have_one_text() {
+        for text in [
+            "http://localhost:9080",
+            "HTTP://LOCALHOST:9080/",
+            " localhost:9080\r",
+            "9080",
+            ":9080",
+        ] {
+            assert_eq!(url(text).unwrap().to_string(), "http://localhost:9080/");
+        }
+        let kept = "https://Ada:Secret@[::1]:443/Path?Query";
+        assert_eq!(url(kept).unwrap().to_string(), kept);
+        for wrong in [
+            "",
+            "/relative",
+            "ftp://x",
+            "http://",
+            "a b",
+            "x:port",
+            "x:70000",
+            "::1",
+        ] {
+            assert!(url(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_node_needs_a_host_and_a_port() {
+        for text in ["node1:5122", "HTTP://Node1:5122/", " node1:5122 "] {
+            assert_eq!(host_and_port(text).as_deref(), Ok("node1:5122"));
+        }
+        assert_eq!(host_and_port("[::1]:1").as_deref(), Ok("[::1]:1"));
+        for wrong in [
+            "node1",
+            "5122",
+            "node1:0",
+            "node1:5122/path",
+            "https://node1:5122",
+        ] {
+            assert!(host_and_port(wrong).is_err(), "{wrong}");
+        }
+    }
+}

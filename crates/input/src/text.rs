@@ -1,0 +1,99 @@
+//! Removes what editors, shells and clipboards add to a text.
+
+use std::borrow::Cow;
+
+use toml::de::DeTable;
+
+/// The content of a file in UTF-8, without a byte order mark. With such a mark, it can also be in UTF-16.
+pub fn in_utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
+    let (units, unit): (_, fn([u8; 2]) -> u16) = match bytes {
+        [0xEF, 0xBB, 0xBF, rest @ ..] => return Cow::Borrowed(rest),
+        [0xFF, 0xFE, rest @ ..] => (rest.as_chunks(), u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => (rest.as_chunks(), u16::from_be_bytes),
+        _ => return Cow::Borrowed(bytes),
+    };
+    let (units, odd): (&[[u8; 2]], _) = units;
+    match char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>() {
+        Ok(text) if odd.is_empty() => Cow::Owned(text.into_bytes()),
+        // Its parser reports the error.
+        _ => Cow::Borrowed(bytes),
+    }
+}
+
+/// Like [`in_utf8`], as a text.
+pub fn decode(bytes: &[u8]) -> std::io::Result<String> {
+    String::from_utf8(in_utf8(bytes).into_owned()).map_err(std::io::Error::other)
+}
+
+/// The text without white space and a pair of quotes around it.
+pub fn unquoted(text: &str) -> &str {
+    let text = text.trim_start_matches('\u{feff}').trim();
+    let inner = |quote: char| {
+        let inner = text.strip_prefix(quote)?.strip_suffix(quote)?;
+        (!inner.contains(quote)).then_some(inner)
+    };
+    inner('"').or(inner('\'')).unwrap_or(text)
+}
+
+/// A token that may have been copied with the scheme of its header.
+pub fn token(text: &str) -> &str {
+    let text = unquoted(text);
+    match text.split_once(' ') {
+        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
+        _ => text,
+    }
+}
+
+/// The line of a key in a TOML file, or else of the last table on its `path`. `None` if the file lacks the first part.
+pub fn line_of<'a>(toml: &str, path: impl IntoIterator<Item = &'a str>) -> Option<usize> {
+    let root = DeTable::parse(toml).ok()?;
+    let (mut table, mut start) = (Some(root.get_ref()), None);
+    for name in path {
+        let mut entries = table.into_iter().flatten();
+        let is_it = |key: &str| crate::names::is_same(key, name);
+        let Some((key, value)) = entries.find(|(key, _)| is_it(key.get_ref())) else {
+            break;
+        };
+        (table, start) = (value.get_ref().as_table(), Some(key.span().start));
+    }
+    Some(toml.get(..start?)?.matches('\n').count() + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marks_of_the_byte_order_are_removed() {
+        for bytes in [
+            &b"{}"[..],
+            b"\xEF\xBB\xBF{}",
+            b"\xFF\xFE{\0}\0",
+            b"\xFE\xFF\0{\0}",
+        ] {
+            assert_eq!(&*in_utf8(bytes), b"{}");
+        }
+        assert!(decode(b"\xFF\xFE{").is_err());
+    }
+
+    #[test]
+    fn a_copied_token_loses_its_surroundings() {
+        for text in [
+            "abc",
+            "abc\r\n",
+            "Bearer abc",
+            "\"bearer  abc\"",
+            "\u{feff}abc",
+        ] {
+            assert_eq!(token(text), "abc");
+        }
+    }
+
+    #[test]
+    fn keys_are_found_in_any_spelling() {
+        let file = "a = 1\n[b]\n\ntime_zone = 2\n";
+        assert_eq!(line_of(file, ["b", "time-zone"]), Some(4));
+        assert_eq!(line_of(file, ["b", "missing"]), Some(2));
+        assert_eq!(line_of(file, ["c"]), None);
+    }
+}
