@@ -16,6 +16,7 @@ mod engine;
 mod error;
 mod openapi;
 mod ports;
+mod request;
 mod routes;
 mod server;
 mod watches;

@@ -34,7 +34,7 @@ use crate::routes::{
     openapi, payloads, placement, query, schedules, services, subscriptions, summary, system,
     web_ui,
 };
-use crate::{authorize, browser};
+use crate::{authorize, browser, request};
 
 /// Maximum size of a request body.
 const BODY_BYTES_MAX: usize = 2 << 20;
@@ -144,6 +144,7 @@ impl Admin {
             .route("/v1", any(version_1))
             .route("/v1/{*rest}", any(version_1))
             .merge(web_ui)
+            .layer(middleware::from_fn(request::warn))
             .layer(middleware::from_fn_with_state(
                 context.clone(),
                 receive_body,

@@ -7,12 +7,13 @@ use std::marker::PhantomData;
 use std::str::FromStr;
 use std::time::Duration;
 
+use abide_input::duration;
 use abide_schema::{
     Defaults, Deployment, EagerState, Handler, HttpVersion, KafkaProperties, Note, OnMaxAttempts,
     ProtocolType, RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView,
     is_secret_property,
 };
-use abide_types::{DeploymentId, HandlerKind, ServiceKind, Timestamp, duration};
+use abide_types::{DeploymentId, HandlerKind, ServiceKind, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
 use utoipa::ToSchema;

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::Json;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::StatusCode;
@@ -17,6 +16,7 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, InvalidJson, NotImplemented, ServiceUnavailable};
 use crate::ports::{ClusterEvent, ClusterEventKind, FilterChange, FilterState, Observer};
+use crate::request::{Json, Query};
 
 const STATS: &str = "/api/v1/cluster/stats";
 const EVENTS: &str = "/api/v1/cluster/events";

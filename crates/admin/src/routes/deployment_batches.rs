@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use abide_types::DeploymentId;
-use axum::Json;
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use serde::{Deserialize, Serialize};
@@ -15,6 +14,7 @@ use crate::context::Context;
 use crate::document_change::SchemaChange;
 use crate::error::{AdminError, BATCH_MAX};
 use crate::openapi::responses::{BadRequest, ServerError};
+use crate::request::Json;
 
 #[derive(Deserialize, ToSchema)]
 #[schema(as = BulkDeleteDeploymentsRequest)]

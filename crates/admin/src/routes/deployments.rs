@@ -10,8 +10,7 @@ use abide_schema::{
     update_deployment,
 };
 use abide_types::{DeploymentId, Timestamp};
-use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use http::{HeaderName, HeaderValue, StatusCode, Uri, header};
@@ -29,6 +28,7 @@ use crate::error::AdminError;
 use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, NotImplemented, ServerError,
 };
+use crate::request::{Json, Query};
 
 #[derive(OpenApi)]
 #[openapi(paths(
@@ -191,7 +191,9 @@ struct UriText {
 impl<'de> Deserialize<'de> for UriText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        let uri = text.parse().map_err(D::Error::custom)?;
+        // Other schemes and relative references are left to `absolute`.
+        let uri = abide_input::address::url(&text).or_else(|_| text.trim().parse());
+        let uri = uri.map_err(D::Error::custom)?;
         Ok(Self { text, uri })
     }
 }

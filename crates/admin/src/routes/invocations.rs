@@ -9,10 +9,10 @@ use abide_partition_client::api::{
     Operation, RestartOutcome, ResumeError, Unsuitable,
 };
 use abide_types::{IdError, InvocationId};
-use axum::extract::{Path, Query, State};
+use axum::Extension;
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, patch, post};
-use axum::{Extension, Json};
 use futures::StreamExt as _;
 use http::StatusCode;
 use serde::de::{Error, Visitor};
@@ -29,6 +29,7 @@ use crate::openapi::responses::{
     BadRequest, Conflict, Gone, InvalidJson, NotFound, ServerError, ServiceUnavailable, TooEarly,
     UnprocessableEntity,
 };
+use crate::request::{Json, Query};
 
 /// Concurrent operations of one batch.
 const BATCH_CONCURRENCY: usize = 32;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use abide_schema::{KafkaCluster, KafkaClusterError, KafkaProperties, Schema, is_secret_property};
 use abide_types::Timestamp;
-use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::uri::Authority;
@@ -21,6 +20,7 @@ use crate::context::Context;
 use crate::document_change::SchemaChange;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
+use crate::request::{Json, Query};
 
 const CONFIGURED_IN_FILE: &str = "This Kafka cluster was configured in the static cluster configuration, this is deprecated. Please register it using the new Kafka Admin functionalities.";
 

@@ -3,12 +3,16 @@
 use std::num::NonZeroU32;
 use std::str::FromStr;
 
-use abide_schema::{Limits, Pattern, Precondition, Rate, Rule, RuleBook, RuleChange};
+use abide_input::names::closest;
+use abide_input::time::Direction;
+use abide_schema::{Limits, Pattern, Precondition, Rate, Rule, RuleBook, RuleChange, Schema};
 use abide_types::Timestamp;
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use utoipa::ToSchema;
 
 use super::bodies::time;
+use super::values::Moment;
 use crate::error::AdminError;
 
 /// What happens to the settings that a request does not mention.
@@ -21,6 +25,7 @@ pub(super) enum Missing {
 }
 
 /// A rule in a request.
+// The fields of `limits` can also stand beside it.
 #[derive(Deserialize, ToSchema)]
 #[schema(as = UpsertRuleRequest)]
 pub(super) struct RuleRequest {
@@ -30,6 +35,15 @@ pub(super) struct RuleRequest {
     pattern: Pattern,
     #[serde(default)]
     limits: LimitsRequest,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(ignore, value_type = Option<u32>)]
+    concurrency: Option<Option<NonZeroU32>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(ignore, value_type = Option<String>)]
+    rate: Option<Option<Rate>>,
+    #[serde(default, deserialize_with = "present")]
+    #[schema(ignore, value_type = Option<u32>)]
+    burst: Option<Option<NonZeroU32>>,
     /// Head start over other waiting invocations, in seconds.
     #[serde(default)]
     #[schema(nullable = false)]
@@ -41,7 +55,7 @@ pub(super) struct RuleRequest {
     /// Nothing starts before this time.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<String>, format = DateTime)]
-    closed_until: Option<Option<jiff::Timestamp>>,
+    closed_until: Option<Option<Moment>>,
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<String>)]
     description: Option<Option<String>>,
@@ -59,7 +73,7 @@ struct LimitsRequest {
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<u32>, minimum = 1)]
     concurrency: Option<Option<NonZeroU32>>,
-    /// Number of starts per second, minute or hour, such as `100/second`.
+    /// Number of starts in a period, such as `100/second` or `1000/day`.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<String>)]
     rate: Option<Option<Rate>>,
@@ -90,10 +104,36 @@ fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
 
 pub(super) fn pattern<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Pattern, D::Error> {
     let text = String::deserialize(deserializer)?;
-    Pattern::from_str(&text).map_err(de::Error::custom)
+    Pattern::from_str(text.trim_start()).map_err(de::Error::custom)
 }
 
 impl RuleRequest {
+    /// Why the rule probably does not apply to what its sender means.
+    pub(super) fn warning(&self, schema: &Schema) -> Option<String> {
+        let pattern = self.pattern.as_str();
+        let (kind, subject) = pattern.split_once(':').unwrap_or(("", pattern));
+        let (name, rest) = subject.split_at(subject.find('/').unwrap_or(subject.len()));
+        let similar = closest(name, schema.services().map(|service| &*service.name));
+        let hint =
+            |kind: &str, name: &str, rest: &str| format!("; did you mean `{kind}:{name}{rest}`?");
+        match (kind, schema.service(name).ok()) {
+            ("", _) => similar.filter(|it| it.eq_ignore_ascii_case(name)).map(|service| {
+                let hint = hint("service", service, rest);
+                format!("`{pattern}` is a scope, and matches only invocations that are sent with it{hint}")
+            }),
+            ("service" | "key", None) => {
+                let hint = similar.map(|service| hint(kind, service, rest));
+                Some(format!("no service `{name}` is registered{}", hint.unwrap_or_default()))
+            }
+            ("service", Some(_)) => {
+                let handler = rest.strip_prefix('/')?;
+                schema.resolve(name, handler).err()?;
+                Some(format!("the service `{name}` has no handler `{handler}`"))
+            }
+            _ => None,
+        }
+    }
+
     /// The change of `book` that the request asks for.
     pub(super) fn change(
         &self,
@@ -103,15 +143,17 @@ impl RuleRequest {
         let known = book.get(&self.pattern);
         let limits = known.map(|rule| rule.limits.clone()).unwrap_or_default();
         let kept = known.filter(|_| missing == Missing::Keep);
-        let closed_until = match self.closed_until {
+        let closed_until = match &self.closed_until {
             None => limits.closed_until,
-            Some(until) => until.and_then(|until| u64::try_from(until.as_millisecond()).ok()),
+            Some(until) => (until.as_ref())
+                .and_then(|until| until.in_zone(TimeZone::UTC, Direction::Future).ok())
+                .map(|until| until.0),
         };
         let limits = Limits {
-            concurrency: (self.limits.concurrency)
+            concurrency: (self.limits.concurrency.or(self.concurrency))
                 .unwrap_or_else(|| kept.and_then(|rule| rule.limits.concurrency)),
-            rate: self.limits.rate.unwrap_or(limits.rate),
-            burst: self.limits.burst.unwrap_or(limits.burst),
+            rate: self.limits.rate.or(self.rate).unwrap_or(limits.rate),
+            burst: self.limits.burst.or(self.burst).unwrap_or(limits.burst),
             priority: self.priority.unwrap_or(limits.priority),
             paused: self.paused.unwrap_or(limits.paused),
             closed_until,

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use abide_metadata::keys;
-use abide_schema::{EXTENDED_RULES_FEATURE, Pattern, RuleBook, RuleChange};
+use abide_schema::{Pattern, RuleBook, RuleChange};
 use abide_types::{QueueId, Timestamp};
-use axum::Json;
+use axum::Extension;
 use axum::extract::{Path, State};
 use axum::routing::{post, put};
 use http::StatusCode;
@@ -18,6 +18,7 @@ use crate::context::Context;
 use crate::engine::StoreError;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
+use crate::request::{Json, Warnings};
 
 #[derive(OpenApi)]
 #[openapi(paths(replace, update, delete, pause, resume))]
@@ -54,9 +55,10 @@ struct DeleteRule {
 )]
 async fn replace(
     State(context): State<Arc<Context>>,
+    Extension(warnings): Extension<Warnings>,
     Json(rules): Json<Vec<RuleRequest>>,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
-    change(&context, &rules, Missing::Reset).await
+    change(&context, &warnings, &rules, Missing::Reset).await
 }
 
 /// Create or change rules atomically; missing fields keep their values
@@ -70,13 +72,15 @@ async fn replace(
 )]
 async fn update(
     State(context): State<Arc<Context>>,
+    Extension(warnings): Extension<Warnings>,
     Json(rules): Json<Vec<RuleRequest>>,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
-    change(&context, &rules, Missing::Keep).await
+    change(&context, &warnings, &rules, Missing::Keep).await
 }
 
 async fn change(
     context: &Context,
+    warnings: &Warnings,
     rules: &[RuleRequest],
     missing: Missing,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
@@ -86,12 +90,16 @@ async fn change(
             let changes = rules.iter().map(|rule| rule.change(book, missing));
             let changes = changes.collect::<Result<Vec<RuleChange>, _>>()?;
             let next = book.with(&changes, now)?;
-            if next.is_extended() && !context.engine.has_feature(EXTENDED_RULES_FEATURE) {
+            if !next.features().all(|it| context.engine.has_feature(it)) {
                 return Err(AdminError::RulesUnsupported);
             }
             Ok((next, changes))
         })
         .await?;
+    let schema = context.schema();
+    for warning in rules.iter().filter_map(|rule| rule.warning(&schema)) {
+        warnings.add(&warning);
+    }
     let written = changes.iter().filter_map(|change| {
         let rule = book.get(&change.pattern)?;
         Some(RuleBody::new(&change.pattern, rule))

@@ -26,4 +26,5 @@ pub(crate) mod subscriptions;
 pub(crate) mod summary;
 pub(crate) mod system;
 pub(crate) mod table;
+mod values;
 pub(crate) mod web_ui;

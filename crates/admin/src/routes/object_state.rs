@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use abide_partition_client::api::StateChange;
 use abide_types::ServiceKind;
-use axum::Json;
 use axum::extract::{Path, State};
 use axum::routing::post;
 use bytes::Bytes;
@@ -20,6 +19,7 @@ use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, InvalidJson, NotFound, ServerError};
+use crate::request::Json;
 
 #[derive(OpenApi)]
 #[openapi(paths(change))]

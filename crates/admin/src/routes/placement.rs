@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -16,6 +15,7 @@ use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServiceUnavailable,
 };
 use crate::ports::{NodeChange, NodeChangeRequest, Operator};
+use crate::request::{Json, Query};
 
 const DRAIN: &str = "/api/v1/cluster/nodes/{node}/drain";
 const ACTIVATE: &str = "/api/v1/cluster/nodes/{node}/activate";

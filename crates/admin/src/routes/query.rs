@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -21,6 +20,7 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, InvalidJson, ServerError};
 use crate::ports::{SqlError, SqlFormat};
+use crate::request::Json;
 
 #[derive(OpenApi)]
 #[openapi(paths(query))]

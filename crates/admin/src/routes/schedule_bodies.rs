@@ -4,18 +4,22 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use abide_input::cron::{self, Expression};
+use abide_input::time::{Direction, zone};
 use abide_partition_client::millis;
 use abide_partition_client::schedules::{
     Backfill, Overlap, Pair, Schedule, ScheduleDefinition, ScheduleRun, ScheduleTimes, SkipReason,
 };
 use abide_sealing::shown;
-use abide_types::{InvocationId, Timestamp, duration};
+use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use jiff::tz::TimeZone;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::bodies::time;
+use super::values::{Moment, Span};
 
 const CATCH_UP_DEFAULT: Duration = Duration::from_hours(1);
 
@@ -36,7 +40,11 @@ pub(super) struct DefinitionBody {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, String>,
     /// Cron expressions with five or six fields; the first of six is the second.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "one_or_more",
+        skip_serializing_if = "Vec::is_empty"
+    )]
     cron: Vec<String>,
     /// The time zone of the expressions, such as `Europe/Berlin`. The default is UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -93,92 +101,115 @@ enum OverlapBody {
     Allow,
 }
 
-/// A duration as text, in milliseconds.
-struct Span(u64);
-
-impl<'de> Deserialize<'de> for Span {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        let parsed = duration::parse(&text).map_err(de::Error::custom)?;
-        Ok(Self(millis(parsed)))
+/// Reads a list of texts, or one text.
+fn one_or_more<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a cron expression or a list of them")]
+    enum Texts {
+        One(String),
+        More(Vec<String>),
     }
+    Ok(match Texts::deserialize(deserializer)? {
+        Texts::One(text) => vec![text],
+        Texts::More(texts) => texts,
+    })
 }
 
-impl Serialize for Span {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&duration::format(Duration::from_millis(self.0)))
-    }
-}
-
-/// A time as text.
-struct Moment(Timestamp);
-
-impl<'de> Deserialize<'de> for Moment {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let at = jiff::Timestamp::deserialize(deserializer)?;
-        let at = u64::try_from(at.as_millisecond());
-        let at = at.map_err(|_| de::Error::custom("the time must not be before 1970"))?;
-        Ok(Self(Timestamp(at)))
-    }
-}
-
-impl Serialize for Moment {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&time(self.0))
-    }
+/// The time zone of a schedule. The check of its calendar reports an unknown one.
+fn zone_of(times: &ScheduleTimes) -> TimeZone {
+    zone(&times.time_zone).unwrap_or(TimeZone::UTC)
 }
 
 fn catch_up_default() -> Span {
     Span(millis(CATCH_UP_DEFAULT))
 }
 
-impl From<DefinitionBody> for ScheduleDefinition {
-    fn from(body: DefinitionBody) -> Self {
+impl DefinitionBody {
+    /// The times in the stored form. Expressions in `former` remain valid.
+    fn times(&self, former: &[String]) -> Result<ScheduleTimes, String> {
         let span = |span: Option<Span>| span.map_or(0, |Span(millis)| millis);
-        let at = |at: Option<Moment>| at.map_or(0, |Moment(at)| at.0);
-        let headers = body.headers.into_iter();
+        let mut times = ScheduleTimes {
+            time_zone: self
+                .time_zone
+                .as_deref()
+                .unwrap_or_default()
+                .trim()
+                .to_owned(),
+            interval_ms: span(self.interval),
+            offset_ms: span(self.offset),
+            jitter_ms: span(self.jitter),
+            ..ScheduleTimes::default()
+        };
+        for text in &self.cron {
+            let invalid = |reason: &str| format!("invalid cron expression '{text}': {reason}");
+            match cron::parse(text) {
+                Ok(Expression::Times { fields, zone }) => {
+                    times.cron.push(fields);
+                    let Some(zone) = zone else { continue };
+                    if !times.time_zone.is_empty() && !times.time_zone.eq_ignore_ascii_case(&zone) {
+                        return Err(invalid("a schedule has one time zone"));
+                    }
+                    times.time_zone = zone;
+                }
+                Ok(Expression::Every(_)) if times.interval_ms > 0 => {
+                    return Err(invalid("a schedule has one interval"));
+                }
+                Ok(Expression::Every(interval)) => times.interval_ms = millis(interval),
+                Err(_) if former.contains(text) => times.cron.push(text.clone()),
+                Err(reason) => return Err(invalid(&reason)),
+            }
+        }
+        let zone = zone_of(&times);
+        for (moment, stored) in [(&self.start, &mut times.start), (&self.end, &mut times.end)] {
+            if let Some(moment) = moment {
+                *stored = moment.in_zone(zone.clone(), Direction::Future)?.0;
+            }
+        }
+        Ok(times)
+    }
+
+    /// The definition that replaces `existing`. The error is the reason why it is invalid.
+    pub(super) fn definition(
+        self,
+        existing: Option<&Schedule>,
+    ) -> Result<ScheduleDefinition, String> {
+        let former = existing.and_then(|it| it.definition.as_ref()?.times.as_ref());
+        let times = self.times(former.map_or(&[], |times| &times.cron))?;
+        let headers = self.headers.into_iter();
         let mut headers: BTreeMap<_, _> = headers
             .map(|(name, value)| (name.to_ascii_lowercase(), value))
             .collect();
-        let payload = (body.payload).map_or_else(Bytes::new, |json| json.get().to_owned().into());
+        let payload = (self.payload).map_or_else(Bytes::new, |json| json.get().to_owned().into());
         if !payload.is_empty() {
             let content_type = headers.entry("content-type".to_owned());
             content_type.or_insert_with(|| "application/json".to_owned());
         }
-        Self {
-            times: Some(ScheduleTimes {
-                cron: body.cron,
-                time_zone: body.time_zone.unwrap_or_default(),
-                interval_ms: span(body.interval),
-                offset_ms: span(body.offset),
-                start: at(body.start),
-                end: at(body.end),
-                jitter_ms: span(body.jitter),
-            }),
-            service: body.service,
-            key: body.key,
-            handler: body.handler,
+        Ok(ScheduleDefinition {
+            times: Some(times),
+            service: self.service,
+            key: self.key,
+            handler: self.handler,
             headers: headers
                 .into_iter()
                 .map(|(key, value)| Pair { key, value })
                 .collect(),
             payload,
-            overlap: match body.overlap {
+            overlap: match self.overlap {
                 OverlapBody::Skip => Overlap::Skip,
                 OverlapBody::QueueOne => Overlap::QueueOne,
                 OverlapBody::CancelPrevious => Overlap::CancelPrevious,
                 OverlapBody::Allow => Overlap::Allow,
             } as i32,
-            catch_up_ms: body.catch_up_window.0,
-            runs_max: body.max_runs.map_or(0, NonZeroU64::get),
-        }
+            catch_up_ms: self.catch_up_window.0,
+            runs_max: self.max_runs.map_or(0, NonZeroU64::get),
+        })
     }
 }
 
 impl From<ScheduleDefinition> for DefinitionBody {
     fn from(definition: ScheduleDefinition) -> Self {
         let span = |millis: u64| (millis > 0).then_some(Span(millis));
-        let at = |at: u64| (at > 0).then_some(Moment(Timestamp(at)));
+        let at = |at: u64| (at > 0).then(|| Timestamp(at).into());
         let overlap = match definition.overlap() {
             Overlap::Skip => OverlapBody::Skip,
             Overlap::QueueOne => OverlapBody::QueueOne,
@@ -391,7 +422,13 @@ pub(super) struct BackfillRequest {
 
 impl BackfillRequest {
     /// The first and the last possible time. By default, the range ends now.
-    pub(super) fn range(self, now: Timestamp) -> (Timestamp, Timestamp) {
-        (self.from.0, self.until.map_or(now, |Moment(until)| until))
+    pub(super) fn range(
+        &self,
+        times: &ScheduleTimes,
+        now: Timestamp,
+    ) -> Result<(Timestamp, Timestamp), String> {
+        let at = |moment: &Moment| moment.in_zone(zone_of(times), Direction::Past);
+        let until = self.until.as_ref().map(at).transpose()?;
+        Ok((at(&self.from)?, until.unwrap_or(now)))
     }
 }

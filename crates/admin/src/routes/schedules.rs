@@ -11,8 +11,7 @@ use abide_partition_client::schedules::{
 };
 use abide_sealing::is_hidden;
 use abide_types::{Timestamp, check_name};
-use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::StatusCode;
@@ -29,6 +28,7 @@ use crate::error::{AdminError, ScheduleError};
 use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError,
 };
+use crate::request::{Json, Query};
 
 /// Times of one response.
 const TIMES_DEFAULT: usize = 10;
@@ -207,14 +207,13 @@ async fn write(
     })?;
     let expected_version = wanted.expected_version;
     let is_dry = wanted.dry_run;
-    let mut definition = ScheduleDefinition::from(wanted);
     let existing = context.engine.schedule(&name).await?;
-    check(&context, &name, &definition, existing.as_ref()).map_err(|reason| {
-        ScheduleError::Invalid {
-            name: name.clone(),
-            reason,
-        }
-    })?;
+    let invalid = |reason| ScheduleError::Invalid {
+        name: name.clone(),
+        reason,
+    };
+    let mut definition = wanted.definition(existing.as_ref()).map_err(invalid)?;
+    check(&context, &name, &definition, existing.as_ref()).map_err(invalid)?;
     for header in &mut definition.headers {
         let secret = &context.secret_headers;
         secret.seal_for_schedule(&header.key, &mut header.value);
@@ -423,17 +422,21 @@ async fn backfill(
     Json(wanted): Json<BackfillRequest>,
 ) -> Result<Json<ScheduleBody>, AdminError> {
     let schedule = context.schedule(&name).await?;
-    let (from, until) = wanted.range(now());
     let invalid = |reason: String| AdminError::Field {
         field: "until",
         reason,
     };
+    let times = schedule
+        .definition
+        .unwrap_or_default()
+        .times
+        .unwrap_or_default();
+    let (from, until) = wanted.range(&times, now()).map_err(invalid)?;
     if now() < until {
         return Err(invalid("it must not be in the future".to_owned()));
     }
     let done_until = Timestamp(from.0.saturating_sub(1));
-    let times = schedule.definition.unwrap_or_default().times;
-    let calendar = Calendar::new(&name, &times.unwrap_or_default());
+    let calendar = Calendar::new(&name, &times);
     let calendar = calendar.map_err(|error| invalid(error.to_string()))?;
     let next = |at: &Timestamp| calendar.next(*at).filter(|next| *next <= until);
     let count = std::iter::successors(next(&done_until), next)

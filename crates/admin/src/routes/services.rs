@@ -1,24 +1,23 @@
 //! Services and their handlers. All routes show the latest revision.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use abide_input::ByteCount;
 use abide_invoker::{SerdesOperation, SerdesRequest};
 use abide_partition_client::api::STATE_LIMITS_SINCE;
 use abide_schema::{Schema, ServiceChanges, update_service};
-use abide_types::{Timestamp, duration};
-use axum::Json;
+use abide_types::Timestamp;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use http::StatusCode;
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use utoipa::{OpenApi, ToSchema};
 
 use super::bodies::{self, HandlerBody, Offer, ServiceBody};
 use super::table::RouteTable;
+use super::values::Span;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::document_change::SchemaChange;
@@ -28,6 +27,7 @@ use crate::openapi::responses::{
     BadRequest, InternalServerError, InvalidJson, NotFound, NotImplemented, ServerError,
 };
 use crate::openapi::service::service_document;
+use crate::request::Json;
 
 #[derive(OpenApi)]
 #[openapi(paths(list, get_one, update, openapi, handlers, handler, serdes))]
@@ -207,18 +207,6 @@ async fn serdes(
     Ok(axum::body::Body::from(answer).into_response())
 }
 
-/// A duration such as `2 days` or `PT10S`, truncated to milliseconds, the precision of the schema.
-struct HumanDuration(Duration);
-
-impl<'de> Deserialize<'de> for HumanDuration {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        let duration = duration::parse(&text).map_err(D::Error::custom)?;
-        let millis = u64::try_from(duration.as_millis()).map_err(D::Error::custom)?;
-        Ok(Self(Duration::from_millis(millis)))
-    }
-}
-
 #[derive(Deserialize, ToSchema)]
 #[schema(as = ModifyServiceRequest)]
 struct UpdateBody {
@@ -226,30 +214,30 @@ struct UpdateBody {
     public: Option<bool>,
     /// Retention of the result of an idempotent call. Such as `10s`, `2 days` or ISO 8601.
     #[schema(value_type = Option<String>)]
-    idempotency_retention: Option<HumanDuration>,
+    idempotency_retention: Option<Span>,
     /// Retention of the result of a workflow. Such as `10s`, `2 days` or ISO 8601.
     #[schema(value_type = Option<String>)]
-    workflow_completion_retention: Option<HumanDuration>,
+    workflow_completion_retention: Option<Span>,
     /// Retention of journals. Such as `10s`, `2 days` or ISO 8601.
     #[schema(value_type = Option<String>)]
-    journal_retention: Option<HumanDuration>,
+    journal_retention: Option<Span>,
     /// Idle time after which the handler is asked to suspend. Such as `10s`, `2 days` or ISO 8601.
     #[schema(value_type = Option<String>)]
-    inactivity_timeout: Option<HumanDuration>,
+    inactivity_timeout: Option<Span>,
     /// Further idle time after which the attempt is aborted. Such as `10s`, `2 days` or ISO 8601.
     #[schema(value_type = Option<String>)]
-    abort_timeout: Option<HumanDuration>,
+    abort_timeout: Option<Span>,
     /// Time after the last use at which the state of an object is deleted, such as `30 days`. `0s`: never.
     #[schema(value_type = Option<String>)]
-    state_retention: Option<HumanDuration>,
-    /// Maximum size of an object's state in bytes. `0`: unlimited.
-    state_size_limit: Option<u64>,
+    state_retention: Option<Span>,
+    /// Maximum size of an object's state in bytes, or as a text such as `1 MB`. `0`: unlimited.
+    #[schema(value_type = Option<u64>)]
+    state_size_limit: Option<ByteCount>,
 }
 
 impl From<UpdateBody> for ServiceChanges {
     fn from(body: UpdateBody) -> Self {
-        let read =
-            |duration: Option<HumanDuration>| duration.map(|HumanDuration(duration)| duration);
+        let read = |span: Option<Span>| span.map(Span::duration);
         Self {
             public: body.public,
             idempotency_retention: read(body.idempotency_retention),
@@ -259,7 +247,9 @@ impl From<UpdateBody> for ServiceChanges {
             abort_timeout: read(body.abort_timeout),
             state_retention: read(body.state_retention)
                 .map(|retention| (!retention.is_zero()).then_some(retention)),
-            state_size_limit: body.state_size_limit.map(|size| (size > 0).then_some(size)),
+            state_size_limit: body
+                .state_size_limit
+                .map(|ByteCount(size)| (size > 0).then_some(size)),
             at: Timestamp::from_system(abide_clock::time_of_day()),
         }
     }

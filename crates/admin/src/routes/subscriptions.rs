@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use abide_schema::{KafkaProperties, Subscription, SubscriptionError};
 use abide_types::{SubscriptionId, Timestamp};
-use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::{StatusCode, Uri, header};
@@ -19,6 +18,7 @@ use crate::context::Context;
 use crate::document_change::SchemaChange;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
+use crate::request::{Json, Query};
 
 #[derive(OpenApi)]
 #[openapi(paths(list, create, show, delete))]

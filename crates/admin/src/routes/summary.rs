@@ -7,7 +7,7 @@ use abide_partition_client::api::{InvocationInfo, Outcome};
 use abide_partition_client::summary::{Listed, Summary, SummaryFilter};
 use abide_types::{InvocationId, Timestamp};
 use axum::Json;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::routing::get;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
@@ -20,6 +20,7 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::parameters::StatusName;
 use crate::openapi::responses::{BadRequest, ServerError};
+use crate::request::Query;
 
 /// Invocations of one page.
 const LIMIT_DEFAULT: usize = 50;

@@ -50,6 +50,7 @@ mod queries;
 mod restarts;
 mod schedules;
 mod services;
+mod spellings;
 mod summary;
 mod system;
 mod web_ui;
