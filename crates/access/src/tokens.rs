@@ -143,7 +143,7 @@ pub(crate) fn credentials_in(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, credentials) = value.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
-        Some(Cow::Borrowed(credentials.trim()))
+        Some(Cow::Borrowed(abide_input::text::token(credentials)))
     } else if scheme.eq_ignore_ascii_case("basic") {
         let decoded = STANDARD.decode(credentials.trim()).ok()?;
         let decoded = String::from_utf8(decoded).ok()?;

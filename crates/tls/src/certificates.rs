@@ -151,6 +151,7 @@ impl Certificates {
 async fn read(files: &CertificateFiles) -> Result<Content, CertificateError> {
     let read = async |path: &Path| {
         let read = tokio::fs::read(path).await;
+        let read = read.map(|bytes| abide_input::text::in_utf8(&bytes).into_owned());
         read.map_err(|source| CertificateError::Unreadable {
             path: path.to_owned(),
             source,

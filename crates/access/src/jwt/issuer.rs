@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 use crate::identity::now;
 use crate::jwt::invalid::InvalidJwt;
 use crate::jwt::key_set::KeySet;
-use crate::jwt::key_source::{KeySource, KeySourceError};
+use crate::jwt::key_source::{KeyAccess, KeySource, KeySourceError};
 use crate::jwt::provider;
 
 /// How much the clocks of the issuer and of this node may differ.
@@ -41,6 +41,8 @@ pub struct IssuerOptions {
     pub audience: String,
     /// Where its public keys are.
     pub keys: KeySource,
+    /// What is needed to request them.
+    pub access: KeyAccess,
 }
 
 /// Why an issuer cannot be used.
@@ -113,10 +115,11 @@ impl Issuer {
             issuer,
             audience,
             keys,
+            access,
         } = options;
         match keys.check(&issuer) {
             Ok(()) => Ok(Self {
-                keys: Arc::new(KeySet::new(issuer.clone(), keys)),
+                keys: Arc::new(KeySet::new(issuer.clone(), keys, access)),
                 issuer,
                 audience,
             }),

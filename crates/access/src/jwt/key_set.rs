@@ -16,7 +16,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::jwt::invalid::InvalidJwt;
-use crate::jwt::key_source::{KeySource, KeySourceError};
+use crate::jwt::key_source::{KeyAccess, KeySource, KeySourceError};
 
 /// After this time, the keys are read again. Tokens with a removed key work for so long.
 const RENEW_AFTER: Duration = Duration::from_secs(10 * 60);
@@ -29,6 +29,7 @@ const CANDIDATES_MAX: usize = 4;
 pub(crate) struct KeySet {
     issuer: String,
     source: KeySource,
+    access: KeyAccess,
     known: RwLock<Known>,
     /// When the keys were last requested. Locked during a request.
     requested_at: Mutex<Option<Instant>>,
@@ -51,10 +52,11 @@ struct PublicKey {
 }
 
 impl KeySet {
-    pub(crate) fn new(issuer: String, source: KeySource) -> Self {
+    pub(crate) fn new(issuer: String, source: KeySource, access: KeyAccess) -> Self {
         Self {
             issuer,
             source,
+            access,
             known: RwLock::default(),
             requested_at: Mutex::default(),
         }
@@ -119,7 +121,7 @@ impl KeySet {
             return;
         }
         *requested_at = Some(now());
-        let read = self.source.read(&self.issuer).await;
+        let read = self.source.read(&self.issuer, &self.access).await;
         match read.and_then(|document| Ok((parse(&document, &self.issuer)?, document))) {
             Ok((keys, document)) => self.replace(keys, document),
             Err(error) => {

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use abide_input::text;
 use reqwest::redirect::Policy;
-use reqwest::{Client, Url, header};
+use reqwest::{Certificate, Client, Url, header};
 use serde::Deserialize;
 use tokio::io::AsyncReadExt as _;
 
@@ -24,6 +25,15 @@ pub enum KeySource {
     Url(String),
     /// A file with a key set.
     File(PathBuf),
+}
+
+/// What an issuer requires of those who request its keys, as the API server of Kubernetes does.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KeyAccess {
+    /// A PEM file with the authority of its certificate, in place of those of the machine.
+    pub authority_file: Option<PathBuf>,
+    /// A file with a bearer token.
+    pub token_file: Option<PathBuf>,
 }
 
 /// Why keys cannot be read.
@@ -76,23 +86,27 @@ impl KeySource {
     }
 
     /// Reads the key set.
-    pub(crate) async fn read(&self, issuer: &str) -> Result<Vec<u8>, KeySourceError> {
+    pub(crate) async fn read(
+        &self,
+        issuer: &str,
+        access: &KeyAccess,
+    ) -> Result<Vec<u8>, KeySourceError> {
         match self {
             Self::File(path) => read_file(path).await,
-            Self::Url(url) => request(url).await,
+            Self::Url(url) => request(url, access).await,
             Self::Discovery => {
                 let url = format!(
                     "{}/.well-known/openid-configuration",
                     issuer.trim_end_matches('/')
                 );
-                let document = request(&url).await?;
+                let document = request(&url, access).await?;
                 let configuration: OpenIdConfiguration = serde_json::from_slice(&document)
                     .map_err(|error| KeySourceError::Format(url.clone(), error))?;
                 if configuration.issuer != issuer {
                     return Err(KeySourceError::OtherIssuer(url));
                 }
                 check_url(&configuration.jwks_uri)?;
-                request(&configuration.jwks_uri).await
+                request(&configuration.jwks_uri, access).await
             }
         }
     }
@@ -112,14 +126,23 @@ fn check_url(url: &str) -> Result<(), KeySourceError> {
 }
 
 /// Requests are minutes apart, so each has its own connection.
-async fn request(url: &str) -> Result<Vec<u8>, KeySourceError> {
+async fn request(url: &str, access: &KeyAccess) -> Result<Vec<u8>, KeySourceError> {
     let cannot = |source| KeySourceError::Request {
         url: url.to_owned(),
         source,
     };
     // A redirect could lead to a URL without TLS.
-    let client = Client::builder().timeout(TIMEOUT).redirect(Policy::none());
-    let request = client.build().map_err(cannot)?.get(url);
+    let mut client = Client::builder().timeout(TIMEOUT).redirect(Policy::none());
+    if let Some(path) = &access.authority_file {
+        let authorities = Certificate::from_pem_bundle(&text::in_utf8(&read_file(path).await?));
+        client = client.tls_certs_only(authorities.map_err(cannot)?);
+    }
+    let mut request = client.build().map_err(cannot)?.get(url);
+    if let Some(path) = &access.token_file {
+        request = request.bearer_auth(text::token(&String::from_utf8_lossy(
+            &read_file(path).await?,
+        )));
+    }
     let request = request.header(header::ACCEPT, "application/json");
     let response = request.send().await.map_err(cannot)?;
     let mut response = response.error_for_status().map_err(cannot)?;

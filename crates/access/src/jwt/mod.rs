@@ -10,5 +10,5 @@ mod signing_key;
 
 pub use invalid::InvalidJwt;
 pub use issuer::{Issuer, IssuerError, IssuerOptions, Verified, issuer_of};
-pub use key_source::{KeySource, KeySourceError};
+pub use key_source::{KeyAccess, KeySource, KeySourceError};
 pub use signing_key::{SigningError, SigningKey};

@@ -151,6 +151,7 @@ impl Provider {
             issuer: self.url.clone(),
             audience: "abide".to_owned(),
             keys,
+            access: Default::default(),
         };
         Issuer::new(options).unwrap()
     }
