@@ -236,7 +236,29 @@ fn journals_of_the_previous_version_are_continued_and_replaced() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    // Each case syncs files, so there are fewer than elsewhere.
+    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases.isqrt() * 3))]
+
+    /// Damage anywhere is an error or cuts the journal short. It never changes a frame.
+    #[test]
+    fn a_damaged_file_yields_no_wrong_frame(sizes in prop::collection::vec(1usize..300, 1..4), at in 0u64..16 << 10, damage in prop::collection::vec(any::<u8>(), 1..40), is_salted: bool) {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut journal, _) = open_with(directory.path(), 0, is_salted).unwrap();
+        let payloads: Vec<Vec<u8>> = sizes.iter().map(|size| vec![*size as u8; *size]).collect();
+        for payload in &payloads {
+            append(&mut journal, payload);
+        }
+        let (path, end) = (journal.current.path.clone(), journal.position);
+        drop(journal);
+        let file = OpenOptions::new().write(true).open(path).unwrap();
+        // Half of the cases hit the header of a block.
+        let at = if at % 2 == 0 { at / 4096 * 4096 + at % 48 } else { at };
+        file.write_all_at(&damage, at % end).unwrap();
+        drop(file);
+        if let Ok((_, frames)) = open_with(directory.path(), 0, is_salted) {
+            prop_assert!(payloads.starts_with(&frames));
+        }
+    }
 
     /// Acknowledged frames survive any damage to the bytes after the last one.
     #[test]

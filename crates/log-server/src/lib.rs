@@ -8,6 +8,7 @@
 //!
 //! A failed write or sync ends the process, because the content of the disk is then unknown.
 
+mod durable_file;
 mod files;
 mod journal;
 mod keys;

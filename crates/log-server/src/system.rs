@@ -1,10 +1,10 @@
 //! The disk and the threads of the operating system, and RocksDB. Start at [`Platform::default`].
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::future::ready;
 use std::io;
 use std::ops;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -16,9 +16,9 @@ use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, Direction, IteratorMode, Options, Range,
     ReadOptions, UniversalCompactOptions, WriteBatch, WriteOptions,
 };
-use rustix::fs::{Advice, OFlags, fadvise};
 use rustix::io::Errno;
 
+use crate::durable_file;
 use crate::platform::{
     Database, DatabaseError, Disk, DiskFile, Entry, Join, Platform, Threads, Visitor,
 };
@@ -98,14 +98,9 @@ impl Disk for SystemDisk {
     fn read_range(&self, file: &Path, bytes: ops::Range<u64>) -> io::Result<Vec<u8>> {
         wait_for_descriptors();
         let file = File::open(file)?;
-        // Pages that were read during a direct write can be outdated.
-        fadvise(&file, 0, None, Advice::DontNeed)?;
-        fadvise(&file, 0, None, Advice::Random)?;
         let length = usize::try_from(bytes.end - bytes.start).map_err(io::Error::other)?;
         let mut content = vec![0; length];
-        file.read_exact_at(&mut content, bytes.start)?;
-        // Cached pages slow down direct writes.
-        fadvise(&file, 0, None, Advice::DontNeed)?;
+        durable_file::uncached(&file, || file.read_exact_at(&mut content, bytes.start))?;
         Ok(content)
     }
 
@@ -114,22 +109,9 @@ impl Disk for SystemDisk {
         Ok(Box::new(SystemFile(File::create(file)?)))
     }
 
-    /// Uses direct I/O if the file system supports it, otherwise the page cache.
     fn open(&self, file: &Path) -> io::Result<Box<dyn DiskFile>> {
-        let open = |flags: OFlags| {
-            let mut options = OpenOptions::new();
-            options
-                .read(true)
-                .write(true)
-                .custom_flags(flags.bits().cast_signed());
-            options.open(file)
-        };
         wait_for_descriptors();
-        let opened = match open(OFlags::DIRECT | OFlags::DSYNC) {
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => open(OFlags::DSYNC),
-            opened => opened,
-        };
-        Ok(Box::new(SystemFile(opened?)))
+        Ok(Box::new(SystemFile(durable_file::open(file)?)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -162,7 +144,11 @@ struct SystemFile(File);
 
 impl DiskFile for SystemFile {
     fn write<'a>(&'a mut self, bytes: &'a [u8], at: u64) -> BoxFuture<'a, io::Result<()>> {
-        Box::pin(ready(self.0.write_all_at(bytes, at)))
+        let mut written = self.0.write_all_at(bytes, at);
+        if durable_file::WRITES_NEED_SYNC {
+            written = written.and_then(|()| self.0.sync_data());
+        }
+        Box::pin(ready(written))
     }
 
     fn sync(&mut self) -> BoxFuture<'_, io::Result<()>> {

@@ -28,8 +28,12 @@ pub mod keys {
     pub const LIMITS: &str = "limits";
     /// The tokens of clients and operators.
     pub const ACCESS: &str = "access";
-    /// The key that encrypts secret headers in journals. Not part of backups, and never shown.
+    /// The key that encrypts secret headers in journals. Never shown, and encrypted in backups.
     pub const HEADER_KEY: &str = "header-key";
+    /// The schedule of backups, and how the last one has ended.
+    pub const BACKUPS: &str = "backups";
+    /// Exists while a restored cluster must not call services.
+    pub const PAUSED: &str = "paused";
 
     /// The snapshot that a partition starts from in a cluster restored from a backup.
     pub fn origin(partition: PartitionId) -> String {
