@@ -123,6 +123,13 @@ groups:
           summary: "the snapshot of partition {{ $labels.partition }} of {{ $labels.cluster_name }} is overdue by {{ $value | humanizeDuration }}"
           description: "Run `abidectl snapshots list` for the cause. Logs are not trimmed until the snapshot succeeds. If `snapshot-interval` is longer than half an hour, raise the limit of this alert."
 
+      - alert: AbideBackupTooOld
+        expr: min by (cluster_name) (abide_backup_age_seconds) > 2 * max by (cluster_name) (abide_backup_interval_seconds) + 600
+        labels: {severity: warning}
+        annotations:
+          summary: "the last good backup of {{ $labels.cluster_name }} is {{ $value | humanizeDuration }} old"
+          description: "Run `abidectl backup schedule` for the cause. Older backups are kept until a new one succeeds."
+
       - alert: AbideAppendsSlow
         expr: max by (cluster_name, node_name) (restate_bifrost_sequencer_append_duration_seconds{quantile="0.99"}) > 0.5
         for: 5m

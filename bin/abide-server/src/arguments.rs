@@ -8,13 +8,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use abide_config::{Config, LogFormat, Warning, adopt_restate_variables, parse_duration};
+use abide_config::{Config, LogFormat, Warning, adopt_restate_variables};
+use abide_input::duration;
 use abide_types::{ReplicationSpec, Role};
 use clap::{ArgAction, Parser, ValueEnum};
 
 /// Run a node of an Abide cluster.
 #[derive(Debug, Parser)]
-#[command(name = "abide-server", version, after_help = AFTER_HELP)]
+#[command(name = "abide-server", version = abide_version::VERSION, after_help = AFTER_HELP)]
 pub(crate) struct Arguments {
     /// Read the configuration from this TOML file
     #[arg(short = 'c', long, value_name = "FILE", env = CONFIG_VARIABLE, hide_env_values = true)]
@@ -76,13 +77,13 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILTER")]
     log_filter: Option<String>,
     /// Set the format of log messages [default: pretty]
-    #[arg(long, value_name = "FORMAT")]
+    #[arg(long, value_name = "FORMAT", ignore_case = true)]
     log_format: Option<Format>,
     /// Disable colours in the log
     #[arg(long)]
     log_disable_ansi_codes: bool,
     /// Limit the time for a graceful shutdown [default: 1m]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration::explained)]
     shutdown_timeout: Option<Duration>,
 }
 
@@ -100,11 +101,12 @@ const CONFIG_VARIABLE: &str = "ABIDE_CONFIG";
 const RESTATE_VARIABLE: &str = "ABIDE_RESTATE_VARIABLES";
 
 /// Environment variables that start like options of the configuration, but are not.
-const OTHER_VARIABLES: [&str; 6] = [
+const OTHER_VARIABLES: [&str; 7] = [
     CONFIG_VARIABLE,
     RESTATE_VARIABLE,
     "ABIDE_ADMIN_URL",
     "ABIDE_BIN",
+    "ABIDE_CACERT",
     "ABIDE_INGRESS_URL",
     "ABIDE_TOKEN",
 ];
@@ -129,6 +131,9 @@ impl Arguments {
         let (mut config, mut warnings) = Config::load_within(memory, file, environment)?;
         warnings.extend(warning);
         self.apply(&mut config);
+        if let Some(home) = std::env::home_dir() {
+            config.expand_home(&home);
+        }
         config.validate()?;
         Ok((config, warnings))
     }

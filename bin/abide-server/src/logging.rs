@@ -5,8 +5,10 @@ use std::fmt;
 use std::io::{self, IsTerminal as _};
 
 use abide_config::{Config, LogFormat};
+use abide_input::names::closest;
 use abide_node::LogFilter;
 use abide_terminal::escape;
+use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
 use tracing_subscriber::fmt::writer::MakeWriterExt as _;
@@ -18,6 +20,8 @@ use tracing_subscriber::{EnvFilter, Layer as _, Registry, reload};
 
 /// This environment variable overrides the configured filter.
 const FILTER_VARIABLE: &str = "RUST_LOG";
+
+const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 /// The raft library. Its messages below ERROR are hidden by default.
 const RAFT: &str = "openraft";
@@ -89,7 +93,17 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     if text.trim().is_empty() {
         return Err(wrong(&"it is empty"));
     }
-    let filter = EnvFilter::try_new(text).map_err(|error| wrong(&error))?;
+    let directives: Vec<String> = text.split(',').map(directive).collect();
+    let is_word = |text: &str| text.chars().all(char::is_alphabetic);
+    if let [word] = &directives[..]
+        && is_word(word)
+        && word.parse::<LevelFilter>().is_err()
+        && closest(word, LEVELS).is_some()
+    {
+        // As the name of a module, it would hide all messages.
+        return Err(wrong(&"unknown level"));
+    }
+    let filter = EnvFilter::try_new(directives.join(",")).map_err(|error| wrong(&error))?;
     // openraft logs a warning for each message to a dead peer, twenty times per second. Abide logs the important events
     // itself.
     match text.contains(RAFT) {
@@ -99,6 +113,20 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
             Ok(filter.add_directive(quiet.map_err(|error| wrong(&error))?))
         }
     }
+}
+
+/// Translates the levels of other logging libraries.
+fn directive(text: &str) -> String {
+    let (target, level) = text.split_at(text.rfind('=').map_or(0, |at| at + 1));
+    let level = match &*level.trim().to_ascii_lowercase() {
+        "warning" | "warnings" => "warn",
+        "err" | "errors" | "fatal" | "critical" | "severe" => "error",
+        "information" | "notice" => "info",
+        "verbose" => "debug",
+        "none" => "off",
+        _ => level.trim(),
+    };
+    [target.trim(), level].concat()
 }
 
 /// Escapes control characters, because fields contain the keys and errors of users. Each write is a whole message.
@@ -170,6 +198,15 @@ where
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn levels_of_other_libraries_are_read() {
+        let shown = |text| filter(text).map(|filter| filter.to_string());
+        assert_eq!(shown("WARNING"), shown("warn"));
+        assert_eq!(shown("warning, abide=Verbose\r"), shown("warn,abide=debug"));
+        assert!(shown("wran").is_err());
+        assert!(shown("hyper").is_ok());
+    }
 
     #[test]
     fn invalid_filters_are_rejected() {

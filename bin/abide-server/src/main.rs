@@ -34,6 +34,9 @@ fn main() -> ExitCode {
         }
     };
     if arguments.dump_config {
+        for warning in warnings {
+            eprintln!("warning: {warning}");
+        }
         print!("{}", config.to_toml());
         return ExitCode::SUCCESS;
     }
@@ -69,7 +72,11 @@ fn run(config: Config, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {
         runtime.worker_threads(threads.get());
     }
     let runtime = runtime.enable_all().build()?;
-    let reason = runtime.block_on(abide_node::Node::run(config, log_filter));
+    let reason = runtime.block_on(abide_node::Node::run(
+        config,
+        log_filter,
+        abide_version::COMMIT,
+    ));
     // Do not wait for blocked threads. The node has already finished its work.
     runtime.shutdown_background();
     if let Err(error @ NodeError::Outdated(_)) = &reason {

@@ -28,12 +28,12 @@ pub(crate) use self::cluster::{
 pub(crate) use self::logs::{Dump, Logs};
 pub(crate) use self::metadata::{Document, Metadata};
 pub(crate) use self::partitions::{Leadership, Partitions, Placement, Sort};
-pub(crate) use self::snapshots::{Backup, Snapshots};
+pub(crate) use self::snapshots::{Backup, BackupSchedule, Snapshots};
 pub(crate) use self::storage::{Compact, Recover, Storage};
 
 /// Manage Abide clusters.
 #[derive(Debug, Parser)]
-#[command(name = "abidectl", version, after_help = examples::ROOT_EXAMPLES)]
+#[command(name = "abidectl", version = abide_version::VERSION, after_help = examples::ROOT_EXAMPLES)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) target: Target,
@@ -78,11 +78,11 @@ pub(crate) struct Target {
     )]
     pub(crate) certificates: Option<PathBuf>,
     /// Limit the time to connect, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 3000, global = true)]
-    connect_timeout: u64,
+    #[arg(long, value_name = "MS", default_value = "3000", value_parser = arguments::millis, global = true)]
+    connect_timeout: Duration,
     /// Limit the time of each request, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 13_000, global = true)]
-    request_timeout: u64,
+    #[arg(long, value_name = "MS", default_value = "13000", value_parser = arguments::millis, global = true)]
+    request_timeout: Duration,
 }
 
 impl Target {
@@ -95,11 +95,11 @@ impl Target {
     }
 
     pub(crate) fn connect_timeout(&self) -> Duration {
-        Duration::from_millis(self.connect_timeout)
+        self.connect_timeout
     }
 
     pub(crate) fn request_timeout(&self) -> Duration {
-        Duration::from_millis(self.request_timeout)
+        self.request_timeout
     }
 }
 

@@ -267,23 +267,16 @@ async fn load_certificates(folder: &Path) -> Result<Arc<Certificates>, Failure> 
 
 /// Parses `http://host:port` or `host:port`.
 fn endpoint(address: &str) -> Result<Endpoint, Failure> {
-    let address = address.trim();
-    let url = if address.contains("://") {
-        address.to_owned()
-    } else {
-        format!("http://{address}")
-    };
     let fail = |detail: String| Failure::Address {
-        address: address.to_owned(),
+        address: address.trim().to_owned(),
         detail,
     };
-    let endpoint = Endpoint::from_shared(url).map_err(|error| fail(root_cause(&error)))?;
-    match endpoint.uri().scheme_str() {
-        Some("http") if endpoint.uri().authority().is_some() => Ok(endpoint),
-        Some(other) if other != "http" => {
-            Err(fail(format!("the scheme must be http, not {other}")))
-        }
-        _ => Err(fail("the host is missing".to_owned())),
+    let url = abide_input::address::url(address).map_err(|error| fail(error.to_string()))?;
+    match url.scheme_str() {
+        Some("http") => Ok(Endpoint::from(url)),
+        _ => Err(fail(
+            "the scheme must be http; use `--certificates` for TLS".to_owned(),
+        )),
     }
 }
 

@@ -6,8 +6,10 @@
 //! `background`.
 
 mod background;
+mod backups;
 mod error;
 mod history;
+mod kubernetes;
 mod listen;
 mod log_filter;
 mod metrics;

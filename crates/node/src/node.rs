@@ -5,18 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_config::Config;
+use abide_metadata::{JoinError, ServerFailure};
 use abide_types::error_chain;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::background::hand_over;
 use crate::error::{ExitReason, FatalSender, NodeError};
+use crate::kubernetes::StatefulSet;
+use crate::kubernetes::stopping::wait_until_dispensable;
 use crate::log_filter::LogFilter;
 use crate::peer_calls;
 use crate::signals::{SignalAction, Signals};
 use crate::start::running::Running;
 use crate::start::start;
 use crate::state::Phase;
+use crate::storage::outdated;
 
 /// Time to export the last spans.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,13 +33,35 @@ const HAND_OVER_SHARE: f64 = 0.5;
 pub struct Node;
 
 impl Node {
-    /// Runs a node until a signal stops it.
+    /// Runs a node until a signal stops it. `commit` identifies the program in the status.
     ///
     /// # Errors
     /// The node cannot start, its storage fails, or it cannot stay in the cluster.
-    pub async fn run(config: Config, log_filter: LogFilter) -> Result<ExitReason, NodeError> {
-        let signals = Signals::listen().map_err(NodeError::Signals)?;
+    pub async fn run(
+        config: Config,
+        log_filter: LogFilter,
+        commit: &'static str,
+    ) -> Result<ExitReason, NodeError> {
         let config = Arc::new(config);
+        let ended = Self::run_until_stopped(Arc::clone(&config), log_filter, commit).await;
+        match ended {
+            // The StatefulSet has grown again, and has kept the volume.
+            Err(NodeError::Removed { node } | NodeError::Join(JoinError::Removed { node }))
+                if StatefulSet::of(&config).is_some() =>
+            {
+                outdated::mark(&config.node_dir(), 0).map_err(NodeError::MoveAside)?;
+                Err(NodeError::Outdated(ServerFailure::Removed { node }))
+            }
+            ended => ended,
+        }
+    }
+
+    async fn run_until_stopped(
+        config: Arc<Config>,
+        log_filter: LogFilter,
+        commit: &'static str,
+    ) -> Result<ExitReason, NodeError> {
+        let signals = Signals::listen().map_err(NodeError::Signals)?;
         let (fatal, failures) = FatalSender::new();
         let mut events = Events {
             signals,
@@ -43,7 +69,7 @@ impl Node {
             config: Arc::clone(&config),
         };
         let running = tokio::select! {
-            running = start(Arc::clone(&config), log_filter, fatal) => running?,
+            running = start(Arc::clone(&config), log_filter, commit, fatal) => running?,
             // The node does not lead any partition yet, so there is nothing to hand over.
             signal = events.stop_signal() => return Ok(ExitReason::Signal(signal?)),
         };
@@ -109,9 +135,12 @@ fn report_to_others(running: &Running, failure: &NodeError) {
 
 /// Hands the leadership over while everything still works, then stops the parts from the clients inwards.
 async fn stop(running: Running, timeout: Duration) {
-    let started = Instant::now();
     running.state.enter(Phase::Stopping);
     let member = running.member();
+    if let Some(set) = StatefulSet::of(&running.state.config) {
+        Box::pin(wait_until_dispensable(&running.state, member, &set)).await;
+    }
+    let started = Instant::now();
     hand_over::hand_over(member, started + timeout.mul_f64(HAND_OVER_SHARE)).await;
     let stopped = async {
         running.clients.cancel();

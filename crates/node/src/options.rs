@@ -37,7 +37,7 @@ pub(crate) fn metadata(config: &Config, tls: Option<Arc<Tls>>) -> MetadataOption
     let client = &config.metadata_client;
     let server = &config.metadata_server;
     MetadataOptions {
-        addresses: client.addresses.clone(),
+        addresses: client.hosts_and_ports(),
         connector: Arc::new(Http2 { tls }),
         auto_provision: config.auto_provision.then(|| provision(config)),
         provision_defaults: provision(config),
@@ -236,7 +236,9 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
             burst: ingress.rate_limit.burst,
         },
         http2_streams_max: ingress.http2_max_concurrent_streams,
-        allowed_origins: ingress.allowed_origins.clone(),
+        allowed_origins: (ingress.allowed_origins.iter())
+            .map(|text| text.parse().expect("the configuration is valid"))
+            .collect(),
         connections: Limits {
             connections: files::budget(config).ingress.clone(),
             ..Limits::default()
@@ -273,6 +275,10 @@ fn trusted_issuer(config: &IssuerConfig) -> Result<TrustedIssuer, NodeError> {
                 None => KeySource::Discovery,
                 Some(url) if url.contains("://") => KeySource::Url(url.clone()),
                 Some(path) => KeySource::File(path.into()),
+            },
+            access: abide_access::jwt::KeyAccess {
+                authority_file: config.authority_file.clone(),
+                token_file: config.token_file.clone(),
             },
         })?,
         grants: ClaimGrants {

@@ -26,7 +26,9 @@ use self::clients::ClientServers;
 use self::member::MemberParts;
 use self::running::Running;
 use crate::background::{history, membership, peers, problem_log, replica_reports};
+use crate::backups;
 use crate::error::{FatalSender, NodeError};
+use crate::kubernetes::{StatefulSet, departed};
 use crate::listen::listeners::{BoundPort, Listeners};
 use crate::listen::metrics_port;
 use crate::listen::node_port::NodePort;
@@ -42,6 +44,7 @@ use crate::storage::data_dir;
 pub(crate) async fn start(
     config: Arc<Config>,
     log_filter: LogFilter,
+    commit: &'static str,
     fatal: FatalSender,
 ) -> Result<Running, NodeError> {
     abide_supervisor::count_panics();
@@ -51,6 +54,7 @@ pub(crate) async fn start(
     // Invalid settings should fail the start before other nodes rely on this one.
     let invoker = options::invoker(&config)?;
     let snapshots = SnapshotRepository::open(options::snapshots(&config))?;
+    backups::read_key(&config).map_err(NodeError::Component)?;
     let (tracer, exporting) = options::tracing(&config)?;
     let access = options::access(&config)?;
     let listeners = Listeners::bind(&config)?;
@@ -59,7 +63,8 @@ pub(crate) async fn start(
     let tls = tls::load(&config, &background).await?;
     warn_if_open(&config, &ports);
     let audit = AuditLog::open(config.node_dir().join("audit")).map_err(NodeError::Audit)?;
-    let state = Arc::new(NodeState::new(config, tls, ports, log_filter, audit));
+    let state = NodeState::new(config, tls, ports, log_filter, audit, commit);
+    let state = Arc::new(state);
     let databases = databases::open(&state, &fatal).await?;
     let running = Running {
         state: Arc::clone(&state),
@@ -92,12 +97,12 @@ pub(crate) async fn start(
     join::claim_data(&state, &metadata).await?;
     let recovery = join::watch_recovery(metadata.superseded(), fatal.clone());
     tokio::spawn(guard("recovery watch", recovery));
-    let parts = MemberParts::new(&running, metadata, joined, snapshots);
+    let parts = MemberParts::new(&running, metadata, joined, Arc::clone(&snapshots));
     let engine = parts.start(databases, invoker).await;
     let member = running.member();
     // All handlers are registered, so other nodes may connect now.
     fabric_slot.send_replace(Some(Arc::clone(&member.fabric)));
-    start_background(&running, member, fatal, prometheus);
+    start_background(&running, member, fatal, prometheus, snapshots);
     // The ingress computes when delayed calls are due.
     abide_clock::agreement::compared().await;
     let servers = ClientServers {
@@ -132,6 +137,7 @@ fn start_background(
     member: &Member,
     fatal: FatalSender,
     prometheus: PrometheusHandle,
+    snapshots: Arc<SnapshotRepository>,
 ) {
     let (state, stop) = (&running.state, &running.background);
     let peers = peers::follow(
@@ -150,6 +156,12 @@ fn start_background(
     spawn("history", stop, history);
     let problems = problem_log::run(Arc::clone(state), stop.clone());
     spawn("problem log", stop, problems);
+    let backups = backups::runner::run(Arc::clone(state), snapshots, stop.clone());
+    spawn("backups", stop, backups);
+    if let Some(set) = StatefulSet::of(&state.config) {
+        let departed = departed::follow(Arc::clone(state), set, stop.clone());
+        spawn("departed pods", stop, departed);
+    }
     if let Some(server) = state.server.get() {
         let changes = leader_changes::count(server.clone(), stop.clone());
         spawn("leader changes", stop, changes);

@@ -19,7 +19,7 @@ use abide_partition_store::PartitionStores;
 use abide_processor::PartitionManager;
 use abide_rpc::Fabric;
 use abide_tls::Tls;
-use abide_types::NodeIncarnation;
+use abide_types::{NodeId, NodeIncarnation};
 use tonic::Status;
 
 use crate::history::ClusterHistory;
@@ -70,6 +70,8 @@ pub(crate) enum JoinBlocker {
     Outdated,
     /// The node runs no metadata server and found no other one.
     Server,
+    /// It has a new volume, and this node of the cluster has its name.
+    FormerSelf(NodeId),
 }
 
 impl std::fmt::Display for JoinBlocker {
@@ -81,6 +83,7 @@ impl std::fmt::Display for JoinBlocker {
             Self::Majority => "waiting for a majority of the cluster's metadata servers",
             Self::Outdated => "the data directory is older than the state that another node has seen; waiting for a majority without it",
             Self::Server => "waiting for a metadata server at the metadata addresses",
+            Self::FormerSelf(node) => return write!(f, "waiting until its former self {node} can be removed without losing data; `abidectl nodes remove {node} --force` shows the obstacle"),
         })
     }
 }
@@ -90,9 +93,10 @@ impl From<JoinBlocker> for Status {
     fn from(blocker: JoinBlocker) -> Self {
         match blocker {
             JoinBlocker::Cluster => Self::failed_precondition(blocker.to_string()),
-            JoinBlocker::Majority | JoinBlocker::Outdated | JoinBlocker::Server => {
-                Self::unavailable(blocker.to_string())
-            }
+            JoinBlocker::Majority
+            | JoinBlocker::Outdated
+            | JoinBlocker::Server
+            | JoinBlocker::FormerSelf(_) => Self::unavailable(blocker.to_string()),
         }
     }
 }
@@ -108,6 +112,10 @@ pub(crate) struct NodeState {
     pub(crate) server: OnceLock<MetadataServer>,
     /// Set when the node has joined its cluster.
     pub(crate) member: OnceLock<Member>,
+    /// Set if this pod has lost its volume.
+    pub(crate) former_self: OnceLock<NodeId>,
+    /// The commit from which the program was built.
+    pub(crate) commit: &'static str,
     pub(crate) log_filter: LogFilter,
     /// Records changes by operators.
     pub(crate) audit: AuditLog,
@@ -159,6 +167,7 @@ impl NodeState {
         ports: Vec<BoundPort>,
         log_filter: LogFilter,
         audit: AuditLog,
+        commit: &'static str,
     ) -> Self {
         Self {
             config,
@@ -167,6 +176,8 @@ impl NodeState {
             ports,
             server: OnceLock::new(),
             member: OnceLock::new(),
+            former_self: OnceLock::new(),
+            commit,
             log_filter,
             audit,
             history: ClusterHistory::default(),
@@ -196,6 +207,9 @@ impl NodeState {
 
     /// Why the node has not joined. Meaningless once it has.
     pub(crate) fn join_blocker(&self) -> JoinBlocker {
+        if let Some(node) = self.former_self.get() {
+            return JoinBlocker::FormerSelf(*node);
+        }
         let server = self.server.get();
         if server.is_some_and(|server| server.conflicts().outdated_by.is_some()) {
             return JoinBlocker::Outdated;

@@ -5,6 +5,7 @@
 //! the values, and the invoker opens them for each attempt. All nodes have the same key, from the cluster's metadata.
 //! Start at [`SecretHeaders`].
 
+mod backup_key;
 mod sealer;
 
 use std::borrow::Cow;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use abide_service_protocol::{HeaderChange, MessageType, RawEntry};
 use memchr::memmem;
 
+pub use backup_key::BackupKey;
 use sealer::PREFIX;
 pub use sealer::{HeaderSealer, KEY_BYTES, generate_key};
 

@@ -166,28 +166,77 @@ impl Backups {
     pub async fn delete(&self, id: &str, now: u64) -> Result<usize, RepositoryError> {
         self.write_marker(Operation::Deleting, id, now, Operation::Making)
             .await?;
-        let deleted = self.delete_marked(id).await;
+        let deleted = async {
+            let going = self.get(Some(id)).await?;
+            self.delete_marked(&going, self.list().await?, &[id]).await
+        };
+        let deleted = deleted.await;
         self.remove_marker(Operation::Deleting, id).await?;
         deleted
     }
 
-    async fn delete_marked(&self, id: &str) -> Result<usize, RepositoryError> {
-        let going = self.get(Some(id)).await?;
-        let staying: Vec<BackupManifest> = self
-            .list()
-            .await?
-            .into_iter()
-            .filter(|other| other.id != going.id && other.cluster == going.cluster)
-            .collect();
-        self.destination.delete(vec![manifest_path(id)]).await?;
-        let mut count = 1;
-        for partition in 0..going.partitions {
+    /// Deletes the oldest scheduled backups of a cluster until `keep` are left. `latest` always stays, even if a wrong clock
+    /// makes it look old.
+    ///
+    /// # Errors
+    /// As for [`Self::delete`].
+    pub async fn prune(
+        &self,
+        latest: &BackupManifest,
+        keep: usize,
+        now: u64,
+    ) -> Result<(), RepositoryError> {
+        let id = &latest.id;
+        self.write_marker(Operation::Deleting, id, now, Operation::Making)
+            .await?;
+        let deleted = async {
+            let all = self.list().await?;
+            let older = (all.iter().rev())
+                .filter(|it| it.scheduled && it.cluster == latest.cluster && it.id != *id);
+            let going: Vec<String> = older
+                .skip(keep.saturating_sub(1))
+                .map(|it| it.id.clone())
+                .collect();
+            match going.is_empty() {
+                true => Ok(0),
+                false => self.delete_marked(latest, all, &going).await,
+            }
+        };
+        let deleted = deleted.await;
+        self.remove_marker(Operation::Deleting, id).await?;
+        deleted.map(drop)
+    }
+
+    /// Removes the markers of a backup and its pruning, which are known to have stopped.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn abandon(&self, id: &str) -> Result<(), RepositoryError> {
+        self.remove_marker(Operation::Making, id).await?;
+        self.remove_marker(Operation::Deleting, id).await
+    }
+
+    /// Deletes the backups `ids` among `all`. They are of the same cluster as `sibling`.
+    async fn delete_marked(
+        &self,
+        sibling: &BackupManifest,
+        all: Vec<BackupManifest>,
+        ids: &[impl AsRef<str>],
+    ) -> Result<usize, RepositoryError> {
+        let ids: Vec<&str> = ids.iter().map(AsRef::as_ref).collect();
+        let mut staying = all;
+        staying.retain(|other| !ids.contains(&&*other.id) && other.cluster == sibling.cluster);
+        let manifests = ids.iter().map(|id| checked(id).map(manifest_path));
+        let manifests = manifests.collect::<Result<_, _>>()?;
+        self.destination.delete(manifests).await?;
+        let mut count = ids.len();
+        for partition in 0..sibling.partitions {
             let kept: Vec<&SnapshotRef> = (staying.iter())
                 .flat_map(|manifest| &manifest.snapshots)
                 .filter(|found| found.partition == partition)
                 .map(|found| &found.snapshot)
                 .collect();
-            let shelf = self.shelf(&going.cluster, PartitionId(partition));
+            let shelf = self.shelf(&sibling.cluster, PartitionId(partition));
             count += shelf.keep_only(&kept).await?;
         }
         Ok(count)

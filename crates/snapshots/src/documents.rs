@@ -137,6 +137,12 @@ pub struct BackupManifest {
     pub snapshots: Vec<BackedUpPartition>,
     /// The documents of the metadata plane, except for nodes and placement.
     pub documents: Vec<BackedUpDocument>,
+    /// The documents with secrets, encrypted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<BackedUpDocument>,
+    /// Whether a schedule has created it, and may delete it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scheduled: bool,
 }
 
 /// The marker of a running operation on backups.

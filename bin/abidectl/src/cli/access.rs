@@ -32,7 +32,7 @@ pub(crate) enum Token {
         )]
         grants: Vec<Grant>,
         /// Number of days until the token expires [default: never]
-        #[arg(long, value_name = "DAYS")]
+        #[arg(long, value_name = "DAYS", value_parser = super::arguments::days)]
         days: Option<u16>,
     },
     /// List tokens
@@ -74,7 +74,7 @@ pub(crate) enum Ca {
         )]
         host: Vec<String>,
         /// Number of days until the certificate expires
-        #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..))]
+        #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = super::arguments::days)]
         days: u16,
         #[command(flatten)]
         folder: Folder,

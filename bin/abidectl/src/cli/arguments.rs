@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use abide_input::duration;
 use clap::Args;
 
 use crate::select;
@@ -13,15 +14,15 @@ pub(crate) struct Wait {
     #[arg(long)]
     wait: bool,
     /// Wait for at most this time, and exit with code 1 if the change is incomplete; implies `--wait` [default: 3600]
-    #[arg(long, alias = "wait-timeout", value_name = "SECONDS")]
-    timeout: Option<u64>,
+    #[arg(long, alias = "wait-timeout", value_name = "SECONDS", value_parser = seconds)]
+    timeout: Option<Duration>,
 }
 
 impl Wait {
     /// How long to wait, if at all.
     pub(crate) fn limit(self) -> Option<Duration> {
         match (self.wait, self.timeout) {
-            (_, Some(seconds)) => Some(Duration::from_secs(seconds)),
+            (_, Some(limit)) => Some(limit),
             (true, None) => Some(Duration::from_secs(3600)),
             (false, None) => None,
         }
@@ -81,6 +82,25 @@ impl AnyPartitions {
     pub(crate) fn numbers(&self) -> Vec<u32> {
         select::numbers(&self.partitions)
     }
+}
+
+/// Parses a duration or a number of seconds.
+pub(super) fn seconds(text: &str) -> Result<Duration, String> {
+    duration::or_count_of(Duration::from_secs, text)
+}
+
+/// Parses a duration or a number of milliseconds.
+pub(super) fn millis(text: &str) -> Result<Duration, String> {
+    duration::or_count_of(Duration::from_millis, text)
+}
+
+/// Parses a number of days, or a duration of whole days.
+pub(super) fn days(text: &str) -> Result<u16, String> {
+    const DAY: u64 = 86_400;
+    let length = duration::or_count_of(|days| Duration::from_secs(days.saturating_mul(DAY)), text)?;
+    let days = u16::try_from(length.as_secs() / DAY).ok();
+    let days = days.filter(|days| 0 < *days && length.as_secs().is_multiple_of(DAY));
+    days.ok_or_else(|| "use 1 to 65535 whole days".to_owned())
 }
 
 /// Parses `N2`, `n2` or `2`.

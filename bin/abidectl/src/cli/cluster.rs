@@ -1,6 +1,8 @@
 //! Commands about the cluster as a whole and its nodes.
 
 use abide_types::ReplicationSpec;
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 
 use super::arguments::{NodeNames, Wait, node_id};
@@ -12,8 +14,14 @@ pub(crate) struct Top {
     #[arg(long)]
     pub(crate) once: bool,
     /// Set the time between updates, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(100..=3_600_000))]
-    pub(crate) interval: u64,
+    #[arg(long, value_name = "MS", default_value = "1000", value_parser = interval)]
+    pub(crate) interval: Duration,
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    let valid = Duration::from_millis(100)..=Duration::from_hours(1);
+    let interval = Some(super::arguments::millis(text)?).filter(|it| valid.contains(it));
+    interval.ok_or_else(|| "use 100ms to 1h".to_owned())
 }
 
 #[derive(Debug, Args)]

@@ -1,7 +1,12 @@
 //! Commands about partition snapshots and cluster backups.
 
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use abide_input::duration;
+use abide_input::time::{self, Direction};
 use abide_types::ReplicationSpec;
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 
 use super::arguments::AnyPartitions;
 
@@ -35,6 +40,8 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "URL")]
         to: String,
     },
+    /// Show or set the schedule by which the cluster creates backups
+    Schedule(BackupSchedule),
     /// List backups
     #[command(alias = "ls")]
     List {
@@ -62,7 +69,15 @@ pub(crate) enum Backup {
         /// Set the write quorum or a spread, such as `2` or `{zone: 2, node: 3}` [default: as in the backup]
         #[arg(short = 'r', long, value_name = "REPLICATION")]
         replication: Option<ReplicationSpec>,
+        /// Restore the latest backup before this time, such as `2h`, `2027-01-31T09:00:00Z` or the local time `2027-01-31 09:00`
+        #[arg(long, value_name = "TIME", conflicts_with = "id", value_parser = |text: &str| time::on_this_machine(text, Direction::Past))]
+        before: Option<jiff::Timestamp>,
+        /// Call no service until `abidectl backup resume`
+        #[arg(long)]
+        paused: bool,
     },
+    /// Let a cluster that was restored with `--paused` call services
+    Resume,
     /// Delete a backup, except for files that other backups need
     Delete {
         /// Id of the backup
@@ -72,4 +87,20 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "URL")]
         at: String,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BackupSchedule {
+    /// Create a backup at this interval, such as `5m`
+    #[arg(long, value_name = "DURATION", requires = "to", value_parser = duration::explained)]
+    pub(crate) every: Option<Duration>,
+    /// Keep this many scheduled backups, and delete older ones
+    #[arg(long, value_name = "COUNT", requires = "to", default_value = "48")]
+    pub(crate) keep: NonZeroU32,
+    /// Destination, as for `create`
+    #[arg(long, value_name = "URL", requires = "every")]
+    pub(crate) to: Option<String>,
+    /// Remove the schedule; its backups stay
+    #[arg(long, conflicts_with = "to")]
+    pub(crate) off: bool,
 }

@@ -39,8 +39,8 @@ pub(crate) struct Compact {
     )]
     pub(crate) database: Vec<Database>,
     /// Wait for at most this time; the nodes continue afterwards
-    #[arg(long, value_name = "SECONDS", default_value_t = 1800)]
-    pub(crate) timeout: u64,
+    #[arg(long, value_name = "SECONDS", default_value = "1800", value_parser = super::arguments::seconds)]
+    pub(crate) timeout: std::time::Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

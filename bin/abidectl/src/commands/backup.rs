@@ -1,4 +1,4 @@
-//! `abidectl backup`: creates, lists, verifies and deletes backups. `provision` restores them.
+//! `abidectl backup`: creates, lists, verifies and deletes backups.
 
 use abide_rpc::proto::snapshots::{
     Backup, BackupProgress, CreateBackupRequest, DeleteBackupRequest, ListBackupsRequest,
@@ -163,5 +163,7 @@ fn object(backup: &Backup) -> Value {
         "created_at": time(backup.created_at),
         "bytes": backup.bytes,
         "version": backup.version,
+        "has_secrets": backup.has_secrets,
+        "scheduled": backup.scheduled,
     })
 }

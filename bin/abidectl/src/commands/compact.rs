@@ -22,7 +22,7 @@ pub(crate) async fn run(
     wanted: &cli::Compact,
     json: bool,
 ) -> Result<String, Failure> {
-    let deadline = Instant::now() + Duration::from_secs(wanted.timeout);
+    let deadline = Instant::now() + wanted.timeout;
     let mut reply = asked.compact(request(wanted, true)).await?;
     let mut reported = None;
     loop {
@@ -33,7 +33,7 @@ pub(crate) async fn run(
         }
         if deadline <= Instant::now() {
             return Err(Failure::TimedOut {
-                seconds: wanted.timeout,
+                seconds: wanted.timeout.as_secs(),
                 left: format!("compacting {}", count(running, "database")),
             });
         }

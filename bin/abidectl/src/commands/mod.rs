@@ -5,6 +5,7 @@
 
 mod access;
 mod backup;
+mod backup_schedule;
 mod compact;
 mod completions;
 mod config;
@@ -21,6 +22,7 @@ mod placement;
 mod provision;
 mod recover;
 mod replication;
+mod restore;
 mod snapshots;
 mod sql;
 mod status;
@@ -208,6 +210,8 @@ async fn backup(node: &Node, command: &cli::Backup, cli: &Cli) -> Result<String,
     use cli::Backup as B;
     match command {
         B::Create { to } => backup::create(node, to, cli.json).await,
+        B::Schedule(wanted) => backup_schedule::run(node, wanted, cli.json).await,
+        B::Resume => restore::resume(node, cli.json).await,
         B::List { at } => backup::list(node, at, cli.json).await,
         B::Verify { id, at } => backup::verify(node, at, id.as_deref(), cli.json).await,
         B::Delete { id, at } => backup::delete(node, at, id, cli).await,
@@ -215,13 +219,17 @@ async fn backup(node: &Node, command: &cli::Backup, cli: &Cli) -> Result<String,
             id,
             from,
             replication,
+            before,
+            paused,
         } => {
-            let restored = provision::Restored {
+            let restored = restore::Restored {
                 url: from,
                 id: id.as_deref(),
                 replication: *replication,
+                before: *before,
+                is_paused: *paused,
             };
-            provision::restore(node, &restored, cli.yes, cli.json).await
+            restore::restore(node, &restored, cli.yes, cli.json).await
         }
     }
 }

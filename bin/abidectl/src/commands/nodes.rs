@@ -69,7 +69,7 @@ fn extra_row(entry: &NodeEntry) -> Vec<String> {
         entry.state.clone(),
         entry.liveness.clone(),
         or_dash(known(&entry.location)),
-        or_dash(status.map(|status| status.version.clone())),
+        or_dash(status.map(|status| status.version_and_commit())),
         or_dash((entry.state_machine > 0).then_some(entry.state_machine)),
         or_dash(known(&entry.features.join(" "))),
         or_dash(status.map(|status| status.metadata_version)),
@@ -94,6 +94,7 @@ fn object(entry: &NodeEntry) -> serde_json::Value {
         "liveness": entry.liveness,
         "unreachable": known(&entry.unreachable),
         "version": status.map(|status| status.version.clone()),
+        "commit": status.map(|status| status.commit.clone()),
         "state_machine": (entry.state_machine > 0).then_some(entry.state_machine),
         "features": entry.features,
         "metadata_version": status.map(|status| status.metadata_version),
@@ -127,7 +128,7 @@ mod tests {
     fn an_unreachable_node_has_a_reason() {
         let text = list(&samples::cluster(), false, true);
         expect![[r#"
-            {"address":"127.0.0.1:9092","admin_address":null,"features":[],"follows":null,"generation":5,"ingress_address":null,"leads":null,"liveness":"dead","location":"","metadata_server":null,"metadata_version":null,"name":"node3","node":"N3","roles":["worker","log-server"],"state":"active","state_machine":null,"unreachable":"the node is not connected","uptime_ms":null,"version":null}
+            {"address":"127.0.0.1:9092","admin_address":null,"commit":null,"features":[],"follows":null,"generation":5,"ingress_address":null,"leads":null,"liveness":"dead","location":"","metadata_server":null,"metadata_version":null,"name":"node3","node":"N3","roles":["worker","log-server"],"state":"active","state_machine":null,"unreachable":"the node is not connected","uptime_ms":null,"version":null}
         "#]]
         .assert_eq(&format!("{}\n", text.lines().last().unwrap_or_default()));
     }

@@ -1,17 +1,15 @@
-//! `abidectl provision` and `abidectl backup restore`: create a cluster.
+//! `abidectl provision`: creates a cluster.
 
-use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
-use abide_rpc::proto::operations::Replication;
-use abide_rpc::proto::snapshots::PlanRestoreRequest;
-use abide_types::ReplicationSpec;
+use abide_rpc::proto::metadata::ProvisionSpec;
 use serde_json::json;
 
 use crate::cli;
 use crate::client::Node;
 use crate::commands::replication;
+use crate::commands::restore::{Restored, restore};
 use crate::confirm::{Answer, confirm};
 use crate::failure::Failure;
-use crate::output::{json_lines, time};
+use crate::output::json_lines;
 
 pub(crate) async fn provision(
     node: &Node,
@@ -24,6 +22,8 @@ pub(crate) async fn provision(
             url,
             id: settings.backup.as_deref(),
             replication: settings.replication,
+            before: None,
+            is_paused: false,
         };
         return restore(node, &restored, yes, json).await;
     }
@@ -58,89 +58,6 @@ fn plan(address: &str, settings: &cli::Provision) -> Vec<String> {
         format!("  replication: {replication}"),
         "Nodes with data of another cluster cannot join it. If this node has lost its disk, start the other nodes of its cluster instead.".to_owned(),
     ]
-}
-
-/// The backup to restore.
-pub(crate) struct Restored<'a> {
-    pub(crate) url: &'a str,
-    /// The latest by default.
-    pub(crate) id: Option<&'a str>,
-    /// The replication of the backup by default.
-    pub(crate) replication: Option<ReplicationSpec>,
-}
-
-/// Creates a cluster from a backup.
-pub(crate) async fn restore(
-    node: &Node,
-    from: &Restored<'_>,
-    yes: bool,
-    json: bool,
-) -> Result<String, Failure> {
-    let request = PlanRestoreRequest {
-        url: from.url.to_owned(),
-        id: from.id.unwrap_or_default().to_owned(),
-    };
-    let plan = node.snapshots().plan_restore(request).await;
-    let plan = plan.map_err(|status| node.failure(&status))?.into_inner();
-    let backup = plan.backup.unwrap_or_default();
-    let replication = from.replication.map_or_else(
-        || Replication {
-            replicas: plan.replicas,
-            write_quorum: plan.write_quorum,
-            zones: plan.zones,
-            regions: plan.regions,
-        },
-        replication::to_wire,
-    );
-    let steps = vec![
-        format!("The node at {} will create a cluster:", node.address()),
-        format!(
-            "  backup:      {} of cluster {}, created at {}",
-            backup.id,
-            backup.cluster,
-            time(backup.created_at)
-        ),
-        format!(
-            "  partitions:  {} (cannot be changed later)",
-            backup.partitions
-        ),
-        format!(
-            "  replication: {}",
-            replication::in_words(replication::from_wire(replication))
-        ),
-        "Everything that the old cluster has accepted since then is missing in the new one."
-            .to_owned(),
-        "Stop the old cluster first. Otherwise both clusters run the same invocations.".to_owned(),
-    ];
-    confirm(&steps, &Answer::Yes, yes)?;
-    let document = |document: abide_rpc::proto::snapshots::Document| FirstDocument {
-        key: document.key,
-        value: document.value,
-    };
-    let spec = ProvisionSpec {
-        cluster_name: String::new(),
-        partitions: backup.partitions,
-        replicas: replication.replicas,
-        write_quorum: replication.write_quorum,
-        zones: replication.zones,
-        regions: replication.regions,
-        fingerprint: 0,
-        documents: plan.documents.into_iter().map(document).collect(),
-    };
-    let fingerprint = node.provision(spec).await?;
-    if json {
-        return Ok(json_lines([json!({
-            "fingerprint": format!("{fingerprint:016x}"),
-            "backup": backup.id,
-            "partitions": backup.partitions,
-        })]));
-    }
-    Ok(format!(
-        "created the cluster from backup {} (fingerprint {fingerprint:016x})\n\
-         Partitions are available after they have downloaded their state. \
-         Run `abidectl partitions list --replicas` to see the progress.\n",
-        backup.id
-    ))
 }
 
 /// Zero selects the configured default of the node.

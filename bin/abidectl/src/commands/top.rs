@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
-use std::time::Duration;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeLoad};
 use serde_json::{Value, json};
@@ -18,7 +17,7 @@ use crate::output::{self, json_lines, node, or_dash, table};
 
 /// Prints the activity once, or until interrupted.
 pub(crate) async fn run(asked: &Node, options: &cli::Top, json: bool) -> Result<String, Failure> {
-    let interval = Duration::from_millis(options.interval);
+    let interval = options.interval;
     let mut before = asked.describe_with_load().await?;
     let redraws = !json && io::stdout().is_terminal();
     loop {

@@ -131,8 +131,9 @@ impl Listeners {
     /// The bound ports with their advertised URLs.
     pub(crate) fn bound_ports(&self, config: &Config) -> Vec<BoundPort> {
         let host = advertised_host(config, &self.node);
+        let advertised_node = config.advertised_host_port();
         let listed = [
-            (Port::Node, Some(&self.node), &config.advertised_address),
+            (Port::Node, Some(&self.node), &advertised_node),
             (
                 Port::Ingress,
                 self.ingress.port.as_ref(),
@@ -175,15 +176,14 @@ fn scheme(config: &Config, port: Port) -> &'static str {
 
 /// The host of `advertised-address`; else the bound IP address, unless it is a wildcard; else the host name.
 fn advertised_host(config: &Config, node: &TcpListener) -> String {
-    if let Some(advertised) = &config.advertised_address {
-        let bare = advertised.strip_prefix("http://").unwrap_or(advertised);
-        if let Some((host, _)) = bare.rsplit_once(':') {
-            return host.to_owned();
-        }
+    if let Some(advertised) = config.advertised_host_port()
+        && let Some((host, _)) = advertised.rsplit_once(':')
+    {
+        return host.to_owned();
     }
     match node.local_addr() {
         Ok(address) if !address.ip().is_unspecified() => host_of(address),
-        _ => machine_name(),
+        _ => abide_config::host_name(),
     }
 }
 
@@ -191,14 +191,6 @@ fn host_of(address: SocketAddr) -> String {
     match address.ip() {
         IpAddr::V4(ip) => ip.to_string(),
         IpAddr::V6(ip) => format!("[{ip}]"),
-    }
-}
-
-fn machine_name() -> String {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    match name.trim() {
-        "" => "localhost".to_owned(),
-        name => name.to_owned(),
     }
 }
 

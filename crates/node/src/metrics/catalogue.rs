@@ -152,6 +152,8 @@ pub const FAMILIES: &[Family] = &[
     counter("abide_partition_snapshot_failures_total", &[], "Failed snapshots and failed reads of the snapshot repository.").when(SNAPSHOTS),
     counter("abide_partition_snapshot_sent_bytes_total", &[], "Bytes uploaded for snapshots. Files that the repository already has are not uploaded again.").when(SNAPSHOTS),
     counter("abide_partition_restores_total", &[], "Partition stores that this node has restored from snapshots.").when(SNAPSHOTS),
+    gauge("abide_backup_age_seconds", &[], "Age of the last scheduled backup that has succeeded, or else of the schedule; 0 without a schedule."),
+    gauge("abide_backup_interval_seconds", &[], "Interval of scheduled backups; 0 without a schedule."),
     gauge("restate_partition_blocked_flare", &["partition", "reason"], "1 while a replica is blocked and needs an operator.").when(WORKER),
     counter("restate_partition_start_total", &[], "Replicas started on this node.").when(WORKER),
     counter("restate_partition_stop_total", &[], "Replicas stopped on this node.").when(WORKER),

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::proto::cluster::NodeStatus;
+use abide_types::Timestamp;
 use metrics::{counter, gauge};
 
 use super::partitions::PartitionGauges;
 use super::storage;
 use super::value::{count, flag, number};
+use crate::backups::schedule::Schedule;
 use crate::state::{Member, NodeState};
 use crate::status::process::Process;
 use crate::status::{node, ready};
@@ -36,6 +38,7 @@ impl Gauges {
         cluster(member, &status);
         self.partitions.update(member, &status);
         queues(member);
+        backups(member);
         storage::update(member);
         metadata(member, &status);
     }
@@ -77,6 +80,14 @@ fn metadata(member: &Member, status: &NodeStatus) {
     gauge!("restate_metadata_server_replicated_applied_lsn").set(number(server.applied));
     gauge!("restate_metadata_server_replicated_committed_lsn").set(number(server.last_log));
     gauge!("abide_metadata_voters").set(count(server.voters.len()));
+}
+
+fn backups(member: &Member) {
+    let now = Timestamp::from_system(abide_clock::time_of_day());
+    let status = Schedule::of(&member.metadata.view()).and_then(|schedule| schedule.status(now));
+    let status = status.unwrap_or_default();
+    gauge!("abide_backup_age_seconds").set(number(status.age_ms / 1000));
+    gauge!("abide_backup_interval_seconds").set(number(status.every_ms / 1000));
 }
 
 fn queues(member: &Member) {

@@ -45,7 +45,7 @@ pub(crate) fn describe(
 
 /// What a node holds, as sets of partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Held {
+pub(crate) struct Held {
     pub(super) leads: BTreeSet<PartitionId>,
     pub(super) replicas: BTreeSet<PartitionId>,
     /// Logs with at least one segment on the node.
@@ -56,7 +56,7 @@ pub(super) struct Held {
 }
 
 impl Held {
-    pub(super) fn of(cluster: &ClusterSnapshot, node: NodeId) -> Self {
+    pub(crate) fn of(cluster: &ClusterSnapshot, node: NodeId) -> Self {
         let mut held = Self {
             votes: cluster.voters.contains(&node),
             ..Self::default()
@@ -82,7 +82,7 @@ impl Held {
         held
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         !self.votes && self.leads.is_empty() && self.replicas.is_empty() && self.logs.is_empty()
     }
 }

@@ -9,7 +9,7 @@ pub(crate) mod compact;
 pub(crate) mod config;
 pub(crate) mod documents;
 mod drain_obstacles;
-mod error;
+pub(crate) mod error;
 pub(crate) mod holdings;
 pub(crate) mod log_pages;
 pub(crate) mod logs;

@@ -65,9 +65,8 @@ pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
 
 /// All known addresses: from the configuration, the metadata, and the log of this node's server.
 fn addresses(state: &NodeState) -> BTreeSet<String> {
-    let mut addresses: BTreeSet<String> = (state.config.metadata_client.addresses.iter())
-        .map(|address| host_and_port(address).to_owned())
-        .collect();
+    let mut addresses: BTreeSet<String> =
+        BTreeSet::from_iter(state.config.metadata_client.hosts_and_ports());
     if let Some(member) = state.member.get() {
         let view = member.metadata.view();
         let servers = view.nodes.with_role(Role::MetadataServer);

@@ -3,26 +3,31 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use abide_metadata::keys;
+use abide_metadata::{Txn, keys};
 use abide_partition_client::PartitionClient;
-use abide_processor::backup::{self, Progress};
+use abide_processor::backup::{self, Order, Progress};
 use abide_processor::{Origin, SnapshotRepository};
 use abide_rpc::proto::partition::TakeSnapshot;
 use abide_rpc::proto::snapshots::snapshots_server::Snapshots;
 use abide_rpc::proto::snapshots::{
-    Backup, BackupProgress, CreateBackupRequest, CreateSnapshots, DeleteBackupRequest,
+    Backup, BackupProgress, CreateBackupRequest, CreateSnapshots, DeleteBackupRequest, Document,
     ListBackupsReply, ListBackupsRequest, ListSnapshots, ListSnapshotsReply, PlanRestoreReply,
-    PlanRestoreRequest, SnapshotOutcome, VerifyBackupRequest, backup_progress::Step,
+    PlanRestoreRequest, ResumeReply, ResumeRequest, SetBackupScheduleReply,
+    SetBackupScheduleRequest, SnapshotOutcome, VerifyBackupRequest, backup_progress::Step,
     snapshot_outcome::Outcome,
 };
-use abide_snapshots::{BackupManifest, Backups, DELETED_WITHIN, Destination, RepositoryError};
+use abide_snapshots::{
+    BackupManifest, Backups, DELETED_WITHIN, Destination, RepositoryError, new_id,
+};
 use abide_types::{PartitionId, Timestamp, error_chain};
 use futures::{Stream, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::operations::snapshots;
+use crate::backups::read_key;
+use crate::backups::schedule::{Schedule, Settings};
+use crate::operations::{commit, snapshots};
 use crate::state::NodeState;
 
 /// A warning before the deletion of a backup from which this cluster was restored.
@@ -99,12 +104,17 @@ impl Snapshots for SnapshotsService {
     ) -> Result<Response<Self::CreateBackupStream>, Status> {
         let url = request.into_inner().url;
         let router = self.router()?;
-        let destination = self.destination(&url)?;
+        let order = Order {
+            id: new_id(),
+            destination: self.destination(&url)?,
+            key: read_key(&self.state.config).map_err(Status::failed_precondition)?,
+            is_scheduled: false,
+        };
         let state = Arc::clone(&self.state);
         Ok(run_with_progress(|progress| {
             Box::pin(async move {
                 let member = state.joined().map_err(|blocker| blocker.to_string())?;
-                let made = backup::back_up(&member.metadata, &router, destination, &progress);
+                let made = backup::back_up(&member.metadata, &router, &order, &progress);
                 let manifest = made.await;
                 let manifest = manifest.map_err(|error| error_chain(&error))?;
                 Ok(backup::summary(&manifest))
@@ -187,11 +197,61 @@ impl Snapshots for SnapshotsService {
         &self,
         request: Request<PlanRestoreRequest>,
     ) -> Result<Response<PlanRestoreReply>, Status> {
-        let PlanRestoreRequest { url, id } = request.into_inner();
+        let PlanRestoreRequest { url, id, paused } = request.into_inner();
         let manifest = self.manifest(&url, &id).await?;
-        let plan = backup::plan_restore(&url, manifest);
-        let plan = plan.map_err(|error| Status::data_loss(error_chain(&error)))?;
+        let key = read_key(&self.state.config).map_err(Status::failed_precondition)?;
+        let plan = backup::plan_restore(&url, manifest, key.as_ref());
+        let mut plan = plan.map_err(|error| Status::data_loss(error_chain(&error)))?;
+        plan.documents.extend(paused.then(|| Document {
+            key: keys::PAUSED.to_owned(),
+            value: "{}".into(),
+        }));
         Ok(Response::new(plan))
+    }
+
+    async fn resume(&self, _: Request<ResumeRequest>) -> Result<Response<ResumeReply>, Status> {
+        let metadata = &self.state.joined()?.metadata;
+        let was_paused = commit::read(metadata, keys::PAUSED).await?.is_some();
+        if was_paused {
+            commit::commit(metadata, Txn::new().delete(keys::PAUSED)).await?;
+        }
+        Ok(Response::new(ResumeReply { was_paused }))
+    }
+
+    async fn set_backup_schedule(
+        &self,
+        request: Request<SetBackupScheduleRequest>,
+    ) -> Result<Response<SetBackupScheduleReply>, Status> {
+        let SetBackupScheduleRequest {
+            url,
+            every_ms,
+            keep,
+        } = request.into_inner();
+        let metadata = &self.state.joined()?.metadata;
+        let settings = (!url.is_empty()).then_some(Settings {
+            url,
+            every_ms,
+            keep,
+        });
+        if let Some(Settings { url, .. }) = &settings {
+            if every_ms < 1000 || keep == 0 {
+                return Err(Status::invalid_argument(
+                    "use an interval of 1s or more, and keep at least one backup",
+                ));
+            }
+            // A mistake shows now, and not only in the status.
+            self.backups(url)?
+                .list()
+                .await
+                .map_err(|error| to_status(&error))?;
+        }
+        let now = Timestamp::from_system(abide_clock::time_of_day());
+        let change = |schedule: &mut Schedule| {
+            schedule.set(settings.clone(), now);
+            Ok(true)
+        };
+        commit::change(metadata, change).await?;
+        Ok(Response::new(SetBackupScheduleReply {}))
     }
 }
 

@@ -5,20 +5,45 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use abide_metadata::{JoinError, Joined, Metadata};
+use futures::FutureExt as _;
 use tokio::sync::watch;
 
 use crate::error::{FatalSender, NodeError};
+use crate::kubernetes::{StatefulSet, replacing};
 use crate::options;
 use crate::state::NodeState;
 use crate::storage::{data_dir, outdated};
 
 /// A join that takes longer than this is logged with its reason.
 const LOG_WAIT_AFTER: Duration = Duration::from_secs(2);
+/// The pause between two attempts to replace a former self.
+const REPLACE_AFTER: Duration = Duration::from_secs(3);
 
 type Joining<'a> = Pin<Box<dyn Future<Output = Result<(Metadata, Joined), JoinError>> + Send + 'a>>;
 
-/// Registers this start of the node with the cluster. Waits up to `initialization-timeout` for a cluster.
+/// Registers this start of the node with the cluster. A pod with a new volume waits until it has replaced its former self.
 pub(super) async fn join(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
+    let is_pod = StatefulSet::of(&state.config).is_some();
+    loop {
+        let former = match register(state).await {
+            Err(NodeError::Join(JoinError::NameTaken { node, .. })) if is_pod => node,
+            joined => return joined,
+        };
+        state.former_self.get_or_init(|| former);
+        match replacing::remove(state, former).boxed().await {
+            Ok(()) => {
+                tracing::warn!(%former, "removed the former node of this pod, whose volume is lost")
+            }
+            Err(reason) => {
+                tracing::warn!(reason, "{}", state.join_blocker());
+                tokio::time::sleep(REPLACE_AFTER).await;
+            }
+        }
+    }
+}
+
+/// Waits up to `initialization-timeout` for a cluster.
+async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
     let config = &state.config;
     // Boxed, because the futures below nest too deeply for the compiler.
     let joining: Joining<'_> = match state.server.get() {

@@ -2,15 +2,16 @@
 //!
 //! [`current`] asks the nodes and looks for problems; `abidectl status` and the admin API show its result.
 
-use abide_metadata::{NodeEntry, NodeState as MembershipState, Replication, View};
+use abide_metadata::{NodeEntry, NodeState as MembershipState, Replication, View, keys};
 use abide_rpc::CallError;
 use abide_rpc::proto::cluster::{
     BrokenLink, ClusterStatus, NodeEntry as NodeReport, NodeStatus, PartitionEntry,
 };
-use abide_types::{NodeId, Role};
+use abide_types::{NodeId, Role, Timestamp};
 
 use super::node_order::NodeOrder;
 use super::problems::{find, partitions};
+use crate::backups::schedule::Schedule;
 use crate::peer_calls::{self, NodeStatuses};
 use crate::state::{Member, NodeState};
 
@@ -59,6 +60,10 @@ pub(crate) fn describe(
         regions: document.replication.regions.into(),
         problems: Vec::new(),
         judged: false,
+        backups: Schedule::of(&view).and_then(|schedule| {
+            schedule.status(Timestamp::from_system(abide_clock::time_of_day()))
+        }),
+        paused: view.raw(keys::PAUSED).is_some(),
         broken_links: (member.controller.connectivity().broken.iter())
             .map(|(one, other)| BrokenLink {
                 one: one.0,

@@ -21,6 +21,7 @@ pub(crate) fn describe(state: &NodeState) -> NodeStatus {
         node: incarnation.map_or(0, |incarnation| incarnation.node.0),
         generation: incarnation.map_or(0, |incarnation| incarnation.generation.0),
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        commit: state.commit.to_owned(),
         uptime_ms: u64::try_from(state.started.elapsed().as_millis()).unwrap_or(u64::MAX),
         state: state.phase().name().to_owned(),
         metadata_server: (state.server.get()).map(metadata_server),

@@ -57,6 +57,8 @@ fn manifest(created_at: u64) -> BackupManifest {
         created_at,
         snapshots: Vec::new(),
         documents: Vec::new(),
+        secrets: Vec::new(),
+        scheduled: false,
     }
 }
 

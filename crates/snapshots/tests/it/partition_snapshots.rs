@@ -352,6 +352,8 @@ async fn stored(
             snapshot,
         }],
         documents: Vec::new(),
+        secrets: Vec::new(),
+        scheduled: false,
     };
     (manifest, sent)
 }
@@ -381,6 +383,32 @@ async fn backups_share_files_and_exist_once_their_manifest_is_written() {
         let snapshot = &manifest.snapshots[0].snapshot;
         let snapshots = backups.shelf(&manifest.cluster, PartitionId(0));
         assert_eq!(snapshots.verify(snapshot).await.unwrap(), 2000);
+    }
+}
+
+#[tokio::test]
+async fn pruning_keeps_the_latest_backup_and_those_of_operators() {
+    let world = World::new();
+    let backups = Backups::at(world.destination());
+    let mut manifests = Vec::new();
+    // The clock was set back before the last one.
+    for (id, at) in [("manual", 10), ("old", 20), ("kept", 30), ("latest", 5)] {
+        let (mut manifest, _) = stored(&world, &backups, id, at, &["shared", &id[..1]]).await;
+        manifest.scheduled = id != "manual";
+        backups.finish(&manifest).await.unwrap();
+        manifests.push(manifest);
+    }
+    backups.begin("crashed", 1000).await.unwrap();
+    assert!(backups.prune(&manifests[3], 2, 2000).await.is_err());
+    backups.abandon("crashed").await.unwrap();
+    backups.prune(&manifests[3], 2, 2000).await.unwrap();
+    let left = backups.list().await.unwrap();
+    let ids: Vec<&str> = left.iter().map(|it| &*it.id).collect();
+    assert_eq!(ids, ["latest", "manual", "kept"]);
+    for manifest in left {
+        let snapshots = backups.shelf(&manifest.cluster, PartitionId(0));
+        let snapshot = &manifest.snapshots[0].snapshot;
+        assert_eq!(snapshots.verify(snapshot).await.unwrap(), snapshot.bytes);
     }
 }
 

@@ -225,6 +225,8 @@ async fn back_up(backups: &Backups, id: &str, new: NewSnapshot) -> u64 {
             snapshot,
         }],
         documents: Vec::new(),
+        secrets: Vec::new(),
+        scheduled: false,
     };
     backups.finish(&manifest).await.unwrap();
     sent

@@ -5,6 +5,7 @@
 mod abide;
 mod accepted;
 mod backlog;
+mod backups;
 mod bad_input;
 mod damage;
 mod failover;

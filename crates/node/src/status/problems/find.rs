@@ -4,7 +4,8 @@ use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 
 use super::report::Report;
 use super::{
-    disks, exposure, log_copies, metadata, nodes, partitions, replicas, snapshots, surroundings,
+    backups, disks, exposure, log_copies, metadata, nodes, partitions, replicas, snapshots,
+    surroundings,
 };
 
 /// All problems, the most severe first.
@@ -20,6 +21,7 @@ pub(crate) fn all(cluster: &ClusterStatus) -> Vec<Problem> {
     nodes::check(cluster, &mut report);
     disks::check(cluster, &mut report);
     snapshots::check(cluster, &mut report);
+    backups::check(cluster, &mut report);
     nodes::check_versions(cluster, &mut report);
     exposure::check(cluster, &mut report);
     report.into_problems()

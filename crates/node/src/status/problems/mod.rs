@@ -3,6 +3,7 @@
 //! `abidectl status`, `GET /api/v1/cluster/stats` and `abide_cluster_problems` all use [`find::all`], so that they
 //! never disagree. Each problem is reported once and lists everything that it affects.
 
+mod backups;
 mod disks;
 mod exposure;
 pub(crate) mod find;

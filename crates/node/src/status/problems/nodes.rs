@@ -139,9 +139,9 @@ fn check_panics(node: &NodeEntry, report: &mut Report) {
 /// Runs last, because mixed versions are the least urgent problem.
 pub(super) fn check_versions(cluster: &ClusterStatus, report: &mut Report) {
     let statuses = cluster.nodes.iter().filter_map(|node| node.status.as_ref());
-    let versions: BTreeSet<&str> = statuses.map(|status| status.version.as_str()).collect();
+    let versions: BTreeSet<String> = statuses.map(|status| status.version_and_commit()).collect();
     if 1 < versions.len() {
-        let versions: Vec<&str> = versions.into_iter().collect();
+        let versions: Vec<String> = versions.into_iter().collect();
         report.add(
             Severity::Notice,
             "versions-mixed",

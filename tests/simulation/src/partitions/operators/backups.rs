@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_log::BoxFuture;
-use abide_processor::backup::{back_up, plan_restore};
+use abide_processor::backup::{Order, back_up, plan_restore};
 use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
-use abide_snapshots::{BackupManifest, Destination, StoreSettings};
+use abide_snapshots::{BackupManifest, Destination, StoreSettings, new_id};
 use abide_types::error_chain;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -68,8 +68,13 @@ fn create_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<BackupMani
     cluster.begin_command(host, |metadata| async move {
         let (progress, mut steps) = mpsc::channel(1);
         tokio::spawn(async move { while steps.recv().await.is_some() {} });
-        let creation: BoxFuture<'_, _> =
-            Box::pin(back_up(&metadata, &router, destination, &progress));
+        let order = Order {
+            id: new_id(),
+            destination,
+            key: None,
+            is_scheduled: false,
+        };
+        let creation: BoxFuture<'_, _> = Box::pin(back_up(&metadata, &router, &order, &progress));
         *created.lock() = Some(creation.await);
     });
     if cluster.random().chance(0.5) {
@@ -96,7 +101,7 @@ fn restore(
 ) -> Result<(), Violation> {
     let host = cluster.random().index(cluster.count());
     tracing::info!(host, "restore the backup");
-    let plan = plan_restore(&parts.surroundings.url("backups"), backup);
+    let plan = plan_restore(&parts.surroundings.url("backups"), backup, None);
     let plan = plan.map_err(|error| Violation(error_chain(&error)))?;
     let documents = plan.documents.into_iter().map(|document| FirstDocument {
         key: document.key,

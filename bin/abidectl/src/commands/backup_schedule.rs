@@ -1,0 +1,69 @@
+//! `abidectl backup schedule`: shows and changes when the cluster creates backups.
+
+use std::time::Duration;
+
+use abide_input::duration;
+use abide_rpc::proto::cluster::BackupSchedule;
+use abide_rpc::proto::snapshots::SetBackupScheduleRequest;
+use serde_json::json;
+
+use crate::cli;
+use crate::client::Node;
+use crate::failure::Failure;
+use crate::output::json_lines;
+
+pub(crate) async fn run(
+    node: &Node,
+    wanted: &cli::BackupSchedule,
+    json: bool,
+) -> Result<String, Failure> {
+    if wanted.off || wanted.to.is_some() {
+        let request = SetBackupScheduleRequest {
+            url: wanted.to.clone().unwrap_or_default(),
+            every_ms: u64::try_from(wanted.every.unwrap_or_default().as_millis())
+                .unwrap_or(u64::MAX),
+            keep: wanted.keep.get(),
+        };
+        let set = node.snapshots().set_backup_schedule(request).await;
+        set.map_err(|status| node.failure(&status))?;
+    }
+    Ok(match (node.describe().await?.backups, json) {
+        (Some(schedule), true) => json_lines([object(&schedule)]),
+        (Some(schedule), false) => text(&schedule),
+        (None, true) => String::new(),
+        (None, false) => "no backups are scheduled\n".to_owned(),
+    })
+}
+
+fn object(schedule: &BackupSchedule) -> serde_json::Value {
+    let has_last = !schedule.last_id.is_empty();
+    json!({
+        "to": schedule.url,
+        "every_ms": schedule.every_ms,
+        "keep": schedule.keep,
+        "last_backup": has_last.then_some(&schedule.last_id),
+        "last_backup_age_ms": has_last.then_some(schedule.age_ms),
+        "failure": Some(&schedule.failure).filter(|failure| !failure.is_empty()),
+    })
+}
+
+fn text(schedule: &BackupSchedule) -> String {
+    let BackupSchedule {
+        url,
+        keep,
+        last_id,
+        failure,
+        ..
+    } = schedule;
+    let every = duration::format(Duration::from_millis(schedule.every_ms));
+    let age = duration::format(Duration::from_secs(schedule.age_ms / 1000));
+    let mut text = format!("a backup every {every} to {url}, keeping {keep}\n");
+    text += &match last_id.as_str() {
+        "" => "last backup: none yet\n".to_owned(),
+        id => format!("last backup: {id}, {age} ago\n"),
+    };
+    if !failure.is_empty() {
+        text += &format!("the last run has failed: {failure}\n");
+    }
+    text
+}

@@ -1,0 +1,178 @@
+//! `abidectl backup restore` and `resume`: create a cluster from a backup.
+
+use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
+use abide_rpc::proto::operations::Replication;
+use abide_rpc::proto::snapshots::{
+    Backup, ListBackupsRequest, PlanRestoreReply, PlanRestoreRequest, ResumeRequest,
+};
+use abide_types::ReplicationSpec;
+use serde_json::json;
+
+use crate::client::Node;
+use crate::commands::replication;
+use crate::confirm::{Answer, confirm};
+use crate::failure::Failure;
+use crate::output::{json_lines, time};
+
+/// The keys of documents in the metadata.
+const PAUSED: &str = "paused";
+const SECRETS: [&str; 2] = ["access", "header-key"];
+
+/// The backup to restore.
+pub(crate) struct Restored<'a> {
+    pub(crate) url: &'a str,
+    /// The latest by default.
+    pub(crate) id: Option<&'a str>,
+    /// The replication of the backup by default.
+    pub(crate) replication: Option<ReplicationSpec>,
+    /// Selects the latest backup before this time.
+    pub(crate) before: Option<jiff::Timestamp>,
+    pub(crate) is_paused: bool,
+}
+
+/// Creates a cluster from a backup.
+pub(crate) async fn restore(
+    node: &Node,
+    from: &Restored<'_>,
+    yes: bool,
+    json: bool,
+) -> Result<String, Failure> {
+    let plan = plan(node, from).await?;
+    let secrets = secrets(&plan);
+    let backup = plan.backup.unwrap_or_default();
+    let replication = from.replication.map_or_else(
+        || Replication {
+            replicas: plan.replicas,
+            write_quorum: plan.write_quorum,
+            zones: plan.zones,
+            regions: plan.regions,
+        },
+        replication::to_wire,
+    );
+    let steps = vec![
+        format!("The node at {} will create a cluster:", node.address()),
+        format!(
+            "  backup:      {} of cluster {}, created at {}",
+            backup.id,
+            backup.cluster,
+            time(backup.created_at)
+        ),
+        format!(
+            "  partitions:  {} (cannot be changed later)",
+            backup.partitions
+        ),
+        format!(
+            "  replication: {}",
+            replication::in_words(replication::from_wire(replication))
+        ),
+        format!("  tokens and secret headers: {secrets}"),
+        "Everything that the old cluster has accepted since then is missing in the new one."
+            .to_owned(),
+        "Stop the old cluster first. Otherwise both clusters run the same invocations.".to_owned(),
+    ];
+    confirm(&steps, &Answer::Yes, yes)?;
+    let document = |document: abide_rpc::proto::snapshots::Document| FirstDocument {
+        key: document.key,
+        value: document.value,
+    };
+    let spec = ProvisionSpec {
+        cluster_name: String::new(),
+        partitions: backup.partitions,
+        replicas: replication.replicas,
+        write_quorum: replication.write_quorum,
+        zones: replication.zones,
+        regions: replication.regions,
+        fingerprint: 0,
+        documents: plan.documents.into_iter().map(document).collect(),
+    };
+    let fingerprint = node.provision(spec).await?;
+    if json {
+        return Ok(json_lines([json!({
+            "fingerprint": format!("{fingerprint:016x}"),
+            "backup": backup.id,
+            "partitions": backup.partitions,
+        })]));
+    }
+    Ok(format!(
+        "created the cluster from backup {} (fingerprint {fingerprint:016x})\n\
+         Partitions are available after they have downloaded their state. \
+         Run `abidectl partitions list --replicas` to see the progress.\n{}",
+        backup.id,
+        if from.is_paused {
+            "No service is called until `abidectl backup resume`.\n"
+        } else {
+            ""
+        }
+    ))
+}
+
+/// Asks the node for the documents of the new cluster.
+async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Failure> {
+    let mut request = PlanRestoreRequest {
+        url: from.url.to_owned(),
+        id: from.id.unwrap_or_default().to_owned(),
+        paused: from.is_paused,
+    };
+    if let Some(before) = from.before {
+        let url = from.url.to_owned();
+        let listed = node
+            .snapshots()
+            .list_backups(ListBackupsRequest { url })
+            .await;
+        let backups = listed
+            .map_err(|status| node.failure(&status))?
+            .into_inner()
+            .backups;
+        let is_earlier =
+            |backup: &Backup| i128::from(backup.created_at) < before.as_millisecond().into();
+        let found = backups.into_iter().rfind(is_earlier);
+        let missing = || {
+            node.refused(format!(
+                "{} has no backup from before {before:.0}",
+                from.url
+            ))
+        };
+        request.id = found.ok_or_else(missing)?.id;
+    }
+    let plan = node.snapshots().plan_restore(request).await;
+    let plan = plan.map_err(|status| node.failure(&status))?.into_inner();
+    match from.is_paused && !has_document(&plan, PAUSED) {
+        true => Err(node.refused("its version does not support `--paused`".to_owned())),
+        false => Ok(plan),
+    }
+}
+
+fn has_document(plan: &PlanRestoreReply, key: &str) -> bool {
+    plan.documents.iter().any(|document| document.key == key)
+}
+
+/// Whether the new cluster gets the tokens and the secret headers, in words.
+fn secrets(plan: &PlanRestoreReply) -> &'static str {
+    let is_restored = SECRETS.iter().any(|key| has_document(plan, key));
+    match (
+        is_restored,
+        plan.backup.as_ref().is_some_and(|it| it.has_secrets),
+    ) {
+        (true, _) => "restored",
+        (false, true) => {
+            "lost, unless this node gets the `worker.snapshots.backup-key-file` of the backup"
+        }
+        (false, false) => {
+            "lost, because the backup was created without `worker.snapshots.backup-key-file`"
+        }
+    }
+}
+
+/// Ends the pause of a restored cluster.
+pub(crate) async fn resume(node: &Node, json: bool) -> Result<String, Failure> {
+    let reply = node.snapshots().resume(ResumeRequest {}).await;
+    let was_paused = reply
+        .map_err(|status| node.failure(&status))?
+        .into_inner()
+        .was_paused;
+    Ok(match (json, was_paused) {
+        (true, _) => json_lines([json!({ "was_paused": was_paused })]),
+        (false, true) => "resumed the cluster\n".to_owned(),
+        (false, false) => "the cluster is not paused\n".to_owned(),
+    })
+}

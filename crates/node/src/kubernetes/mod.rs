@@ -1,0 +1,11 @@
+//! Lets the cluster follow the StatefulSet that runs it, so that no change of the set needs an operator.
+//!
+//! A pod beyond the number of replicas drains itself before it stops ([`stopping`]), and the others then remove it
+//! ([`departed`]). A pod with a new volume removes its former self ([`replacing`]). All use the same checks as `abidectl nodes`.
+
+pub(crate) mod departed;
+pub(crate) mod replacing;
+mod stateful_set;
+pub(crate) mod stopping;
+
+pub(crate) use stateful_set::StatefulSet;
