@@ -107,13 +107,11 @@ pub(crate) fn name_and_value(header: &str) -> Result<(&str, &str), Failure> {
 /// The text, or stdin if it is `-`.
 pub(crate) fn text_or_stdin(text: &str) -> Result<String, Failure> {
     if text != "-" {
-        return Ok(text.to_owned());
+        return Ok(text.trim_start_matches('\u{feff}').to_owned());
     }
-    let mut input = String::new();
-    std::io::stdin()
-        .read_to_string(&mut input)
-        .map_err(Failure::Input)?;
-    Ok(input)
+    let mut input = Vec::new();
+    let read = std::io::stdin().read_to_end(&mut input);
+    (read.and_then(|_| abide_input::text::decode(&input))).map_err(Failure::Input)
 }
 
 /// Rejects text that is not JSON, which is often a string without its quotes.

@@ -9,10 +9,12 @@ mod schedules;
 mod services;
 mod state;
 
+use std::path::PathBuf;
+
 use abide_terminal::Style;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
-pub(crate) use self::dev::Dev;
+pub(crate) use self::dev::{Dev, Init, Language};
 pub(crate) use self::invocations::{Invocations, InvocationsCommand, List, Restart};
 pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit};
 pub(crate) use self::run::Run;
@@ -22,7 +24,7 @@ pub(crate) use self::state::State;
 
 /// Develop and operate services on Abide.
 #[derive(Debug, Parser)]
-#[command(name = "abide", version, after_help = examples::ROOT)]
+#[command(name = "abide", version = abide_version::VERSION, after_help = examples::ROOT)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) target: Target,
@@ -47,6 +49,8 @@ pub(crate) const ADMIN_VARIABLE: &str = "ABIDE_ADMIN_URL";
 pub(crate) const INGRESS_VARIABLE: &str = "ABIDE_INGRESS_URL";
 /// The environment variable with the access token.
 pub(crate) const TOKEN_VARIABLE: &str = "ABIDE_TOKEN";
+/// The environment variable with the path of the authority of the server's certificate.
+pub(crate) const AUTHORITY_VARIABLE: &str = "ABIDE_CACERT";
 
 /// The server to connect to.
 #[derive(Debug, Clone, Args)]
@@ -81,10 +85,22 @@ pub(crate) struct Target {
         global = true
     )]
     pub(crate) token: Option<String>,
+    /// Trust the authority in this PEM file [default: the authorities of this machine]
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = AUTHORITY_VARIABLE,
+        hide_env_values = true,
+        global = true
+    )]
+    pub(crate) cacert: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Create a small service
+    #[command(after_help = examples::INIT)]
+    Init(Init),
     /// Run a server on this machine, and register a service again when it changes
     #[command(after_help = examples::DEV)]
     Dev(Dev),

@@ -8,16 +8,19 @@ mod event;
 mod process;
 mod service;
 
+use std::ffi::OsString;
 use std::io;
 use std::net::IpAddr;
+use std::process::Stdio;
 
 use abide_terminal::piece;
+use tokio::process::{Child, Command};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use self::event::Event;
-use self::process::ServerProcess;
+use self::process::Cluster;
 use crate::cli::{Dev, Target};
 use crate::failure::Failure;
 use crate::server::Server;
@@ -38,21 +41,46 @@ pub(crate) async fn run(options: &Dev, json: bool) -> Result<(), Failure> {
     };
     let target = target(options);
     let server = Server::new(&target)?;
-    let mut process = ServerProcess::start(options)?;
+    let mut process = Cluster::start(options)?;
     let mut signals = Signals::new().map_err(|source| Failure::Io {
         what: "listen for signals".to_owned(),
         source,
     })?;
+    let service = start_service(&options.command)?;
     let result = tokio::select! {
         result = serve(&mut process, &server, services, &target, json) => result,
         () = signals.next() => Ok(()),
     };
+    process::terminate(
+        service
+            .and_then(|it| it.id())
+            .map(|group| format!("-{group}")),
+    )
+    .await;
     process.stop().await;
     result
 }
 
+/// Starts the user's command, if there is one. It gets a process group, because tools such as npm start further processes.
+fn start_service(command: &[OsString]) -> Result<Option<Child>, Failure> {
+    let Some((program, arguments)) = command.split_first() else {
+        return Ok(None);
+    };
+    let mut command = Command::new(program);
+    // The events have stdout for themselves.
+    command
+        .args(arguments)
+        .process_group(0)
+        .stdin(Stdio::null())
+        .stdout(io::stderr());
+    command.spawn().map(Some).map_err(|source| Failure::Io {
+        what: format!("start {}", program.display()),
+        source,
+    })
+}
+
 async fn serve(
-    process: &mut ServerProcess,
+    process: &mut Cluster,
     server: &Server,
     services: Vec<reqwest::Url>,
     target: &Target,
@@ -122,5 +150,6 @@ fn target(options: &Dev) -> Target {
         admin: format!("http://{host}:{}", options.admin_port),
         ingress: format!("http://{host}:{}", options.ingress_port),
         token: None,
+        cacert: None,
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use crate::cli::{ADMIN_VARIABLE, INGRESS_VARIABLE, TOKEN_VARIABLE};
+use crate::cli::{ADMIN_VARIABLE, AUTHORITY_VARIABLE, INGRESS_VARIABLE, TOKEN_VARIABLE};
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -109,6 +109,9 @@ impl Failure {
     pub(crate) fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Usage { hint, .. } | Self::NotFound { hint, .. } => hint.clone(),
+            Self::Unreachable { cause, .. } if cause.contains("certificate") => format!(
+                "set `--cacert` or {AUTHORITY_VARIABLE} to the authority of the cluster, and use a host name of its certificate"
+            ),
             Self::Unreachable { api, .. } => {
                 let (option, variable) = match api {
                     Api::Admin => ("--admin", ADMIN_VARIABLE),

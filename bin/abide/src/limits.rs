@@ -20,7 +20,11 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
         Command::List => Ok(list(&server.rows(QUERY).await?)),
         Command::Set(options) => {
             let changed = change(server, &settings(options)?).await?;
-            Ok(done(changed, format!("{} changed", options.subject), cli))
+            Ok(done(
+                changed,
+                format!("{} changed", named(&options.subject)),
+                cli,
+            ))
         }
         Command::Pause {
             subject,
@@ -36,17 +40,25 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
             }
             let paused = change(server, &rule).await?;
             let text = match until {
-                Some(until) => format!("{subject} paused until {until}"),
-                None => format!("{subject} paused"),
+                Some(until) => format!("{} paused until {until:.0}", named(subject)),
+                None => format!("{} paused", named(subject)),
             };
             Ok(done(paused, text, cli))
         }
         Command::Resume { subject } => {
             let rule = json!({ "pattern": subject, "paused": false, "closed_until": null });
             let resumed = change(server, &rule).await?;
-            Ok(done(resumed, format!("{subject} resumed"), cli))
+            Ok(done(resumed, format!("{} resumed", named(subject)), cli))
         }
         Command::Delete { subject } => delete(server, subject, cli).await,
+    }
+}
+
+/// The subject with its kind, which a scope does not show.
+fn named(subject: &str) -> String {
+    match subject.contains(':') {
+        true => subject.to_owned(),
+        false => format!("scope {subject}"),
     }
 }
 

@@ -11,6 +11,7 @@ mod cli;
 mod commands;
 mod dev;
 mod failure;
+mod init;
 mod invocations;
 mod limits;
 mod mcp;

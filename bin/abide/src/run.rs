@@ -60,7 +60,7 @@ pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Resu
     registration.remove(server).await;
     tokio::select! {
         status = child.wait() => return exited(status),
-        () = drain(registration.port, options.drain_timeout.0) => {}
+        () = drain(registration.port, options.drain_timeout) => {}
         _ = signals.next() => {}
     }
     pass_on(&child, received).await;

@@ -3,6 +3,7 @@
 //! Start at [`run`]. [`requests`] sends requests, [`show`] has the texts, and [`apply`] reconciles the schedules with files that declare them.
 
 mod apply;
+mod files;
 mod requests;
 mod show;
 

@@ -2,12 +2,14 @@
 //!
 //! Start at [`Server::admin`] and [`Server::query`]. [`route`] builds paths, [`quote`] values in SQL.
 
+use std::path::Path;
 use std::time::Duration;
 
-use abide_terminal::root_cause;
+use abide_input::{address, text};
+use abide_terminal::{note, root_cause};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
-use reqwest::{Client, Method, RequestBuilder, Response, Url};
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WARNING};
+use reqwest::{Certificate, Client, Method, RequestBuilder, Response};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -67,7 +69,7 @@ impl Server {
     pub(crate) fn new(target: &Target) -> Result<Self, Failure> {
         let mut headers = HeaderMap::new();
         if let Some(token) = &target.token {
-            let value = HeaderValue::from_str(&format!("Bearer {token}"));
+            let value = HeaderValue::from_str(&format!("Bearer {}", text::token(token)));
             let mut value = value.map_err(|_| Failure::Usage {
                 message: "invalid access token".to_owned(),
                 hint: format!("check `--token` and {TOKEN_VARIABLE} for line breaks"),
@@ -75,8 +77,12 @@ impl Server {
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
         }
+        let mut http = Client::builder();
+        if let Some(path) = &target.cacert {
+            http = http.tls_certs_only(authorities(path)?);
+        }
         // A proxy for the internet would not reach a server on this machine.
-        let http = Client::builder()
+        let http = http
             .default_headers(headers)
             .connect_timeout(CONNECT_TIMEOUT)
             .no_proxy()
@@ -181,6 +187,10 @@ impl Server {
             },
             cause: root_cause(&error),
         })?;
+        for warning in response.headers().get_all(WARNING) {
+            let warning = String::from_utf8_lossy(warning.as_bytes());
+            note!("warning: {}", warning.split('"').nth(1).unwrap_or(&warning));
+        }
         match response.status().is_success() {
             true => Ok(response),
             false => Err(Failure::Rejected(Box::new(rejection(response).await))),
@@ -198,19 +208,26 @@ pub(crate) async fn decode<T: DeserializeOwned>(response: Response) -> Result<T,
     response.json().await.map_err(fail)
 }
 
+/// The certificates in a PEM file.
+fn authorities(path: &Path) -> Result<Vec<Certificate>, Failure> {
+    let read = || {
+        let found = Certificate::from_pem_bundle(&text::in_utf8(&std::fs::read(path)?));
+        let found = found.ok().filter(|found| !found.is_empty());
+        found.ok_or_else(|| std::io::Error::other("it contains no certificate"))
+    };
+    read().map_err(|source| Failure::Io {
+        what: format!("read {}", path.display()),
+        source,
+    })
+}
+
 /// The URL without a slash at its end.
 fn base(url: &str) -> Result<String, Failure> {
-    let usage = |detail: String| Failure::Usage {
-        message: format!("invalid URL '{url}': {detail}"),
+    let parsed = address::url(url).map_err(|error| Failure::Usage {
+        message: format!("invalid URL '{url}': {error}"),
         hint: "use a URL such as http://localhost:9070".to_owned(),
-    };
-    let parsed = Url::parse(url).map_err(|error| usage(error.to_string()))?;
-    match parsed.scheme() {
-        "http" | "https" => Ok(url.trim_end_matches('/').to_owned()),
-        other => Err(usage(format!(
-            "the scheme must be http or https, not {other}"
-        ))),
-    }
+    })?;
+    Ok(parsed.to_string().trim_end_matches('/').to_owned())
 }
 
 async fn rejection(response: Response) -> Rejection {
@@ -274,12 +291,11 @@ mod tests {
     }
 
     #[test]
-    fn urls_need_a_scheme() {
-        assert_eq!(
-            base("http://localhost:9070/").unwrap(),
-            "http://localhost:9070"
-        );
-        for wrong in ["localhost:9070", "", "ftp://x"] {
+    fn urls_need_a_host() {
+        for url in ["http://localhost:9070/", "localhost:9070"] {
+            assert_eq!(base(url).unwrap(), "http://localhost:9070");
+        }
+        for wrong in ["", "ftp://x"] {
             assert!(matches!(base(wrong), Err(Failure::Usage { .. })), "{wrong}");
         }
     }

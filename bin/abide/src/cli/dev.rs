@@ -1,9 +1,10 @@
-//! The options of `abide dev`.
+//! The options of `abide dev` and `abide init`.
 
+use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 /// A server on this machine and the services to register.
 #[derive(Debug, Args)]
@@ -14,6 +15,9 @@ pub(crate) struct Dev {
     /// Keep the data of the server in this folder [default: a temporary folder]
     #[arg(long, value_name = "FOLDER")]
     pub(crate) data: Option<PathBuf>,
+    /// Run a cluster of this many nodes; each further node uses the next ports
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
+    pub(crate) nodes: u16,
     /// Set the port of the ingress
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
     pub(crate) ingress_port: u16,
@@ -26,4 +30,27 @@ pub(crate) struct Dev {
     /// Bind all ports to this IP address
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub(crate) bind_ip: IpAddr,
+    /// Command that starts a service, which then runs as long as the server
+    #[arg(last = true)]
+    pub(crate) command: Vec<OsString>,
+}
+
+/// A service to create.
+#[derive(Debug, Args)]
+pub(crate) struct Init {
+    /// Language of the service
+    #[arg(value_enum, ignore_case = true)]
+    pub(crate) language: Language,
+    /// Folder for its files
+    #[arg(default_value = ".")]
+    pub(crate) folder: PathBuf,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum Language {
+    #[value(alias = "ts")]
+    Typescript,
+    #[value(alias = "py")]
+    Python,
+    Rust,
 }

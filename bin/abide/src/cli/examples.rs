@@ -8,12 +8,18 @@ Examples:
 
 Run `abide help COMMAND` to learn more about a command.";
 
+pub(super) const INIT: &str = "\
+Examples:
+  abide init typescript
+  abide init python shop";
+
 pub(super) const DEV: &str = "\
 The server is the `abide-server` in the folder ABIDE_BIN, beside this program, or on the PATH. Environment variables
 such as ABIDE_DEFAULT_JOURNAL_RETENTION set its options.
 
 Examples:
   abide dev
+  abide dev --nodes 3 -- npm start
   abide dev 9080 http://localhost:9081 --data ./abide-data";
 
 pub(super) const RUN: &str = "\

@@ -1,5 +1,6 @@
 //! `abide limits`.
 
+use abide_input::time::{self, Direction};
 use clap::{Args, Subcommand};
 
 /// The rule book and what to do with it.
@@ -19,9 +20,9 @@ pub(crate) enum LimitsCommand {
     Pause {
         /// Subject, such as `service:Shop` or `key:Shop/ada`
         subject: String,
-        /// Resume at this time, such as `2027-01-31T09:00:00Z`
-        #[arg(long, value_name = "TIME")]
-        until: Option<String>,
+        /// Resume at this time, such as `1h`, `2027-01-31T09:00:00Z` or the local time `2027-01-31 09:00`
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| time::on_this_machine(text, Direction::Future))]
+        until: Option<jiff::Timestamp>,
         /// Tell others the reason
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
@@ -46,7 +47,7 @@ pub(crate) struct SetLimit {
     /// Limit how many attempts run at the same time; `none` removes the limit
     #[arg(long, value_name = "COUNT")]
     pub(crate) concurrency: Option<String>,
-    /// Limit how many attempts start, such as `100/second`, `20/minute` or `5/hour`; `none` removes the limit
+    /// Limit how many attempts start, such as `100/second`, `20/minute` or `1000/day`; `none` removes the limit
     #[arg(long, value_name = "RATE")]
     pub(crate) rate: Option<String>,
     /// Let this many attempts start at once after a quiet time; `none` restores the default

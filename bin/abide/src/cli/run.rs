@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::net::IpAddr;
-use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
@@ -29,27 +28,9 @@ pub(crate) struct Run {
     #[arg(long)]
     pub(crate) zone: Option<String>,
     /// Wait this long for requests in progress before the service is stopped
-    #[arg(long, value_name = "DURATION", default_value = "30s")]
-    pub(crate) drain_timeout: Timeout,
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = abide_input::duration::explained)]
+    pub(crate) drain_timeout: Duration,
     /// Command that starts the service
     #[arg(last = true, required = true)]
     pub(crate) command: Vec<OsString>,
-}
-
-/// A duration such as `30s` or `1m 30s`.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Timeout(pub(crate) Duration);
-
-impl FromStr for Timeout {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let parsed: Result<jiff::SignedDuration, _> = text.parse();
-        let duration = parsed
-            .ok()
-            .and_then(|parsed| Duration::try_from(parsed).ok());
-        duration
-            .map(Self)
-            .ok_or_else(|| "use a duration such as `30s`".to_owned())
-    }
 }

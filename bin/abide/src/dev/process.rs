@@ -1,8 +1,8 @@
-//! The process of the server. Start at [`ServerProcess::start`].
+//! The processes of the server. Start at [`Cluster::start`].
 
 use std::fs::File;
 use std::io::IsTerminal as _;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -25,25 +25,32 @@ const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// Lines of the log in an error.
 const SHOWN_LINES: usize = 20;
 
-/// A running server.
-pub(super) struct ServerProcess {
-    child: Child,
-    log: PathBuf,
-    /// Removed with its data when the server has stopped.
+/// The running nodes.
+pub(super) struct Cluster {
+    nodes: Vec<ServerProcess>,
+    /// Removed with its data when the nodes have stopped.
     temporary: Option<TempDir>,
 }
 
-impl ServerProcess {
-    /// Starts the server. Does not wait until it accepts requests.
+/// One node.
+struct ServerProcess {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Cluster {
+    /// Starts the nodes. Does not wait until they accept requests.
     pub(super) fn start(options: &Dev) -> Result<Self, Failure> {
-        for (port, option) in [
+        for (first, option) in [
             (options.ingress_port, "--ingress-port"),
             (options.admin_port, "--admin-port"),
             (options.node_port, "--node-port"),
         ] {
-            let listening = TcpListener::bind((options.bind_ip, port));
-            if listening.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
-                return Err(Failure::PortInUse { port, option });
+            for port in (0..options.nodes).map(|index| first.saturating_add(index)) {
+                let listening = TcpListener::bind((options.bind_ip, port));
+                if listening.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
+                    return Err(Failure::PortInUse { port, option });
+                }
             }
         }
         let (folder, temporary) = match &options.data {
@@ -57,11 +64,66 @@ impl ServerProcess {
                 (folder.path().to_owned(), Some(folder))
             }
         };
-        let log = folder.join("abide-server.log");
+        if folder.join(name("dev", options.nodes)).exists() {
+            return Err(Failure::Usage {
+                message: format!("{} has the data of more nodes", folder.display()),
+                hint: "raise `--nodes`, or use another folder".to_owned(),
+            });
+        }
+        let nodes = (0..options.nodes).map(|index| ServerProcess::start(options, &folder, index));
+        let nodes = nodes.collect::<Result<_, _>>()?;
+        Ok(Self { nodes, temporary })
+    }
+
+    /// The file with the output of the first node.
+    pub(super) fn log(&self) -> &Path {
+        &self.nodes[0].log
+    }
+
+    /// Waits until the first node accepts requests. Fails if a node exits.
+    pub(super) async fn wait_until_serving(&mut self, server: &Server) -> Result<(), Failure> {
+        while !server.is_serving().await {
+            for node in &mut self.nodes {
+                if matches!(node.child.try_wait(), Ok(Some(_))) {
+                    return Err(node.exited().await);
+                }
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until the first node exits, through which this program works. Users can kill the others in a drill.
+    pub(super) async fn exited(&mut self) -> Failure {
+        self.nodes[0].exited().await
+    }
+
+    /// Stops the nodes, and removes their data if it is temporary.
+    pub(super) async fn stop(mut self) {
+        // Nodes whose data is removed need not finish anything.
+        if self.temporary.is_none() {
+            // Ctrl-C in a terminal has reached them, too. A second signal would make them exit at once.
+            for node in self.nodes.iter().filter(|_| !io::stdin().is_terminal()) {
+                terminate(node.child.id().map(|id| id.to_string())).await;
+            }
+            for node in &mut self.nodes {
+                let _ = tokio::time::timeout(STOP_WITHIN, node.child.wait()).await;
+            }
+        }
+        for node in &mut self.nodes {
+            // Has no effect if it has exited. Committed data survives it otherwise.
+            let _ = node.child.kill().await;
+        }
+    }
+}
+
+impl ServerProcess {
+    fn start(options: &Dev, folder: &Path, index: u16) -> Result<Self, Failure> {
+        let log = folder.join(name(PROGRAM, index) + ".log");
         let output = File::options().create(true).append(true).open(&log);
         let output = output.map_err(cannot("write", &log))?;
         let errors = output.try_clone().map_err(cannot("write", &log))?;
-        let child = command(options, &folder)
+        let child = command(options, folder, index)
             .stdin(Stdio::null())
             .stdout(output)
             .stderr(errors)
@@ -74,33 +136,11 @@ impl ServerProcess {
                     source,
                 },
             })?;
-        Ok(Self {
-            child,
-            log,
-            temporary,
-        })
-    }
-
-    /// The file with the output of the server.
-    pub(super) fn log(&self) -> &Path {
-        &self.log
-    }
-
-    /// Waits until the server accepts requests. Fails if it exits.
-    pub(super) async fn wait_until_serving(&mut self, server: &Server) -> Result<(), Failure> {
-        let serving = async {
-            while !server.is_serving().await {
-                tokio::time::sleep(INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            () = serving => Ok(()),
-            failure = self.exited() => Err(failure),
-        }
+        Ok(Self { child, log })
     }
 
     /// Waits until the server exits, which it should not.
-    pub(super) async fn exited(&mut self) -> Failure {
+    async fn exited(&mut self) -> Failure {
         let status = match self.child.wait().await {
             Ok(status) => status.to_string(),
             Err(error) => error.to_string(),
@@ -114,42 +154,57 @@ impl ServerProcess {
             log: lines[last..].join("\n"),
         }
     }
+}
 
-    /// Stops the server, and removes its data if it is temporary.
-    pub(super) async fn stop(mut self) {
-        // A server whose data is removed need not finish anything.
-        if self.temporary.is_none() {
-            // Ctrl-C in a terminal has reached the server, too. A second signal would make it exit at once.
-            if !io::stdin().is_terminal() {
-                self.terminate().await;
-            }
-            let _ = tokio::time::timeout(STOP_WITHIN, self.child.wait()).await;
-        }
-        // Has no effect if the server has exited. Committed data survives it otherwise.
-        let _ = self.child.kill().await;
-    }
-
-    async fn terminate(&self) {
-        if let Some(id) = self.child.id() {
-            let mut command = Command::new("kill");
-            // The server is killed later if this fails.
-            let _ = command.args(["-s", "TERM", &id.to_string()]).status().await;
-        }
+/// Sends SIGTERM to a process, or to a group if the id is negative.
+pub(super) async fn terminate(id: Option<String>) {
+    if let Some(id) = id {
+        let mut command = Command::new("kill");
+        // It is killed later if this fails.
+        let _ = command
+            .args(["-s", "TERM", "--", &id])
+            .stderr(Stdio::null())
+            .status()
+            .await;
     }
 }
 
-fn command(options: &Dev, folder: &Path) -> Command {
+/// `first` for the first node, and with its number for the others.
+fn name(first: &str, index: u16) -> String {
+    match index {
+        0 => first.to_owned(),
+        _ => format!("{first}-{}", index + 1),
+    }
+}
+
+fn command(options: &Dev, folder: &Path, index: u16) -> Command {
+    let port = |first: u16| first.saturating_add(index).to_string();
     let mut command = Command::new(program());
+    if options.nodes > 1 {
+        let ip = Some(options.bind_ip).filter(|ip| !ip.is_unspecified());
+        let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
+        let address =
+            |index| SocketAddr::new(ip, options.node_port.saturating_add(index)).to_string();
+        let addresses: Vec<String> = (0..options.nodes).map(address).collect();
+        command
+            .args(["--advertised-address", &address(index)])
+            .args(["--metadata-addresses", &addresses.join(",")])
+            .args([
+                "--default-replication",
+                &options.nodes.div_ceil(2).to_string(),
+            ]);
+    }
     command
-        .args(["--node-name", "dev", "--cluster-name", "dev"])
-        .args(["--auto-provision", "true", "--default-num-partitions", "4"])
+        .args(["--node-name", &name("dev", index), "--cluster-name", "dev"])
+        .args(["--auto-provision", &(index == 0).to_string()])
+        .args(["--default-num-partitions", "4"])
         .arg("--base-dir")
         .arg(folder)
         .args(["--bind-ip", &options.bind_ip.to_string()])
-        .args(["--bind-port", &options.node_port.to_string()])
+        .args(["--bind-port", &port(options.node_port)])
         .args(["--log-format", "compact"])
-        .env("ABIDE_INGRESS__BIND_PORT", options.ingress_port.to_string())
-        .env("ABIDE_ADMIN__BIND_PORT", options.admin_port.to_string())
+        .env("ABIDE_INGRESS__BIND_PORT", port(options.ingress_port))
+        .env("ABIDE_ADMIN__BIND_PORT", port(options.admin_port))
         // The server would take them for options.
         .env_remove(ADMIN_VARIABLE)
         .env_remove(INGRESS_VARIABLE)

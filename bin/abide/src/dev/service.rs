@@ -22,13 +22,8 @@ const COMPARE: Duration = Duration::from_secs(10);
 
 /// Parses a URL, `host:port` or a port on this machine.
 pub(super) fn url(text: &str) -> Result<Url, Failure> {
-    let full = match text {
-        _ if text.contains("://") => text.to_owned(),
-        _ if text.parse::<u16>().is_ok() => format!("http://localhost:{text}"),
-        _ => format!("http://{text}"),
-    };
-    let url = Url::parse(&full).ok();
-    let url = url.filter(|url| url.has_host() && ["http", "https"].contains(&url.scheme()));
+    let url = abide_input::address::url(text).ok();
+    let url = url.and_then(|url| Url::parse(&url.to_string()).ok());
     url.ok_or_else(|| Failure::Usage {
         message: format!("invalid service '{text}'"),
         hint: "use a URL such as http://localhost:9080, or a port".to_owned(),

@@ -217,6 +217,7 @@ mod tests {
             admin: url.clone(),
             ingress: url,
             token: None,
+            cacert: None,
         };
         let toolbox = Toolbox {
             server: Server::new(&target).unwrap(),

@@ -2,36 +2,14 @@
 //!
 //! The server checks all schedules before the first one changes. Start at [`apply`].
 
-use std::collections::BTreeMap;
-use std::fs;
-
 use abide_terminal::{Answer, confirm, count, json_lines, note, report};
 use serde_json::{Value, json};
 
+use super::files::{FIELDS, declared};
 use super::requests::{Schedule, all, delete, get, put};
-use crate::call::text_or_stdin;
 use crate::cli::{Apply, Cli};
 use crate::failure::Failure;
 use crate::server::{Server, parameters};
-
-/// The fields that a file can set.
-const FIELDS: [&str; 15] = [
-    "service",
-    "handler",
-    "key",
-    "payload",
-    "headers",
-    "cron",
-    "time_zone",
-    "interval",
-    "offset",
-    "start",
-    "end",
-    "max_runs",
-    "jitter",
-    "overlap",
-    "catch_up_window",
-];
 
 /// What happens to a schedule.
 #[derive(Debug)]
@@ -60,8 +38,9 @@ struct Difference {
 pub(super) async fn apply(server: &Server, options: &Apply, cli: &Cli) -> Result<String, Failure> {
     let declared = declared(&options.files)?;
     let mut changes = Vec::new();
-    for (name, definition) in &declared {
-        if let Some(change) = compare(server, name, definition).await? {
+    for (name, declared) in &declared {
+        let compared = compare(server, name, &declared.definition).await;
+        if let Some(change) = compared.map_err(|failure| declared.locate(name, failure))? {
             changes.push((name.clone(), change));
         }
     }
@@ -85,50 +64,6 @@ pub(super) async fn apply(server: &Server, options: &Apply, cli: &Cli) -> Result
         .iter()
         .map(|(name, change)| text(name, change, false, cli.json));
     Ok(texts.collect())
-}
-
-/// The schedules in the files, as requests.
-fn declared(files: &[String]) -> Result<BTreeMap<String, Value>, Failure> {
-    let mut declared = BTreeMap::new();
-    for file in files {
-        let text = match file.as_str() {
-            "-" => text_or_stdin("-")?,
-            path => fs::read_to_string(path).map_err(|source| Failure::Io {
-                what: format!("read {path}"),
-                source,
-            })?,
-        };
-        let invalid = |detail: String| Failure::Usage {
-            message: format!("invalid file '{file}': {detail}"),
-            hint: "write one table for each schedule, such as [report]".to_owned(),
-        };
-        let parsed: toml::Table =
-            toml::from_str(&text).map_err(|error| invalid(error.to_string()))?;
-        for (name, definition) in parsed {
-            if !definition.is_table() {
-                return Err(invalid(format!("'{name}' is outside of a table")));
-            }
-            if declared.insert(name.clone(), json_of(definition)).is_some() {
-                return Err(invalid(format!("another file contains '{name}' too")));
-            }
-        }
-    }
-    Ok(declared)
-}
-
-fn json_of(value: toml::Value) -> Value {
-    match value {
-        toml::Value::String(text) => text.into(),
-        toml::Value::Integer(number) => number.into(),
-        toml::Value::Float(number) => number.into(),
-        toml::Value::Boolean(flag) => flag.into(),
-        toml::Value::Datetime(at) => at.to_string().into(),
-        toml::Value::Array(values) => values.into_iter().map(json_of).collect(),
-        toml::Value::Table(fields) => {
-            let fields = fields.into_iter();
-            fields.map(|(name, value)| (name, json_of(value))).collect()
-        }
-    }
 }
 
 /// What to do so that the schedule has this definition. `None` if it has.
@@ -276,25 +211,5 @@ mod tests {
               jitter: "5s" → none
         "#]]
         .assert_eq(&text("x", &change, true, false));
-    }
-
-    #[test]
-    fn times_in_files_become_texts() {
-        let file = "[a]\nstart = 2027-01-31T09:00:00Z\nheaders = { x = 'y' }\ncron = ['@daily']";
-        let parsed: toml::Table = toml::from_str(file).unwrap();
-        assert_eq!(
-            json_of(parsed["a"].clone()),
-            json!({"start": "2027-01-31T09:00:00Z", "headers": {"x": "y"}, "cron": ["@daily"]})
-        );
-    }
-
-    #[test]
-    fn a_field_outside_of_a_schedule_is_rejected() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("schedules.toml");
-        fs::write(&file, "service = 'Greeter'").unwrap();
-        let failure = declared(&[file.display().to_string()]).unwrap_err();
-        assert_eq!(failure.exit_code(), 2);
-        assert!(failure.to_string().contains("outside of a table"));
     }
 }
