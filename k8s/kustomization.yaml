@@ -16,4 +16,4 @@ resources:
 images:
   - name: abide
     newName: abide
-    newTag: 0.1.0
+    newTag: 0.2.0

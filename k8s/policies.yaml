@@ -1,4 +1,3 @@
-# The pods do not use the Kubernetes API.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -6,6 +5,33 @@ metadata:
   labels:
     app.kubernetes.io/name: abide
 automountServiceAccountToken: false
+---
+# A pod that has to stop asks whether its StatefulSet has shrunk.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: abide
+  labels:
+    app.kubernetes.io/name: abide
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [abide]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: abide
+  labels:
+    app.kubernetes.io/name: abide
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: abide
+subjects:
+  - kind: ServiceAccount
+    name: abide
 ---
 # The cluster needs two of three nodes.
 apiVersion: policy/v1

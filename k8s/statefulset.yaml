@@ -29,8 +29,8 @@ spec:
       automountServiceAccountToken: false
       # Kubernetes would set variables with the prefix ABIDE_, which Abide reads as options.
       enableServiceLinks: false
-      # Must be longer than `shutdown-timeout`.
-      terminationGracePeriodSeconds: 75
+      # Must be longer than `kubernetes.drain-timeout` and `shutdown-timeout` together.
+      terminationGracePeriodSeconds: 975
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -73,6 +73,8 @@ spec:
               value: $(POD_NAME)
             - name: ABIDE_ADVERTISED_ADDRESS
               value: $(POD_NAME).abide-cluster.$(POD_NAMESPACE).svc:5122
+            - name: ABIDE_KUBERNETES__STATEFUL_SET
+              value: abide
           ports:
             - name: ingress
               containerPort: 8080
@@ -103,6 +105,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 75
           resources:
             requests:
               cpu: "1"
@@ -122,6 +125,10 @@ spec:
               readOnly: true
             - name: tmp
               mountPath: /tmp
+            # Only this container gets the token, with which it reads its StatefulSet.
+            - name: account
+              mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+              readOnly: true
       volumes:
         - name: config
           configMap:
@@ -129,6 +136,18 @@ spec:
         - name: tmp
           emptyDir:
             sizeLimit: 1Gi
+        - name: account
+          projected:
+            sources:
+              - serviceAccountToken:
+                  path: token
+              - configMap:
+                  name: kube-root-ca.crt
+              - downwardAPI:
+                  items:
+                    - path: namespace
+                      fieldRef:
+                        fieldPath: metadata.namespace
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,5 +1,5 @@
-# Number of nodes. A cluster of three survives the loss of one node. docs/operations.md describes how
-# to grow from one node to three.
+# Number of nodes. A cluster of three survives the loss of one node. You can raise and lower it at any
+# time; see docs/kubernetes.md.
 replicaCount: 3
 
 image:
@@ -21,7 +21,7 @@ cluster:
   partitions: 24
   replication: 0
 
-# Creates the cluster with a Job when the chart is installed. If disabled, run `abidectl provision`.
+# Creates the cluster with a Job, unless it exists. Disable it to run `abidectl backup restore` instead.
 provision:
   enabled: true
 
@@ -55,6 +55,7 @@ resources:
     memory: 4Gi
 
 storage:
+  # Kubernetes cannot change it in a StatefulSet. Follow "Grow the disks" in docs/kubernetes.md.
   size: 64Gi
   # [default: the default class of the cluster]
   storageClassName: ""
@@ -98,10 +99,12 @@ identityPrivateKey:
   secretName: ""
   keyName: private.pem
 
-# TLS on all ports, with certificates from cert-manager. Clients then use https. To enable it in a running cluster, set
+# TLS on all ports, with a certificate from cert-manager or of your own. Clients then use https. To enable it in a running cluster, set
 # the mode to `accept` first, and to `required` when all pods have restarted.
 tls:
   mode: required
+  # Secret with ca.crt, tls.crt and tls.key, if you do not use cert-manager.
+  secretName: ""
   certManager:
     # Name of the issuer, such as one of the type CA. [default: no TLS]
     issuer: ""
@@ -124,10 +127,16 @@ serviceAccount:
   name: ""
   annotations: {}
 
+# Lets the pods read their StatefulSet. Scaling down is safe only with this permission.
+rbac:
+  create: true
+
 podAnnotations: {}
 podLabels: {}
 # Must be longer than the option `shutdown-timeout` [default: 60 s].
 terminationGracePeriodSeconds: 75
+# Added to it: how long a pod keeps running while it moves its data away, or while another pod is down.
+drainTimeoutSeconds: 900
 minReadySeconds: 10
 nodeSelector: {}
 tolerations: []

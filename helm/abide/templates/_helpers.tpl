@@ -1,3 +1,11 @@
+{{/* `helm upgrade --reuse-values` brings only the values of the former chart. Templates include this first. */}}
+{{- define "abide.addNewValues" -}}
+{{- $defaults := dict "tls" (dict "mode" "required" "certManager" (dict "issuer" "" "kind" "Issuer")) "access" (dict "mode" "off") "rbac" (dict "create" true) "drainTimeoutSeconds" 900 }}
+{{- range $key, $value := $defaults }}
+{{- if not (hasKey $.Values $key) }}{{ $_ := set $.Values $key $value }}{{ end }}
+{{- end }}
+{{- end }}
+
 {{- define "abide.name" -}}
 {{- default .Chart.Name .Values.nameOverride | trunc 50 | trimSuffix "-" }}
 {{- end }}
@@ -72,9 +80,16 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 node.{{ .Values.cluster.name | lower }}.abide
 {{- end }}
 
+{{/* The Secret with the certificate of the nodes; empty without TLS. */}}
+{{- define "abide.tlsSecret" -}}
+{{- if .Values.tls.secretName }}{{ .Values.tls.secretName }}
+{{- else if .Values.tls.certManager.issuer }}{{ include "abide.fullname" . }}-tls
+{{- end }}
+{{- end }}
+
 {{/* Not empty if clients must use TLS. */}}
 {{- define "abide.requiresTls" -}}
-{{- if and .Values.tls.certManager.issuer (eq .Values.tls.mode "required") }}true{{ end }}
+{{- if and (include "abide.tlsSecret" .) (eq .Values.tls.mode "required") }}true{{ end }}
 {{- end }}
 
 {{- define "abide.certificateMount" -}}
@@ -87,7 +102,7 @@ node.{{ .Values.cluster.name | lower }}.abide
 {{- define "abide.certificateVolume" -}}
 - name: certificates
   secret:
-    secretName: {{ include "abide.fullname" . }}-tls
+    secretName: {{ include "abide.tlsSecret" . }}
     defaultMode: 0440
     items:
       - key: ca.crt

@@ -1,5 +1,6 @@
+{{- include "abide.addNewValues" . -}}
 {{- if and (eq .Values.access.mode "required") (not (include "abide.requiresTls" .)) }}
-{{- fail "access.mode required needs tls.certManager.issuer and the tls.mode required, because clients send their tokens with each request" }}
+{{- fail "access.mode required needs tls.certManager.issuer or tls.secretName, and the tls.mode required, because clients send their tokens with each request" }}
 {{- end }}
 {{- if .Values.tls.certManager.issuer }}
 # The certificate of all nodes. `abidectl` in the pods uses it, too.
@@ -10,7 +11,7 @@ metadata:
   labels:
     {{- include "abide.labels" . | nindent 4 }}
 spec:
-  secretName: {{ include "abide.fullname" . }}-tls
+  secretName: {{ include "abide.tlsSecret" . }}
   issuerRef:
     name: {{ .Values.tls.certManager.issuer }}
     kind: {{ .Values.tls.certManager.kind }}

@@ -1,3 +1,4 @@
+{{- include "abide.addNewValues" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -30,7 +31,7 @@ data:
 
     [metadata-client]
     addresses = {{ include "abide.addresses" . }}
-    {{- if .Values.tls.certManager.issuer }}
+    {{- if include "abide.tlsSecret" . }}
 
     [tls]
     mode = {{ .Values.tls.mode | toJson }}

@@ -1,5 +1,5 @@
+{{- include "abide.addNewValues" . -}}
 {{- if .Values.serviceAccount.create }}
-# The pods do not use the Kubernetes API.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -11,6 +11,35 @@ metadata:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 automountServiceAccountToken: false
+{{- end }}
+{{- if .Values.rbac.create }}
+---
+# A pod that has to stop asks whether its StatefulSet has shrunk.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ include "abide.fullname" . }}
+  labels:
+    {{- include "abide.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [{{ include "abide.fullname" . }}]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ include "abide.fullname" . }}
+  labels:
+    {{- include "abide.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ include "abide.fullname" . }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "abide.serviceAccount" . }}
 {{- end }}
 {{- if and .Values.podDisruptionBudget.enabled (gt (int .Values.replicaCount) 1) }}
 ---

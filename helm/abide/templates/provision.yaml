@@ -1,18 +1,5 @@
-{{- if .Values.provision.enabled }}
-# Creates the cluster through pod 0 when the chart is installed. It does not run during an upgrade, because nodes
-# that lost their data must not create a new cluster.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: {{ include "abide.fullname" . }}-provision
-  labels:
-    {{- include "abide.commonLabels" . | nindent 4 }}
-    app.kubernetes.io/name: {{ include "abide.name" . }}
-    app.kubernetes.io/instance: {{ .Release.Name }}
-    app.kubernetes.io/component: provision
-  annotations:
-    helm.sh/hook: post-install
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- include "abide.addNewValues" . -}}
+{{- define "abide.provisionSpec" -}}
 spec:
   # Time for pod 0 to be scheduled and to start.
   backoffLimit: 30
@@ -75,4 +62,19 @@ spec:
       volumes:
         {{- include "abide.certificateVolume" . | nindent 8 }}
       {{- end }}
+{{- end }}
+{{- if .Values.provision.enabled }}
+{{- $spec := include "abide.provisionSpec" . }}
+# Creates the cluster through pod 0, if all pods say that they have no data. It is not a hook, because `helm install --wait`
+# runs those after the pods are ready. A Job cannot change, so its name follows its content.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "abide.fullname" . | trunc 46 | trimSuffix "-" }}-provision-{{ sha256sum $spec | trunc 6 }}
+  labels:
+    {{- include "abide.commonLabels" . | nindent 4 }}
+    app.kubernetes.io/name: {{ include "abide.name" . }}
+    app.kubernetes.io/instance: {{ .Release.Name }}
+    app.kubernetes.io/component: provision
+{{ $spec }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "abide.addNewValues" . -}}
 {{- if .Values.serviceMonitor.enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -20,13 +21,17 @@ spec:
     - port: node
       path: {{ .Values.serviceMonitor.path }}
       interval: {{ .Values.serviceMonitor.interval }}
+      # The alerts in deploy/prometheus/rules.yml expect this job.
+      relabelings:
+        - targetLabel: job
+          replacement: abide
       {{- if include "abide.requiresTls" . }}
       scheme: https
       tlsConfig:
         serverName: {{ include "abide.certificateName" . }}
         ca:
           secret:
-            name: {{ include "abide.fullname" . }}-tls
+            name: {{ include "abide.tlsSecret" . }}
             key: ca.crt
       {{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "abide.addNewValues" . -}}
 {{- $isPublic := ne .Values.service.type "ClusterIP" }}
 # For clients and operators in the Kubernetes cluster. Selects ready pods.
 apiVersion: v1

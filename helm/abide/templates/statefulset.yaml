@@ -1,3 +1,4 @@
+{{- include "abide.addNewValues" . -}}
 {{- if and .Values.storage.existingClaim (gt (int .Values.replicaCount) 1) }}
 {{- fail "storage.existingClaim requires replicaCount 1, because every node needs its own volume" }}
 {{- end }}
@@ -27,8 +28,9 @@ spec:
   template:
     metadata:
       annotations:
-        # Restarts the nodes when their configuration changes.
-        checksum/config: {{ include (print $.Template.BasePath "/config.yaml") . | sha256sum }}
+        # Restarts the nodes when their configuration changes, but not for the options that follow from their number.
+        {{- $config := include (print $.Template.BasePath "/config.yaml") . }}
+        checksum/config: {{ regexReplaceAll "(?m)^ *(addresses|default-replication) = .*$" $config "" | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -42,7 +44,7 @@ spec:
       automountServiceAccountToken: false
       # Kubernetes would set variables with the prefix ABIDE_, which Abide reads as options.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      terminationGracePeriodSeconds: {{ add .Values.terminationGracePeriodSeconds .Values.drainTimeoutSeconds }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
@@ -100,6 +102,11 @@ spec:
               value: {{ .Values.nodeName | quote }}
             - name: ABIDE_ADVERTISED_ADDRESS
               value: {{ .Values.advertisedAddress | quote }}
+            # Not in the file, which pods of an earlier version read during an upgrade.
+            - name: ABIDE_KUBERNETES__STATEFUL_SET
+              value: {{ include "abide.fullname" . }}
+            - name: ABIDE_KUBERNETES__DRAIN_TIMEOUT
+              value: {{ int .Values.drainTimeoutSeconds }}s
             {{- if include "abide.requiresTls" . }}
             - name: ABIDECTL_CERTIFICATES
               value: /etc/abide-tls
@@ -150,6 +157,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
@@ -162,12 +170,16 @@ spec:
               readOnly: true
             - name: tmp
               mountPath: /tmp
+            # Only this container gets the token, with which it reads its StatefulSet.
+            - name: account
+              mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+              readOnly: true
             {{- if .Values.identityPrivateKey.enabled }}
             - name: identity
               mountPath: /opt/identity
               readOnly: true
             {{- end }}
-            {{- if .Values.tls.certManager.issuer }}
+            {{- if include "abide.tlsSecret" . }}
             {{- include "abide.certificateMount" . | nindent 12 }}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
@@ -183,6 +195,18 @@ spec:
         - name: tmp
           emptyDir:
             sizeLimit: 1Gi
+        - name: account
+          projected:
+            sources:
+              - serviceAccountToken:
+                  path: token
+              - configMap:
+                  name: kube-root-ca.crt
+              - downwardAPI:
+                  items:
+                    - path: namespace
+                      fieldRef:
+                        fieldPath: metadata.namespace
         {{- if .Values.identityPrivateKey.enabled }}
         - name: identity
           secret:
@@ -192,7 +216,7 @@ spec:
               - key: {{ .Values.identityPrivateKey.keyName }}
                 path: {{ .Values.identityPrivateKey.keyName }}
         {{- end }}
-        {{- if .Values.tls.certManager.issuer }}
+        {{- if include "abide.tlsSecret" . }}
         {{- include "abide.certificateVolume" . | nindent 8 }}
         {{- end }}
         {{- with .Values.storage.existingClaim }}

@@ -57,7 +57,9 @@ def _stateful_set(where, item, objects):
     if spec.get("podManagementPolicy") != "Parallel":
         raise Invalid(f"{where}: podManagementPolicy must be Parallel, because a majority must start together")
     pod = template["spec"]
-    if pod.get("terminationGracePeriodSeconds", 30) <= SHUTDOWN_SECONDS:
+    variables = {entry["name"]: entry.get("value") for entry in pod["containers"][0].get("env", [])}
+    drain = variables.get("ABIDE_KUBERNETES__DRAIN_TIMEOUT", "900s" if "ABIDE_KUBERNETES__STATEFUL_SET" in variables else "0s")
+    if pod.get("terminationGracePeriodSeconds", 30) - int(drain.removesuffix("s")) <= SHUTDOWN_SECONDS:
         raise Invalid(f"{where}: terminationGracePeriodSeconds must be longer than shutdown-timeout, 60 s")
     if pod.get("enableServiceLinks", True):
         raise Invalid(f"{where}: enableServiceLinks must be false, because it sets variables with the prefix ABIDE_")
@@ -147,6 +149,9 @@ def shape(objects):
     shapes = {}
     for item in copy.deepcopy(objects):
         _strip(item)
+        if item["kind"] == "Job":
+            # The chart adds a checksum.
+            item["metadata"]["name"] = item["metadata"]["name"].partition("-provision")[0]
         name = (item["kind"], item["metadata"]["name"])
         item["metadata"].pop("annotations", None)
         # The configuration of the plain manifest has comments instead of values.
@@ -163,7 +168,7 @@ def shape(objects):
         if item["kind"] == "Service":
             item["spec"].setdefault("type", "ClusterIP")
         if item["kind"] == "Job":
-            # Helm removes the Job with a hook instead.
+            # Helm removes the Job when another one replaces it.
             item["spec"].pop("ttlSecondsAfterFinished", None)
         shapes[name] = item
     return shapes

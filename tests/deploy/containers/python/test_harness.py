@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 import restate
 
-IMAGE = os.environ.get("ABIDE_IMAGE", "abide:0.1.0")
+IMAGE = os.environ.get("ABIDE_IMAGE", "abide:0.2.0")
 
 counter = restate.VirtualObject("counter")
 attempts = 0

@@ -43,6 +43,21 @@ async fn a_cluster_shrinks_only_after_a_drain() {
 }
 
 #[tokio::test]
+async fn options_have_any_order_and_a_pid_file_has_only_the_pid() {
+    run(&[
+        ("./cluster.sh start 1 --secure", 0, "node1 ... serving https:..."),
+        ("abide --admin https://127.0.0.1:9070 services", 1, "hint: set `--cacert` ..."),
+        (
+            "abide --admin https://127.0.0.1:9070 --cacert .cluster/certificates/ca.pem --token \"Bearer $(cat .cluster/admin-token)\" services",
+            0,
+            "there are no services yet; ...",
+        ),
+        ("wc -w <.cluster/pids/node1.pid", 0, "1"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn a_wiped_first_node_forms_no_second_cluster() {
     let provisions = "grep auto-provision .cluster/config/node1.toml";
     run(&[

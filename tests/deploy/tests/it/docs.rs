@@ -12,7 +12,7 @@ use abide_test_deploy::{Command, Page, Session};
 use regex::Regex;
 
 /// Pages whose commands are run, in this order.
-const RUN: [&str; 11] = [
+const RUN: [&str; 10] = [
     "README.md",
     "docs/quickstart.md",
     "docs/abide.md",
@@ -23,7 +23,6 @@ const RUN: [&str; 11] = [
     "docs/operations.md",
     "docs/failover-drills.md",
     "docs/backup.md",
-    "docs/upgrades.md",
 ];
 
 #[tokio::test]

@@ -1,0 +1,173 @@
+#!/usr/bin/env bash
+# What platform teams do to a StatefulSet. scripts/test-kubernetes runs this inside its Kubernetes.
+set -euo pipefail
+# shellcheck source=tests/deploy/kubernetes/steps.sh
+source steps.sh
+
+chart() {
+    install_chart --wait
+    settles_with 3
+    start_load
+    step "a pod is deleted"
+    kubectl delete pod abide-1 >/dev/null
+    settles_with 3
+    check_load
+    local first_pods
+    first_pods=$(pod_ids abide-{0,1,2})
+    for replicas in 5 3; do
+        step "Helm sets $replicas replicas"
+        upgrade_chart --set replicaCount=$replicas --wait
+        settles_with $replicas
+        check_load
+    done
+    [[ $(pod_ids abide-{0,1,2}) == "$first_pods" ]] || fail "a change of the replicas has restarted other pods"
+    for replicas in 4 1 3; do
+        step "kubectl sets $replicas replicas, over the volumes of removed nodes"
+        kubectl scale statefulset abide --replicas $replicas >/dev/null
+        eventually has_pods $replicas
+        eventually prints "$replicas of $replicas nodes alive" ctl status
+        ((replicas == 1)) || settles_with $replicas
+        check_load
+    done
+    step "a pod loses its volume"
+    lose_volume abide-2
+    eventually prints "removed the former node" kubectl logs abide-2
+    settles_with 3
+    step "the disks grow"
+    kubectl delete statefulset abide --cascade=orphan >/dev/null
+    upgrade_chart --set storage.size=2Gi --wait
+    settles_with 3
+    stop_load
+    step "it is installed again over kept volumes, but that of pod 0 is lost"
+    local before
+    before=$(request 8080 /Counter/c0/get)
+    helm uninstall abide --wait >/dev/null
+    kubectl delete pvc data-abide-0 >/dev/null
+    install_chart --wait --wait-for-jobs
+    settles_with 3
+    register
+    [[ $(request 8080 /Counter/c0/get) == "$before" ]] || fail "the data is gone"
+}
+
+# New pods cannot be scheduled while the machine is cordoned. Running ones stay.
+stuck_pod() {
+    install_chart --wait
+    settles_with 3
+    start_load
+    local ctl_pod=abide-1
+    kubectl cordon kube >/dev/null
+    kubectl delete pod abide-0 >/dev/null
+    eventually prints "is dead" ctl status
+    step "an upgrade begins while pod 0 cannot start"
+    upgrade_chart --set logging.format=compact
+    kubectl delete pod abide-2 --wait=false >/dev/null
+    eventually prints "another node is down" kubectl logs abide-2
+    check_load
+    kubectl uncordon kube >/dev/null
+    settles_with 3
+    stop_load
+}
+
+upgrades() {
+    local release
+    for release in released/*; do
+        step "from ${release#*/}"
+        helm install abide "$release" --values small.yaml --set "image.tag=${release#*/}" >/dev/null
+        eventually has_pods 3
+        start_load
+        upgrade_chart --set image.tag=current --wait
+        settles_with 3
+        stop_load
+        helm uninstall abide --wait >/dev/null
+        kubectl delete pvc --all >/dev/null
+    done
+}
+
+manifests() {
+    mkdir -p overlay
+    cp manifests.yaml overlay/kustomization.yaml
+    kubectl apply --kustomize overlay >/dev/null
+    settles_with 3
+    start_load
+    step "they are applied again, with their Job"
+    kubectl wait job/abide-provision --for condition=Complete --timeout 4m >/dev/null
+    kubectl delete job abide-provision >/dev/null
+    kubectl apply --kustomize overlay >/dev/null
+    kubectl wait job/abide-provision --for condition=Complete --timeout 4m >/dev/null
+    step "they shrink"
+    kubectl scale statefulset abide --replicas 2 >/dev/null
+    eventually prints "2 of 2 nodes alive" ctl status
+    stop_load
+}
+
+start_store() {
+    MINIO_ROOT_USER=abide MINIO_ROOT_PASSWORD=not-secret MINIO_UPDATE=off MINIO_BROWSER=off \
+        minio server --quiet --address "$host:9000" store >>store.log 2>&1 &
+    store_pid=$!
+    eventually curl --fail "http://$host:9000/minio/health/ready"
+}
+
+has_backups() { [[ $(ctl backup list --at s3://backups --json | wc -l) == "$1" ]]; }
+
+last_backup() { ctl backup schedule --json | sed -n 's/.*"last_backup":"\([^"]*\)".*/\1/p'; }
+
+has_backup_after() { [[ $(last_backup) > $1 ]]; }
+
+# TLS and tokens, and the loss of such a cluster.
+secure() {
+    mkdir -p store/backups
+    start_store
+    bin/abidectl access ca init --cluster-name abide --dir certificates >/dev/null
+    bin/abidectl access ca issue nodes --host abide,localhost --dir certificates >/dev/null
+    kubectl create secret generic nodes --from-file ca.crt=certificates/ca.pem \
+        --from-file tls.crt=certificates/nodes.pem --from-file tls.key=certificates/nodes.key >/dev/null
+    kubectl create secret generic backup-key --from-literal "key=$(openssl rand -hex 32)" >/dev/null
+    install_chart --values secure.yaml --wait
+    settles_with 3
+    scheme=https credentials=(--cacert certificates/ca.pem)
+    rm -f service-ip
+    eventually prints 401 request 9070 /services
+    credentials+=(--header "authorization: Bearer $(ctl access token create admin --grant admin)")
+    start_load
+    step "a pod loses its volume"
+    lose_volume abide-1
+    eventually prints "removed the former node" kubectl logs abide-1
+    settles_with 3
+    step "the store of the backups fails"
+    ctl backup schedule --every 3s --keep 2 --to s3://backups >/dev/null
+    eventually has_backups 2
+    kill "$store_pid"
+    eventually prints backup-failed ctl status
+    start_store
+    stop_load
+    local before
+    before=$(request 8080 /Counter/c0/get)
+    # The first one may have begun before the load ended.
+    eventually has_backup_after "$(last_backup)"
+    eventually has_backup_after "$(last_backup)"
+    eventually has_backups 2
+    step "the cluster is destroyed and restored"
+    helm uninstall abide --wait >/dev/null
+    kubectl delete pvc --all >/dev/null
+    install_chart --values secure.yaml --set provision.enabled=false
+    eventually ctl backup restore --from s3://backups --before now --paused --yes
+    eventually prints cluster-paused ctl status
+    eventually has_pods 3
+    rm -f service-ip
+    eventually request 9070 /services
+    ! request 8080 /Counter/c0/get --max-time 3 2>/dev/null || fail "a paused cluster has called a service"
+    ctl backup resume >/dev/null
+    [[ $(request 8080 /Counter/c0/get) == "$before" ]] || fail "the backup lacks calls"
+}
+
+bin/abide-example --listen "$host:9080" >example.log 2>&1 &
+(($# > 0)) || set -- chart stuck_pod upgrades manifests secure
+for name in "$@"; do
+    step "=== $name"
+    kubectl create namespace "${name/_/-}" >/dev/null
+    kubectl config set-context --current --namespace "${name/_/-}" >/dev/null
+    # In a subshell, so that its variables end with it.
+    ("$name")
+    kubectl delete statefulset abide --ignore-not-found --cascade=foreground >/dev/null
+done
+step passed
