@@ -215,6 +215,8 @@ pid_of() {
     file=$(pid_file "$1")
     [[ -f $file ]] || return 1
     read -r pid birth <"$file" || return 1
+    # Earlier versions of this script wrote both into one file.
+    [[ -n $birth ]] || birth=$(cat "${file%.pid}.birth" 2>/dev/null) || return 1
     [[ $(birth_of "$pid") == "$birth" ]] || return 1
     echo "$pid"
 }
@@ -242,7 +244,8 @@ launch() {
     ) &
     pid=$!
     disown "$pid"
-    echo "$pid $(birth_of "$pid" || echo gone)" >"$(pid_file "$name")"
+    { birth_of "$pid" || echo gone; } >"$state/pids/$name.birth"
+    echo "$pid" >"$(pid_file "$name")"
 }
 
 signal_process() {
@@ -263,7 +266,7 @@ stop_process() {
         fi
         sleep 0.05
     done
-    rm -f "$(pid_file "$name")"
+    rm -f "$(pid_file "$name")" "$state/pids/$name.birth"
 }
 
 # --- starting ------------------------------------------------------------------------------------
@@ -383,7 +386,10 @@ start_nodes() {
     ((${#missing[@]} == 0)) || wait_until_serving
 }
 
-is_serving() { request 2 --fail --output /dev/null "$(scheme)://127.0.0.1:$(ingress_port "$1")/restate/health"; }
+is_serving() {
+    request 2 --fail --output /dev/null "$(scheme)://127.0.0.1:$(ingress_port "$1")/restate/health" &&
+        request 2 --fail --output /dev/null "$(scheme)://127.0.0.1:$(admin_port "$1")/health"
+}
 
 # Sends a request with curl. The first argument is the timeout in seconds.
 request() {
@@ -410,11 +416,11 @@ wait_until_serving() {
 }
 
 start() {
-    local secure=
-    if [[ ${1:-} == --secure ]]; then
-        secure=1
+    local secure='' argument
+    for argument in "$@"; do
         shift
-    fi
+        if [[ $argument == --secure ]]; then secure=1; else set -- "$@" "$argument"; fi
+    done
     (($# <= 3)) || misused "start takes at most three arguments"
     set_shape "$@"
     if [[ -n $secure ]] && ! is_secure && is_started_once; then
@@ -425,7 +431,10 @@ start() {
     start_nodes
     status
     say "web UI: $(web_ui 1)"
-    ! is_secure || say "certificates: $certificates, token of the administrator: $(admin_token)"
+    is_secure || return 0
+    say "certificates: $certificates, token of the administrator: $(admin_token)"
+    say "for abide: export ABIDE_CACERT=$certificates/ca.pem ABIDE_TOKEN=$(admin_token) \\"
+    say "  ABIDE_ADMIN_URL=https://127.0.0.1:$(admin_port 1) ABIDE_INGRESS_URL=https://127.0.0.1:$(ingress_port 1)"
 }
 
 # --- the other commands --------------------------------------------------------------------------

@@ -31,7 +31,8 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: build
+    # The chart refers to the image.
+    needs: [build, image-index]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -46,7 +47,7 @@ jobs:
           merge-multiple: true
       - name: The tag is the version of the programs
         run: test -f "dist/abide-${GITHUB_REF_NAME#v}-linux-x64.tar.gz"
-      - run: scripts/release chart dist
+      - run: ABIDE_IMAGE_REPOSITORY="ghcr.io/${GITHUB_REPOSITORY,,}" scripts/release chart dist
       - run: cd dist && sha256sum --check ./*.sha256
       - name: GitHub release
         run: |
@@ -59,7 +60,8 @@ jobs:
           node-version: 24
       - name: npm packages, those of the platforms first
         run: |
-          for package in dist/abide-server-{linux,darwin}-*.tgz dist/abide-server-[0-9]*.tgz; do
+          # Without `./`, npm takes the path for a repository.
+          for package in ./dist/abide-server-{linux,darwin}-*.tgz ./dist/abide-server-[0-9]*.tgz; do
             npm publish --access public "$package"
           done
       - name: Helm chart

@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # Image with abide-server, abidectl and abide.
 #
-#   docker build --file deploy/docker/Dockerfile --tag abide:0.1.0 .
+#   docker build --file deploy/docker/Dockerfile --tag abide:0.2.0 .
 #
 # To use compiled programs, add `--build-context build=DIR`. DIR contains the folders out/usr/local/bin with the programs and
 # out/abide-data.
@@ -19,6 +19,8 @@ WORKDIR /src
 COPY . .
 # Use the toolchain of the image instead of installing the components for developers.
 ENV RUSTUP_TOOLCHAIN=1.95.0 CC=clang-14 CXX=clang++-14
+# The context has no git history. `--version` prints this commit.
+ARG ABIDE_COMMIT
 # The caches keep compiled dependencies for the next build.
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,sharing=locked \

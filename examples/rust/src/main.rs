@@ -1,7 +1,7 @@
 //! Three small services written with the official Rust SDK: a plain service, a virtual object and a workflow.
 //!
 //! ```console
-//! $ cargo run -p abide-example
+//! $ cargo run --bin abide-example
 //! $ curl localhost:9070/deployments --json '{"uri": "http://localhost:9080"}'
 //! $ curl localhost:8080/Greeter/greet --json '"Ada"'
 //! ```

@@ -1,5 +1,6 @@
 // Bundles the sources, for the build and for the development server.
 import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 
@@ -8,6 +9,14 @@ const root = fileURLToPath(new URL("..", import.meta.url));
 const icon =
     "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 32 32'><rect width='32' height='32' rx='8' fill='#4f56d3'/>" +
     "<path d='M9 23 16 8l7 15M11.8 17.5h8.4' fill='none' stroke='#fff' stroke-width='2.6' stroke-linecap='round' stroke-linejoin='round'/></svg>";
+
+/** The licences of the packages in the bundle, which require to be part of each copy. */
+function licences() {
+    const { packages } = JSON.parse(readFileSync(`${root}package-lock.json`, "utf8"));
+    const bundled = Object.keys(packages).filter((path) => path && !packages[path].dev);
+    const licence = (path) => readFileSync(`${root}${path}/LICENSE`, "utf8").trim();
+    return bundled.map((path) => `${path.replace("node_modules/", "")}\n\n${licence(path)}`).join("\n\n");
+}
 
 /** Returns the document and the Content-Security-Policy that permits exactly its script and style. */
 export async function bundle({ dev = false } = {}) {
@@ -46,6 +55,9 @@ export async function bundle({ dev = false } = {}) {
 <script>${script}</script>
 </body>
 </html>
+<!--
+${licences()}
+-->
 `;
     const hash = (content) => `'sha256-${createHash("sha256").update(content).digest("base64")}'`;
     const policy = [
