@@ -14,6 +14,7 @@ mod memory;
 mod metadata;
 mod networking;
 mod obsolete;
+mod problems;
 mod registry_file;
 mod restate;
 mod root;
@@ -33,9 +34,10 @@ pub use listening::{
     AdminConfig, IngestionConfig, IngressConfig, KafkaClusterConfig, ListenMode, MetricsConfig,
     QueryEngineConfig, RateLimitConfig,
 };
-pub use load::{ConfigError, Warning, host_name};
+pub use load::host_name;
 pub use metadata::{MetadataClientConfig, MetadataServerConfig};
 pub use networking::NetworkingConfig;
+pub use problems::{ConfigError, Warning};
 pub use restate::adopt_restate_variables;
 pub use root::{Config, LogFormat};
 pub use snapshots::{DurabilityMode, ObjectStoreRetryPolicy, SnapshotsConfig};

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use toml::{Table, Value};
 
-use crate::load::Warning;
+use crate::problems::Warning;
 use crate::root::Config;
 use crate::variables::PREFIX;
 

@@ -1,6 +1,7 @@
 //! Snapshots of partitions and the conditions for trimming logs.
 
 use std::num::{NonZeroU32, NonZeroU64};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ pub struct SnapshotsConfig {
     /// File with at least 32 random characters, the same on all nodes. With it, backups contain the
     /// tokens and the key for secret headers, encrypted. [default: backups contain neither]
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub backup_key_file: Option<std::path::PathBuf>,
+    pub backup_key_file: Option<PathBuf>,
     /// Interval between two snapshots of a partition. Higher values upload less. Lower values
     /// shorten the logs that new replicas read. [default: no time-based snapshots]
     #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]

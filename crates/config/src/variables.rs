@@ -7,8 +7,8 @@ use abide_input::shape::{self, Shape};
 use abide_input::text::unquoted;
 use toml::{Table, Value};
 
-use crate::load::{ConfigError, Warning};
 use crate::obsolete::OBSOLETE_KEYS;
+use crate::problems::{ConfigError, Warning};
 use crate::root::Config;
 
 /// Prefix of environment variables.

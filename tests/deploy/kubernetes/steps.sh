@@ -51,21 +51,21 @@ upgrade_chart() { helm upgrade abide abide --reuse-values --timeout 4m "$@" >/de
 # Sends a request through the Service: PORT, PATH, and options of curl.
 request() {
     [[ -s service-ip ]] || kubectl get service abide --output jsonpath='{.spec.clusterIP}' >service-ip
-    curl --silent --show-error --fail-with-body --max-time 10 "${credentials[@]}" --header 'content-type: application/json' \
+    curl --silent --show-error --fail-with-body --max-time 10 "${credentials[@]}" \
         --resolve "abide:$1:$(<service-ip)" "$scheme://abide:$1$2" "${@:3}"
 }
 
 register() {
     rm -f service-ip
-    eventually request 9070 /deployments --data "{\"uri\": \"http://$host:9080\", \"force\": true}"
-    eventually request 8080 /Greeter/greet --data '"Ada"'
+    eventually request 9070 /deployments --json "{\"uri\": \"http://$host:9080\", \"force\": true}"
+    eventually request 8080 /Greeter/greet --json '"Ada"'
 }
 
 # Adds one to each counter in turn. A call that fails is noted and repeated with its key, so each result is known.
 load() {
     local calls=0 result
     until [[ -e stop-load ]]; do
-        until result=$(request 8080 "/Counter/c$((calls % counters))/add" --header "idempotency-key: $calls" --data 1 2>&1); do
+        until result=$(request 8080 "/Counter/c$((calls % counters))/add" --header "idempotency-key: $calls" --json 1 2>&1); do
             echo "call $calls: $result" >>failed-calls
             sleep 0.2
         done
@@ -78,7 +78,7 @@ load() {
 start_load() {
     register
     rm -f stop-load
-    : >calls >failed-calls >wrong-results
+    truncate --size 0 calls failed-calls wrong-results
     load &
     load_pid=$!
     check_load --allow-failures

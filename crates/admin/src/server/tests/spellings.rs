@@ -46,7 +46,13 @@ async fn what_has_no_effect_causes_a_warning() {
     ]);
     let mut all = warnings(&api, "PATCH", "/limits/rules", rules).await;
     all.extend(warnings(&api, "GET", "/subscriptions?snik=x", Value::Null).await);
-    expect![[r#""#]].assert_eq(&all.join("\n"));
+    expect![[r#"
+        299 - "ignoring the unknown field `concurency`; did you mean `concurrency`?"
+        299 - "ignoring the unknown field `???`"
+        299 - "`Greeter` is a scope, and matches only invocations that are sent with it; did you mean `service:greeter`?"
+        299 - "no service `greter` is registered; did you mean `service:greeter`?"
+        299 - "the service `greeter` has no handler `gret`"
+        299 - "ignoring the unknown parameter `snik`; did you mean `sink`?""#]].assert_eq(&all.join("\n"));
 }
 
 #[tokio::test]

@@ -158,7 +158,7 @@ impl Attempts {
         self.queues.pause(id, paused, abide_clock::now());
     }
 
-    /// Whether a rule or an operator can make an invocation wait, which is no sign of overload.
+    /// Whether a rule or an operator can make an invocation wait. Such a wait does not show overload.
     pub(crate) fn is_restricted(&self, id: &InvocationId) -> bool {
         let queue = (self.running.get(id)).and_then(|running| running.queue.as_ref());
         queue.is_some_and(|queue| self.queues.is_restricted(queue))
