@@ -10,6 +10,8 @@ Line = dict[str, float]
 
 # The workload that creates each kind of backlog.
 BACKLOGS = {"retrying": "flaky", "sleeping": "wake", "delayed": "finish", "queued": "queued", "held": "finish"}
+# Long enough to include compactions.
+DRAIN_SECONDS = 60
 HELD = "service:Bench/finish"
 IN_FLIGHT = ["--in-flight", "256"]
 HEALTHY = ["--rate", "50"]
@@ -117,7 +119,7 @@ class Backlog:
             time.sleep(0.1)
         start = time.monotonic()
         while (last := self.bench.call("finished", 0)) < before + self.size // 2:
-            if time.monotonic() > start + self.seconds:
+            if time.monotonic() > start + DRAIN_SECONDS:
                 break
             time.sleep(0.5)
         return (last - first) / (time.monotonic() - start)

@@ -131,9 +131,11 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     options.set_blob_gc_force_threshold(0.5);
     options.set_target_file_size_base(32 << 20);
     options.set_max_bytes_for_level_base(128 << 20);
-    // Rows are added and deleted at the head of queues and timers. Compact files with many
-    // deletions early, because scans would have to skip them.
-    options.add_compact_on_deletion_collector_factory(1024, 512, 0.5);
+    // Keys are hashes, so each compaction of level 0 rewrites the whole next level.
+    options.set_level_zero_file_num_compaction_trigger(8);
+    // A new leader has to skip the deletions at the head of queues and timers, so compact files with very many of them
+    // early. Later scans continue where the last one ended. A lower threshold would compact each flush of a drain.
+    options.add_compact_on_deletion_collector_factory(1 << 16, 1 << 15, 0.5);
     // Flushes and compactions constantly replace the files of a busy partition. Without this
     // option, blocks of deleted files remain in the cache until it is full. RocksDB's headers
     // announce 300 as the future default.
