@@ -5,7 +5,7 @@
 
 use std::ops::{ControlFlow, Range};
 
-use abide_service_protocol::RawEntry;
+use abide_service_protocol::{MessageType, RawEntry};
 use abide_types::InvocationId;
 use bytes::Bytes;
 use prost::Message as _;
@@ -21,6 +21,8 @@ use crate::term::PACKED_SINCE;
 pub const PACKED_ENTRIES_MAX: u32 = 31;
 /// The size up to which row 0 grows. Each append copies it.
 const PACKED_BYTES_MAX: usize = 2048;
+/// After an invocation has waited this long, row 0 has probably left the memory of the followers.
+const COLD_AFTER_MS: u64 = 10_000;
 
 /// Reads the whole journal of an invocation, in order.
 pub fn read_journal(
@@ -110,7 +112,11 @@ impl Transaction<'_> {
             at: self.at.0,
             packed: Vec::new(),
         };
+        // For a single last entry, reading row 0 from disk costs more than another row.
+        let is_cold_end = ty == MessageType::Output.code()
+            && invocation.modified_at.saturating_add(COLD_AFTER_MS) <= self.at.0;
         let may_pack = PACKED_SINCE <= self.term.version
+            && !is_cold_end
             && index == invocation.packed_entries + 1
             && index <= PACKED_ENTRIES_MAX
             && entry.payload.len() < PACKED_BYTES_MAX;

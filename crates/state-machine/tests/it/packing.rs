@@ -21,6 +21,19 @@ fn the_first_entries_share_a_row_while_it_is_small() {
 }
 
 #[test]
+fn the_output_after_a_long_wait_has_its_own_row() {
+    let mut world = World::new(1);
+    let waiting = world.invoke("Svc", None, "go");
+    world.pass_time(60_000);
+    let fresh = world.invoke("Svc", None, "go");
+    for (id, rows) in [(&fresh, 2), (&waiting, 3)] {
+        world.effects(id, vec![output("")]);
+        assert_eq!(world.rows(Table::Journal), rows);
+        assert_eq!(world.journal(id), ["Input", "Output"]);
+    }
+}
+
+#[test]
 fn a_journal_of_an_earlier_version_continues_in_rows() {
     let mut world = World::at_version(1, 5);
     let (started, waiting) = (
