@@ -16,7 +16,7 @@ use abide_rpc::{Fabric, Service};
 use abide_schema::Schema;
 use abide_types::{NodeIncarnation, PartitionId, Timestamp};
 use prost::Message as _;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 use crate::handler_load::HandlerLoads;
 use crate::inbox::Inbox;
@@ -101,6 +101,15 @@ pub(crate) struct Context {
     pub(crate) now: Clock,
     pub(crate) metrics: Metrics,
     pub(crate) statuses: Statuses,
+    /// A follower needs a permit to apply many records: see [`catch_up_permits`].
+    pub(crate) catching_up: Semaphore,
+}
+
+/// Followers that are behind get half of the threads. After a restart all are behind, and their rows are on disk. With all
+/// threads, they would delay heartbeats and elections for seconds.
+pub(crate) fn catch_up_permits() -> Semaphore {
+    let threads = tokio::runtime::Handle::current().metrics().num_workers();
+    Semaphore::new(threads.div_ceil(2))
 }
 
 impl Context {

@@ -86,6 +86,7 @@ impl PartitionManager {
         if let Some((stores, invoker)) = worker {
             let chains = Chains::new(dependencies.metadata.clone());
             let shared = Arc::new(Context {
+                catching_up: crate::context::catch_up_permits(),
                 node: dependencies.node,
                 partitions: dependencies.partitions,
                 fabric: dependencies.fabric,

@@ -18,8 +18,11 @@ pub(super) const READ_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// this node's disk alone has the whole partition. An idle follower maintains its store every few seconds.
 const FLUSH_BORROWED_WITHIN: Duration = Duration::from_secs(2);
 
+/// The bytes of records after which a replica lets other tasks run.
+pub(super) const TURN_BYTES: usize = 32 << 10;
+
 /// Applies records that were read from the log.
-pub(super) fn apply_found(
+pub(super) async fn apply_found(
     context: &Context,
     machine: &mut StateMachine,
     store: &mut PartitionStore,
@@ -28,21 +31,27 @@ pub(super) fn apply_found(
     if found.borrowed {
         store.flush_within(FLUSH_BORROWED_WITHIN);
     }
-    apply(context, machine, store, found.records)
+    apply(context, machine, store, found.records).await
 }
 
 /// Applies records without acting on them. Records that are applied already are skipped.
-pub(super) fn apply(
+pub(super) async fn apply(
     context: &Context,
     machine: &mut StateMachine,
     store: &mut PartitionStore,
     records: Vec<Record>,
 ) -> Result<(), PartitionError> {
+    let mut turn_bytes = 0;
     for record in records {
         let lsn = record.lsn();
         if lsn <= store.applied() {
             continue;
         }
+        if TURN_BYTES <= turn_bytes {
+            turn_bytes = 0;
+            tokio::task::yield_now().await;
+        }
+        turn_bytes += record.weight();
         let batch = StateMachine::decode(lsn, record.into_payload())?;
         context.metrics.read(Timestamp(batch.at));
         machine.apply(store, lsn, batch)?;

@@ -10,8 +10,9 @@ use abide_log::{Found, LogReader, ReadError, Record};
 use abide_partition_client::protocol::Response;
 use abide_state_machine::StateMachine;
 use abide_types::{Epoch, Lsn};
+use tokio::sync::SemaphorePermit;
 
-use super::apply::{READ_AGAIN_AFTER, apply_found, check_history};
+use super::apply::{READ_AGAIN_AFTER, TURN_BYTES, apply_found, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::progress;
 use super::state::Replica;
@@ -82,12 +83,12 @@ pub(super) async fn follow(
                 replica.stop.cancelled().await;
             },
             found = read(&context, &mut reader, applied.next(), read_after) => match found {
-                Ok(found) => {
+                Ok((found, _permit)) => {
                     // The log may have been recovered without these records while they were read.
                     let chain = newest.borrow().clone();
                     if !check_history(&mut replica.store, &chain)? {
                         let pause = pause_after(&context, &found);
-                        apply_found(&context, &mut machine, &mut replica.store, found)?;
+                        apply_found(&context, &mut machine, &mut replica.store, found).await?;
                         let now = abide_clock::now();
                         read_after = now + pause;
                         schedule.on_records(now);
@@ -106,25 +107,34 @@ pub(super) async fn follow(
 
 /// The pause before the next read. A follower that is behind only lets other tasks run.
 fn pause_after(context: &Context, found: &Found) -> Duration {
-    let bytes: usize = found.records.iter().map(Record::weight).sum();
-    match bytes < context.options.read_bytes_max / 2 {
+    match weight(found) < context.options.read_bytes_max / 2 {
         true => FOLLOW_INTERVAL,
         false => Duration::from_millis(1),
     }
 }
 
-async fn read(
-    context: &Context,
+fn weight(found: &Found) -> usize {
+    found.records.iter().map(Record::weight).sum()
+}
+
+/// Reads the next records, and waits for a permit to apply them if they are many.
+async fn read<'a>(
+    context: &'a Context,
     reader: &mut LogReader,
     from: Lsn,
     read_after: Instant,
-) -> Result<Found, ReadError> {
+) -> Result<(Found, Option<SemaphorePermit<'a>>), ReadError> {
     abide_clock::sleep_until(read_after).await;
     // Applied records need room as well. The log keeps those that wait.
     while (context.disk_full)() {
         abide_clock::sleep(DISK_FULL_INTERVAL).await;
     }
-    reader.read(from, context.options.read_bytes_max).await
+    let found = reader.read(from, context.options.read_bytes_max).await?;
+    let permit = match TURN_BYTES < weight(&found) {
+        true => context.catching_up.acquire().await.ok(),
+        false => None,
+    };
+    Ok((found, permit))
 }
 
 /// What a follower does from time to time.

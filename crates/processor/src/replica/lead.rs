@@ -165,7 +165,7 @@ async fn catch_up(
         let read = LogReader::read_chain(log, partition, chain, from, base, bytes_max, is_removed);
         match read.await {
             Ok(found) => {
-                apply_found(context, &mut machine, store, found)?;
+                apply_found(context, &mut machine, store, found).await?;
                 progress_at = abide_clock::now();
             }
             Err(error @ ReadError::Lost { .. })
@@ -180,5 +180,5 @@ async fn catch_up(
             Err(error) => return Err(error.into()),
         }
     }
-    apply(context, &mut machine, store, suffix)
+    apply(context, &mut machine, store, suffix).await
 }

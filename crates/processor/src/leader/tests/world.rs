@@ -185,6 +185,7 @@ impl World {
             ..ArchiveOptions::default()
         });
         let context = Arc::new(Context {
+            catching_up: tokio::sync::Semaphore::new(1),
             node: NODE,
             partitions: 2,
             log: LogClient::new(NODE.node, fabric.clone(), Some(log.clone())),
