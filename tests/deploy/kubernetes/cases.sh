@@ -118,10 +118,7 @@ secure() {
     mkdir -p store/backups
     start_store
     bin/abidectl access ca init --cluster-name abide --dir certificates >/dev/null
-    # All pods share it, so it must not name a single node.
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=nodes -CA certificates/ca.pem \
-        -CAkey certificates/ca.key -out certificates/nodes.pem -keyout certificates/nodes.key -addext basicConstraints=CA:false \
-        -addext subjectAltName=DNS:node.abide.abide,DNS:abide-0.abide-cluster,DNS:abide,DNS:localhost
+    bin/abidectl access ca issue nodes --shared --host abide,abide-0.abide-cluster,localhost --dir certificates >/dev/null
     kubectl create secret generic nodes --from-file ca.crt=certificates/ca.pem \
         --from-file tls.crt=certificates/nodes.pem --from-file tls.key=certificates/nodes.key >/dev/null
     kubectl create secret generic backup-key --from-literal "key=$(openssl rand -hex 32)" >/dev/null

@@ -76,6 +76,9 @@ pub(crate) enum Ca {
         /// Number of days until the certificate expires
         #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = super::arguments::days)]
         days: u16,
+        /// Let all nodes use the certificate, such as the pods of a StatefulSet. NODE then only names the files
+        #[arg(long)]
+        shared: bool,
         #[command(flatten)]
         folder: Folder,
     },

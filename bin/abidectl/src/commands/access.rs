@@ -38,8 +38,9 @@ pub(crate) fn run(command: &Ca) -> Result<String, Failure> {
             node,
             host,
             days,
+            shared,
             folder,
-        } => issue(node, host, *days, &folder.path),
+        } => issue(node, *shared, host, *days, &folder.path),
     }
 }
 
@@ -56,7 +57,7 @@ fn init_with_nodes(
     };
     for node in nodes {
         let hosts = [node.clone(), "localhost".to_owned()];
-        issue(node, &hosts, NODE_DAYS, folder)?;
+        issue(node, false, &hosts, NODE_DAYS, folder)?;
     }
     Ok(text)
 }
@@ -88,7 +89,13 @@ fn init(cluster: &str, folder: &Path) -> Result<String, Failure> {
     ))
 }
 
-fn issue(node: &str, hosts: &[String], days: u16, folder: &Path) -> Result<String, Failure> {
+fn issue(
+    node: &str,
+    is_shared: bool,
+    hosts: &[String],
+    days: u16,
+    folder: &Path,
+) -> Result<String, Failure> {
     let read = |name: &str| {
         let path = folder.join(name);
         fs::read_to_string(&path).map_err(|source| Failure::File {
@@ -104,7 +111,7 @@ fn issue(node: &str, hosts: &[String], days: u16, folder: &Path) -> Result<Strin
     let key = KeyPair::from_pem(&read("ca.key")?).map_err(invalid)?;
     let issuer = Issuer::new(authority(cluster)?, key);
     let mut names = vec![name_of(Role::Node, cluster)];
-    names.extend(own_name_of(node, cluster));
+    names.extend(own_name_of(node, cluster).filter(|_| !is_shared));
     names.extend(hosts.iter().cloned());
     create(node, names, days, &issuer, folder)?;
     let path = folder.join(node);
@@ -202,7 +209,7 @@ mod tests {
         assert!(init("prod", &folder).is_err(), "the authority is kept");
         let hosts = ["node1.example.com".to_owned(), "10.0.0.1".to_owned()];
         for _ in 0..2 {
-            issue("node1", &hosts, 30, &folder).unwrap();
+            issue("node1", false, &hosts, 30, &folder).unwrap();
         }
         for name in ["node1", "operator"] {
             let key = folder.join(format!("{name}.key"));
@@ -216,6 +223,22 @@ mod tests {
             Certificates::load(files).await.unwrap();
         }
         fs::remove_dir_all(&folder).unwrap();
+    }
+
+    #[test]
+    fn only_a_shared_certificate_is_not_limited_to_its_node() {
+        let path = std::env::temp_dir().join(format!("abidectl-shared-{}", std::process::id()));
+        init("prod", &path).unwrap();
+        for is_shared in [false, true] {
+            issue("node1", is_shared, &[], 30, &path).unwrap();
+            let mut openssl = std::process::Command::new("openssl");
+            let openssl = openssl.args(["x509", "-noout", "-text", "-in", "node1.pem"]);
+            let text =
+                String::from_utf8(openssl.current_dir(&path).output().unwrap().stdout).unwrap();
+            assert!(text.contains("DNS:node.prod.abide"), "{text}");
+            assert_eq!(text.contains("DNS:node1.node.prod.abide"), !is_shared);
+        }
+        fs::remove_dir_all(&path).unwrap();
     }
 
     #[test]
