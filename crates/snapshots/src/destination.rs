@@ -97,7 +97,7 @@ impl Destination {
             Backend::Bucket {
                 prefix: prefix.map_err(|error| wrong(error.to_string()))?,
                 store: bucket_of(scheme, bucket, settings)
-                    .map_err(|error| wrong(error.to_string()))?,
+                    .map_err(|error| wrong(abide_types::error_chain(&error)))?,
             }
         };
         Ok(Self {

@@ -28,7 +28,7 @@ impl<'de> Deserialize<'de> for Span {
             type Value = Span;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a string")
+                f.write_str("a duration with a unit, such as \"30s\"")
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Span, E> {
