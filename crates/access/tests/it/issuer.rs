@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
-use abide_access::jwt::{InvalidJwt, Issuer, IssuerOptions, KeySource, issuer_of};
+use abide_access::jwt::{InvalidJwt, Issuer, IssuerOptions, KeyAccess, KeySource, issuer_of};
 use abide_clock::simulated::{self, Simulated};
 use axum::routing::get;
 use axum::{Json, Router};
@@ -16,6 +16,7 @@ use ring::signature::{
     RsaKeyPair, RsaPublicKeyComponents,
 };
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Only for these tests: `ring` cannot generate RSA keys.
 const RSA_KEY: &[u8] = include_bytes!("rsa.pkcs8");
@@ -199,6 +200,63 @@ async fn tokens_with_asymmetric_signatures_are_accepted() {
         assert!(issuer.verify(&key.sign(&header, &claims)).await.is_ok());
     }
     assert_eq!(provider.requests.load(Ordering::Relaxed), 1);
+}
+
+/// Serves `keys` with TLS to those who have the token `secret`. Returns the URL and the certificate.
+async fn start_private_provider(keys: Value) -> (String, String) {
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let key = own.signing_key.serialize_der().try_into().unwrap();
+    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = config.with_single_cert(vec![own.cert.der().clone()], key);
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}/keys", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let Ok(mut stream) = acceptor.accept(stream).await else {
+                continue;
+            };
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(stream.read_u8().await.unwrap().into());
+            }
+            let response = match head.contains("authorization: Bearer secret\r\n") {
+                true => format!("HTTP/1.0 200 OK\r\n\r\n{keys}"),
+                false => "HTTP/1.0 401 Unauthorized\r\n\r\n".to_owned(),
+            };
+            stream.write_all(response.as_bytes()).await.unwrap();
+            let _ = stream.shutdown().await;
+        }
+    });
+    (url, own.cert.pem())
+}
+
+#[tokio::test]
+async fn keys_are_requested_with_the_authority_and_the_token_of_the_issuer() {
+    let key = Key::edwards();
+    let provider = Provider::start(&[]).await;
+    let (url, certificate) = start_private_provider(json!({"keys": [key.public("k")]})).await;
+    let folder = tempfile::tempdir().unwrap();
+    let (authority, token) = (folder.path().join("ca.crt"), folder.path().join("token"));
+    std::fs::write(&authority, format!("\u{feff}{certificate}")).unwrap();
+    std::fs::write(&token, "secret\n").unwrap();
+    for (has_authority, has_token) in [(true, true), (true, false), (false, true)] {
+        let options = IssuerOptions {
+            issuer: provider.url.clone(),
+            audience: "abide".to_owned(),
+            keys: KeySource::Url(url.clone()),
+            access: KeyAccess {
+                authority_file: has_authority.then(|| authority.clone()),
+                token_file: has_token.then(|| token.clone()),
+            },
+        };
+        let issuer = Issuer::new(options).unwrap();
+        let verified = issuer
+            .verify(&key.token("k", &provider.claims(json!({}))))
+            .await;
+        let expected = (!has_authority || !has_token).then_some(InvalidJwt::NoKeys);
+        assert_eq!(verified.err(), expected, "{has_authority} {has_token}");
+    }
 }
 
 #[tokio::test]

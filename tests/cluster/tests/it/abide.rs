@@ -295,7 +295,15 @@ async fn schedules(abide: &Abide) {
     let done = abide.prints(&[&prune[..], &["--yes"]].concat());
     assert_eq!(done, format!("updated {update}deleted add"));
     std::fs::write(&file, format!("{report}every = '90s'")).unwrap();
-    abide.rejects(&apply, 1, "schedule 'report': ");
+    abide.rejects(&apply, 1, "schedules.toml:5: schedule 'report': ");
+    std::fs::write(&file, format!("# Nightly\r\n{report}cron = '0 25 * * *'")).unwrap();
+    abide.rejects(&apply, 1, "schedules.toml:6: ");
+    std::fs::write(
+        &file,
+        format!("{report}time-zone = 'Mars'\ncron = '@daily'"),
+    )
+    .unwrap();
+    abide.rejects(&apply, 1, "schedules.toml:5: ");
     abide.prints(&["schedules", "delete", "report", "--yes"]);
     abide.rejects(&["schedules", "show", "report"], 1, "does not exist");
 }
