@@ -1,4 +1,4 @@
-//! Installs and runs the archive and the npm packages that `scripts/release` creates.
+//! Installs and runs the archive and the npm packages that `scripts/release` creates, and the source.
 
 use std::fs;
 use std::net::TcpStream;
@@ -54,6 +54,30 @@ fn the_archive_and_the_npm_package_run_the_server() {
         .output()
         .unwrap();
     assert_eq!(misused.status.code(), Some(2), "{misused:?}");
+}
+
+/// The command of docs/installation.md. It reads no setting of this checkout, and installs its last commit.
+#[test]
+fn cargo_installs_the_programs_from_the_repository() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", root().canonicalize().unwrap().display());
+    let mut install = Command::new("cargo");
+    install
+        .args(["install", "--locked", "--git", &url])
+        .args(["abide", "abidectl", "abide-server"])
+        .current_dir(&folder)
+        .env("CARGO_INSTALL_ROOT", folder.path())
+        .env("CARGO_TARGET_DIR", folder.path().join("target"));
+    // Saves most of an hour: no optimization, and the RocksDB of the other tests, whose folder is in the environment.
+    let mut flags = "-Copt-level=0".to_owned();
+    if let Ok(rocksdb) = std::env::var("ROCKSDB_LIB_DIR") {
+        flags += &format!(" -Clink-arg=-Wl,-rpath,{rocksdb}");
+    }
+    succeeds(install.env("RUSTFLAGS", flags));
+    let programs = folder.path().join("bin");
+    assert_is_this_version(&programs.join("abide-server"));
+    succeeds(Command::new(programs.join("abidectl")).arg("--version"));
+    first_call(&programs.join("abide"), "typescript", "npm run dev");
 }
 
 /// Runs the three commands of the README in an empty folder, with a cluster of three nodes.
