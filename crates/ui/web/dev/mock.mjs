@@ -16,6 +16,7 @@ import {
     toService,
 } from "./data.mjs";
 import { answerRegistry, fillRegistry } from "./registry.mjs";
+import { answerReleases, fillReleases } from "./releases.mjs";
 import { answerSchedules, createSchedules } from "./schedules.mjs";
 import { answerOperations, answerQuery, createOperations, fillOperations } from "./mock-cluster.mjs";
 
@@ -37,6 +38,7 @@ class World {
         }
         if (scenario === "large") fillLarge(this);
         fillRegistry(this);
+        fillReleases(this);
         this.schedules = createSchedules(this);
     }
 
@@ -194,13 +196,7 @@ function fillShop(world) {
         .input(order(1038))
         .run("validate", 120)
         .call("payments/charge", failingId, null, order(1038));
-    const holder = world.add(
-        "inventory/B-2207/reserve",
-        "suspended",
-        now - 14.2 * minute,
-        { suspended_waiting_future_json: `{"Unknown":[{"Single":{"CompletionId":3}},{"Single":{"SignalIndex":1}}]}` },
-        waiting,
-    );
+    const holder = world.add("inventory/B-2207/reserve", "suspended", now - 14.2 * minute, {}, waiting);
     world.holders = [{ service: "inventory", key: "B-2207", id: holder }];
     world.inbox = [1, 2, 3].map((number) =>
         world.add(
@@ -222,24 +218,12 @@ function fillShop(world) {
         .input(`"grace@example.com"`)
         .run("send link", 310)
         .promise("confirmed");
-    world.add(
-        "signup/grace@example.com/run",
-        "suspended",
-        now - 50 * minute,
-        { suspended_waiting_future_json: `{"FirstCompleted":[{"Single":{"CompletionId":2}}]}` },
-        signup,
-    );
+    world.add("signup/grace@example.com/run", "suspended", now - 50 * minute, {}, signup);
     const sleeping = journal(now - 5 * minute)
         .input(order(1031))
         .run("reserve parcel", 700)
         .sleep(2 * hour, false);
-    world.add(
-        "shipping/dispatch",
-        "suspended",
-        now - 5 * minute,
-        { suspended_waiting_future_json: `{"Unknown":[{"Single":{"CompletionId":2}}]}` },
-        sleeping,
-    );
+    world.add("shipping/dispatch", "suspended", now - 5 * minute, {}, sleeping);
     const paused = journal(now - 3 * hour)
         .input(order(950))
         .run("validate", 80)
@@ -410,7 +394,8 @@ function change(world, id, action) {
         );
         return [200, { new_invocation_id: started }];
     }
-    if (action === "purge") world.invocations.delete(id);
+    const isDropped = invocation.status === "scheduled" && (action === "cancel" || action === "kill");
+    if (action === "purge" || isDropped) world.invocations.delete(id);
     else if (isCompleted) return [409, { message: "The invocation has completed already" }];
     else if (action === "pause") Object.assign(invocation, { status: "paused" });
     else if (action === "resume") Object.assign(invocation, { status: "running", last_start_at: iso(Date.now()) });
@@ -512,7 +497,8 @@ export function createMock(scenario, prefix = "") {
         const body = /json/.test(request.headers["content-type"]) ? JSON.parse(text) : {};
         world.origin = `http://${request.headers.host}${prefix}`;
         const [status, content] =
-            (await answerRegistry(world, request.method, parts, body, text)) ??
+            (await answerRegistry(world, request.method, parts, body, text, url.searchParams)) ??
+            answerReleases(world, parts, url.searchParams, body) ??
             answer(world, request.method, parts, url.searchParams, body);
         const isBytes = Buffer.isBuffer(content) || content === "";
         const bytes = isBytes ? content : JSON.stringify(content);

@@ -1,6 +1,7 @@
 // The part of the mock for services, their state and deployments, and an ingress that answers calls.
 import { createHash } from "node:crypto";
 import { createInstances, queryInstances } from "./instances.mjs";
+import { refusalToRemove } from "./releases.mjs";
 import { JournalBuilder, hostile, hour, iso, minute, second, shopServices, toService } from "./data.mjs";
 
 const newest = "dp_14HdPHJ9j3xaxarRuSGMyxr";
@@ -102,7 +103,7 @@ function changeService(world, service, changes) {
     return [200, Object.assign(service, changes)];
 }
 
-function register(world, { uri, dry_run: isDry, force }) {
+function register(world, { uri, dry_run: isDry, force, standby }) {
     const name = /^registry:\/\/([^/]+)/.exec(uri ?? "")?.[1];
     if (name && !world.instances.has(name)) {
         const message = `[META0003] error when calling '${uri}': no instance of the service '${name}' is registered`;
@@ -120,7 +121,8 @@ function register(world, { uri, dry_run: isDry, force }) {
         services.push(toService(["invoices", "VirtualObject", services[1].handlers.slice(0, 2)], id));
     }
     if (!isDry && (!known || force)) {
-        world.services = services;
+        if (standby) world.standby.add(id);
+        else world.services = services;
         const pairs = services.map(({ name }) => ({ name, revision: 4 }));
         const [like] = world.deployments;
         const common = like ?? { type: "http", protocol_type: "BidiStream", http_version: "HTTP/2.0" };
@@ -130,26 +132,17 @@ function register(world, { uri, dry_run: isDry, force }) {
     return [known ? 200 : 201, { id, services, min_protocol_version: 5, max_protocol_version: 7 }];
 }
 
-function answerDeployment(world, method, id) {
+function answerDeployment(world, method, id, search) {
     const deployment = world.deployments.find((deployment) => deployment.id === id);
     if (!deployment) return [404, { message: `The requested deployment '${id}' does not exist` }];
     if (method === "DELETE") {
+        const message = !search.has("force") && refusalToRemove(world, id);
+        if (message) return [409, { message }];
         world.deployments = world.deployments.filter((other) => other !== deployment);
         world.services = world.services.filter((service) => service.deployment_id !== id);
         return [202, ""];
     }
     return [200, deployment];
-}
-
-/** Resumes on the newest deployment, which refuses one of the invocations. */
-function resumeOnLatest(world, ids) {
-    const refused = ids.filter((id) => world.invocations.get(id).target.startsWith("signup/"));
-    const succeeded = ids.filter((id) => !refused.includes(id));
-    for (const id of succeeded)
-        Object.assign(world.invocations.get(id), { status: "running", pinned_deployment_id: newest });
-    const error = (id) =>
-        `The invocation '${id}' is running on protocol version '4', while the chosen deployment '${newest}' supports the range 5..=7.`;
-    return [200, { succeeded, failed: refused.map((id) => ({ invocation_id: id, error: error(id) })) }];
 }
 
 function runQuery(world, query) {
@@ -166,9 +159,10 @@ function runQuery(world, query) {
             return [...entries].map(([, value]) => ({ service_key: key, value_length: value.length }));
         });
     }
-    if (/group by pinned_deployment_id/.test(query)) {
+    if (/group by deployment, status/.test(query)) {
         const groups = new Map();
-        for (const { pinned_deployment_id: deployment, status, created_at } of open) {
+        for (const { pinned_deployment_id, last_attempt_deployment_id, status, created_at } of open) {
+            const deployment = pinned_deployment_id ?? last_attempt_deployment_id;
             if (!deployment) continue;
             const group = groups.get(deployment + status) ?? { deployment, status, count: 0, oldest: created_at };
             group.count += 1;
@@ -177,10 +171,6 @@ function runQuery(world, query) {
         }
         return [...groups.values()];
     }
-    if (/where pinned_deployment_id = /.test(query))
-        return open
-            .filter(({ pinned_deployment_id: id }) => id === values[0])
-            .map(({ id, status }) => ({ id, status }));
     return null;
 }
 
@@ -214,7 +204,7 @@ async function attach(world, id) {
 }
 
 /** Returns a status and a body, or null if the request is for another part of the mock. */
-export function answerRegistry(world, method, parts, body, text) {
+export function answerRegistry(world, method, parts, body, text, search) {
     const [first, second, third, ...rest] = parts;
     if (first === ".ingress") {
         if (second === "restate" && third === "attach") return attach(world, rest[0]);
@@ -229,9 +219,7 @@ export function answerRegistry(world, method, parts, body, text) {
     const service = first === "services" && world.services.find(({ name }) => name === second);
     if (service && method === "PATCH") return changeService(world, service, body);
     if (first === "deployments" && method === "POST") return register(world, body);
-    if (first === "deployments" && second) return answerDeployment(world, method, second);
+    if (first === "deployments" && second) return answerDeployment(world, method, second, search);
     if (first === "deployments") return [200, { deployments: world.deployments }];
-    if (first === "internal" && third === "resume" && body.deployment === "latest")
-        return resumeOnLatest(world, body.invocation_ids);
     return null;
 }

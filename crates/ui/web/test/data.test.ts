@@ -4,7 +4,6 @@ import { JournalBuilder } from "../dev/data.mjs";
 import { type Part, extend, merge } from "../src/data/invocation-list";
 import { type Invocation, type Summary, shownStatus, splitFailure } from "../src/data/invocations";
 import { bytesIn, partsOf, toSteps } from "../src/data/journal";
-import { completionsIn } from "../src/data/waiting";
 import { toRows } from "../src/pages/invocation/rows";
 
 const describe = (journal: { entries: []; events: [] }) =>
@@ -79,12 +78,14 @@ test("payloads are found in entries of every kind", () => {
     assert.equal(text(null), "");
 });
 
-test("awaited completions are found at any depth", () => {
+test("a pending awakeable is the last row", () => {
+    const journal = { ...new JournalBuilder(0).input("1").run("ask", 100), more: false };
+    const invocation = { id: "inv_1", status: "suspended" } as Invocation;
+    const last = toRows({ invocation, journal, awakeables: ["sign_1"] }, new Map()).at(-1);
+    assert.ok(last?.kind === "step");
     assert.deepEqual(
-        completionsIn(
-            `{"FirstCompleted":[{"Single":{"CompletionId":3}},{"Unknown":[{"Single":{"CompletionId":12}},{"Single":{"SignalIndex":1}}]}]}`,
-        ),
-        [3, 12],
+        [last.step.kind, last.step.name, last.step.begin, last.step.end],
+        ["Awakeable", "sign_1", 108, null],
     );
 });
 

@@ -7,14 +7,13 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { countInvocations, getInvocations, getRestarts, getSummary, searchInvocations } from "../src/data/invocations";
 import { calleeOf, loadJournal, loadPayload, toSteps } from "../src/data/journal";
-import { countRemaining, listRemaining } from "../src/data/deployments";
+import { countRemaining } from "../src/data/deployments";
 import { countInstances, listInstances } from "../src/data/instances";
-import { findKeys } from "../src/data/state";
+import { findKeys, queueOf } from "../src/data/state";
 import { partitionOf } from "../src/data/history";
 import { loadLimits } from "../src/data/limits";
 import { loadLog } from "../src/data/placement";
 import { loadTables } from "../src/data/sql";
-import { explain } from "../src/data/waiting";
 import { getStarts } from "../src/data/starts";
 import { examples } from "../src/pages/sql/examples";
 
@@ -41,7 +40,6 @@ function answer(query: string): object[] {
 }
 
 test("the queries of the UI are recorded", async () => {
-    let status = "suspended";
     globalThis.fetch = async (url, options) => {
         if (String(url).includes("/summary")) {
             return Response.json({
@@ -55,15 +53,7 @@ test("the queries of the UI are recorded", async () => {
         const query = (JSON.parse(String(options?.body)) as { query: string }).query.replace(/\s+/g, " ");
         asked.add(query);
         if (query.includes("as key")) return Response.json({ rows: [{ key: "11400714819323198485" }] });
-        const isHead = query.includes("suspended_waiting_future_json");
-        const head = {
-            id,
-            status,
-            target_service_name: "Counter",
-            target_service_key: "k1",
-            suspended_waiting_future_json: `{"Unknown":[{"Single":{"CompletionId":2}}]}`,
-        };
-        return Response.json({ rows: isHead ? [head] : answer(query) });
+        return Response.json({ rows: answer(query) });
     };
     const { signal } = new AbortController();
     await getInvocations([id]);
@@ -72,19 +62,16 @@ test("the queries of the UI are recorded", async () => {
     await getRestarts(id, signal);
     await countInvocations();
     await searchInvocations({}, 200, 3);
-    await searchInvocations({ statuses: ["backing-off", "paused"], service: "Counter", key: "k1" }, 50, 3);
-    await searchInvocations({ failed: true, since: 1 }, 50, 3);
+    await searchInvocations({ statuses: ["backing-off", "paused"], service: "Counter" }, 50, 3);
+    await searchInvocations({ since: 1 }, 50, 3);
     const [step] = toSteps(await loadJournal(id, signal));
     assert.ok(step);
     await calleeOf(id, step);
     await loadPayload(id, step, "input", signal);
-    await explain(id, signal);
-    status = "pending";
-    await explain(id, signal);
+    await queueOf("Counter", "k1", signal);
     await countRemaining();
     await countInstances();
     await listInstances("payments");
-    await listRemaining("dp_14HdPHJ9j3xaxarRuSGMyxr", ["Counter", "Greeter"]);
     await findKeys("Counter", "");
     await findKeys("Counter", "k");
     await partitionOf(id, signal);

@@ -137,25 +137,13 @@ test("a limited token does not take hidden instances for missing ones", async (t
     await page.getByText('needs the grant "viewer on nobody"').waitFor();
 });
 
-test("invocations move to the latest deployment, and those that cannot say why", async (t) => {
-    const page = await open(t, "deployments/dp_15lNk3dHh4I0P0CdYbUf9jr");
-    await button(page, "Move to latest").click();
-    await page.locator("dialog").getByRole("button", { name: "Move to latest" }).click();
-    await page.getByText("Move finished").waitFor();
-    await page.getByText("4 of 5 moved").waitFor();
-    await page.getByText("protocol version '4'").waitFor();
-});
-
-test("an unused deployment is removed after its address was typed", async (t) => {
+test("an unused deployment is removed", async (t) => {
     const page = await open(t, "deployments");
     await row(page, "javascript:").click();
     await page.getByText("The deployment can be removed.").waitFor();
     assert.equal(await page.locator("a[href^='javascript']").count(), 0);
     await button(page, "Remove").click();
-    const confirm = page.locator("dialog").getByRole("button", { name: "Remove" });
-    assert.ok(await confirm.isDisabled());
-    await page.keyboard.type("javascript:alert(3)");
-    await page.keyboard.press("Enter");
+    await button(page.locator("dialog"), "Remove").click();
     await page.getByText("Deployment removed").waitFor();
     await row(page, "shop.internal").waitFor();
     await row(page, "javascript:").waitFor({ state: "detached" });

@@ -14,16 +14,27 @@ export const actionIcons: Record<Action, IconName> = {
     purge: "trash",
 };
 
-export const isDangerous = (action: Action) => action === "kill" || action === "purge";
+export const isDangerous = (action: string) => action === "kill" || action === "purge";
+
+interface AskOptions {
+    /** Whether a resume can choose the latest deployment. */
+    offersLatest?: boolean;
+    /** Text to type first. */
+    typed?: string;
+}
 
 /** Resolves to null if the user closes the dialog. `what` names the target, such as `3 invocations`. */
-export async function askBefore(action: Action, what: string): Promise<{ deployment: Deployment } | null> {
+export async function askBefore(
+    action: Action,
+    what: string,
+    { offersLatest = true, typed }: AskOptions = {},
+): Promise<{ deployment: Deployment } | null> {
     const t = messages.value.invocation;
     const latest = signal(false);
     const text = (
         <>
             {t.explain[action]}
-            {action === "resume" && <Option label={t.latestDeployment} value={latest} />}
+            {action === "resume" && offersLatest && <Option label={t.latestDeployment} value={latest} />}
         </>
     );
     const yes = await confirm({
@@ -32,6 +43,7 @@ export async function askBefore(action: Action, what: string): Promise<{ deploym
         // Beside "Close", a button "Cancel" could mean either.
         action: action === "cancel" ? t.confirmCancel : t.actions[action],
         danger: isDangerous(action),
+        typed,
     });
     return yes ? { deployment: latest.value ? "latest" : "keep" } : null;
 }

@@ -1,21 +1,22 @@
 /** What an invocation waits for, in words. */
-import { type Cause, explain } from "../data/waiting";
+import { splitFailure } from "../data/invocations";
+import { type Link as WaitingLink, explain } from "../data/waiting";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
-import { formatRelative } from "../lib/format";
+import { formatRelative, parseTime } from "../lib/format";
 import { useResource } from "../lib/resource";
 import { Link } from "../lib/router";
 
-/** Continues a sentence whose subject is the invocation. A cause with a `next` one ends before its name. */
-export function Reason({ cause }: { cause: Cause }) {
+/** Continues a sentence whose subject is the invocation. With a `next` one, it ends before that name. */
+export function Reason({ link }: { link: WaitingLink }) {
     return (
         <>
-            {textOf(cause)}
-            {cause.kind === "retry" && cause.deployment && (
+            {textOf(link)}
+            {(link.waits_for === "retry" || link.waits_for === "paused") && link.deployment && (
                 <>
                     {" "}
-                    <Link class="link" to={["deployments", cause.deployment]}>
-                        {messages.value.why.deployment} …{cause.deployment.slice(-6)}
+                    <Link class="link" to={["deployments", link.deployment]}>
+                        {messages.value.why.deployment} …{link.deployment.slice(-6)}
                     </Link>
                 </>
             )}
@@ -23,26 +24,41 @@ export function Reason({ cause }: { cause: Cause }) {
     );
 }
 
-function textOf(cause: Cause): string {
+const failureOf = (link: WaitingLink) => splitFailure(link.failure ?? "").message;
+
+function textOf(link: WaitingLink): string {
     const t = messages.value.why;
-    const when = (at: number | null) => formatRelative(Math.max(at ?? 0, now.value), now.value);
-    switch (cause.kind) {
-        case "holder":
-            return t.holder(cause.key);
+    const { waits_for: cause, key = "", name = "" } = link;
+    const when = formatRelative(Math.max(parseTime(link.until) ?? 0, now.value), now.value);
+    switch (cause) {
+        case "key":
+            return t.holder(key);
         case "queue":
-            return cause.ahead > 0 ? t.queue(cause.ahead) : t.queueFree(cause.key);
+            return link.ahead ? t.queue(link.ahead) : t.queueFree(key);
+        case "limit":
+            return link.rule ? t.rule(link.rule) : t.concurrency;
+        case "call":
+            return t.callee;
         case "sleep":
-        case "scheduled":
-            return t[cause.kind](when(cause.at));
+            return t.sleep(when);
+        case "schedule":
+            return t.scheduled(when);
         case "promise":
         case "step":
-        case "working":
-        case "rule":
-            return t[cause.kind](cause.name);
+            return t[cause](name);
+        case "run":
+            return t.working(name);
+        case "signal":
+            return link.awakeables.length > 0 ? t.awakeable : t.signal;
         case "retry":
-            return cause.isLimited ? t.limited(cause.failure) : t.retry(when(cause.at), cause.failure);
+            return link.retries_limited ? t.limited(failureOf(link)) : t.retry(when, failureOf(link));
+        case "paused":
+        case "running":
+        case "ready":
+        case "completed":
+            return t[cause];
         default:
-            return t[cause.kind];
+            return t.other(cause);
     }
 }
 
@@ -51,10 +67,9 @@ export function RootCause({ id }: { id: string }) {
     const { data, error } = useResource(`cause:${id}`, (signal) => explain(id, signal));
     const last = data?.links.at(-1);
     if (!last) return error ? null : <span class="muted">{messages.value.common.loading}</span>;
-    const { target, cause } = last;
-    const reason = cause.kind === "retry" ? messages.value.why.failing(cause.failure) : textOf(cause);
+    const reason = last.waits_for === "retry" ? messages.value.why.failing(failureOf(last)) : textOf(last);
     // Not a sentence here: it has no subject.
-    const text = `${last.id === id ? "" : `${target} `}${reason.replace(/[.。]$/, "")}`;
+    const text = `${last.id === id ? "" : `${last.target} `}${reason.replace(/[.。]$/, "")}`;
     return (
         <span class="muted" title={text}>
             {text}

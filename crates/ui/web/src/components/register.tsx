@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { type Registration, addressOf, isFunction, register, useDeployments } from "../data/deployments";
 import { registeredName } from "../data/instances";
 import { type Service, useServices } from "../data/services";
+import { getTraffic, hasAllTraffic, hasTraffic, shareOf, useTraffic } from "../data/traffic";
 import { messages } from "../i18n";
 import { Link, prefix } from "../lib/router";
 import { quoted } from "../lib/shell";
@@ -65,22 +66,27 @@ export function RegisterForm({ address = "http://localhost:9080", onRegistered }
     const { data: deployments = [] } = useDeployments();
     const [uri, setUri] = useState(address);
     const [http1, setHttp1] = useState(false);
+    const [standby, setStandby] = useState(false);
     const [found, setFound] = useState<Found | null>(null);
     const [error, setError] = useState<Error | null>(null);
     const [busy, setBusy] = useState(false);
     const discover = async () => {
-        const registration = await register(uri, { dryRun: true, http1 });
+        const registration = await register(uri, { dryRun: true, http1, standby });
         const replaces = deployments.some(({ id }) => id === registration.id);
         // Without `force`, the answer has the handlers as they were registered.
         setFound({
-            registration: replaces ? await register(uri, { dryRun: true, http1, force: true }) : registration,
+            registration: replaces ? await register(uri, { dryRun: true, http1, standby, force: true }) : registration,
             replaces,
         });
     };
     const store = async ({ replaces }: Found) => {
-        const { id, services } = await register(uri, { dryRun: false, http1, force: replaces });
+        const { id, services } = await register(uri, { dryRun: false, http1, standby, force: replaces });
         setFound(null);
-        toast(t.overview.registered(services.map((service) => service.name).join(", ")));
+        const names = services.map((service) => service.name).join(", ");
+        const share = shareOf(await getTraffic().catch(() => null), id);
+        // Another user has registered the address since the preview, so it was not replaced.
+        if (share && !standby && !hasTraffic(share)) toast(t.traffic.unchanged, "red");
+        else toast(standby ? t.traffic.onStandby(names) : t.overview.registered(names));
         onRegistered?.(id);
     };
     const submit = async (event: Event) => {
@@ -124,13 +130,24 @@ export function RegisterForm({ address = "http://localhost:9080", onRegistered }
                         {t.registration.http1}
                     </label>
                 )}
+                <label class="row">
+                    <input
+                        type="checkbox"
+                        checked={standby}
+                        onChange={(event) => {
+                            setStandby(event.currentTarget.checked);
+                            setFound(null);
+                        }}
+                    />
+                    {t.traffic.standby}
+                </label>
             </form>
             <RegistryHint uri={uri} />
             {error && <Note tone="red">{describeError(error)}</Note>}
-            {found && <Preview found={found} />}
+            {found && <Preview found={found} standby={standby} />}
             <p class="muted">{t.overview.orCommand}</p>
             <Command
-                text={`curl ${quoted(`${location.origin}${prefix}/deployments`)} --json ${quoted(JSON.stringify(addressOf(uri)))}`}
+                text={`curl ${quoted(`${location.origin}${prefix}/deployments`)} --json ${quoted(JSON.stringify({ ...addressOf(uri), ...(standby && { standby }) }))}`}
             />
         </>
     );
@@ -151,15 +168,24 @@ function RegistryHint({ uri }: { uri: string }) {
     );
 }
 
-function Preview({ found: { registration, replaces } }: { found: Found }) {
+function Preview({ found: { registration, replaces }, standby }: { found: Found; standby: boolean }) {
     const t = messages.value;
+    const share = shareOf(useTraffic().data, registration.id);
     const { data: known = [] } = useServices();
     const changes = changesOf(registration.services, known);
     const handlers = registration.services.reduce((sum, service) => sum + service.handlers.length, 0);
     return (
         <div class="found" role="status">
             <h3>{t.overview.found(changes.length, handlers)}</h3>
-            {replaces && <Note tone="amber">{t.registration.replaces}</Note>}
+            {replaces && (
+                <Note tone="amber">
+                    {t.registration.replaces}{" "}
+                    {share && (standby || hasAllTraffic(share) ? t.traffic.keepsTraffic : t.traffic.takesTraffic)}{" "}
+                    <Link class="link" to={["deployments", registration.id]}>
+                        {t.find.openDeployment}
+                    </Link>
+                </Note>
+            )}
             {registration.info?.map(({ message }) => (
                 <Note key={message} tone="amber">
                     {message}

@@ -52,18 +52,20 @@ export function countColumns(counts: Count[] | null): Column<{ name: string }>[]
     }));
 }
 
-/** The same for one service, as entries of a `dl.facts`. */
+/** The unfinished ones of one service, as entries of a `dl.facts`. */
 export function CountFacts({ service, counts }: { service: string; counts: Count[] | null }) {
     return (
         <>
-            {groups.map((group) => (
-                <div key={group.filter}>
-                    <dt>{group.title()}</dt>
-                    <dd class="count-fact">
-                        <CountLink group={group} service={service} counts={counts} />
-                    </dd>
-                </div>
-            ))}
+            {groups
+                .filter(({ filter }) => filter !== "all")
+                .map((group) => (
+                    <div key={group.filter}>
+                        <dt>{group.title()}</dt>
+                        <dd class="count-fact">
+                            <CountLink group={group} service={service} counts={counts} />
+                        </dd>
+                    </div>
+                ))}
         </>
     );
 }

@@ -1,5 +1,5 @@
-/** Deployments: their registration, what still runs on them, and moving that to newer ones. */
-import { ApiError, getJson, route, rows, send, sql } from "../lib/api";
+/** Deployments: their registration, their removal, and what still runs on them. */
+import { ApiError, getJson, route, rows, send } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { invalidate, useResource } from "../lib/resource";
 import type { Status } from "./invocations";
@@ -68,16 +68,19 @@ export interface RegisterOptions {
     /** Replaces the deployment that is registered at the same address. */
     force?: boolean;
     http1?: boolean;
+    /** Gives it no invocations until it is promoted or ramped. */
+    standby?: boolean;
 }
 
 /** Reads the handlers of an endpoint. Stores them unless `dryRun`. */
-export async function register(uri: string, { dryRun, force, http1 }: RegisterOptions): Promise<Registration> {
+export async function register(uri: string, { dryRun, force, http1, standby }: RegisterOptions): Promise<Registration> {
     const registration = await getJson<Registration>(route("deployments"), {
         method: "POST",
         body: {
             ...addressOf(uri),
             dry_run: dryRun,
-            ...(force && { force }),
+            ...(force && { force, keep_private: true }),
+            ...(standby && { standby }),
             ...(http1 && !isFunction(uri) && { use_http_11: true }),
         },
         timeout: 30_000,
@@ -85,17 +88,20 @@ export async function register(uri: string, { dryRun, force, http1 }: RegisterOp
     if (!dryRun) {
         invalidate("deployment");
         invalidate("service");
+        invalidate("traffic");
     }
     return registration;
 }
 
-export async function remove(id: string) {
-    await send(`${route("deployments", id)}?force=true`, { method: "DELETE" });
+/** Without `force`, the server answers 409 as long as the deployment receives or runs invocations. */
+export async function remove(id: string, { force }: { force: boolean }) {
+    await send(`${route("deployments", id)}${force ? "?force=true" : ""}`, { method: "DELETE" });
+    invalidate("traffic");
     invalidate("deployments");
     invalidate("service");
 }
 
-/** Invocations that are bound to a deployment and have not completed. */
+/** Invocations that have not completed and are pinned to a deployment, or had their last attempt there. */
 export interface Remaining {
     deployment: string;
     status: Status;
@@ -106,21 +112,11 @@ export interface Remaining {
 /** Counts by reading the invocations that have not completed. Never call this on a timer. */
 export function countRemaining(signal?: AbortSignal): Promise<Remaining[]> {
     return rows<Remaining>(
-        "select pinned_deployment_id as deployment, status, count(*) as count, min(created_at) as oldest from sys_invocation where status <> 'completed' and pinned_deployment_id is not null group by pinned_deployment_id, status",
+        "select deployment, status, count(*) as count, min(created_at) as oldest from (select coalesce(pinned_deployment_id, last_attempt_deployment_id) as deployment, status, created_at from sys_invocation where status <> 'completed') where deployment is not null group by deployment, status",
         { signal, timeout: 5000 },
     );
 }
 
 export function useRemaining() {
     return useResource("remaining", countRemaining);
-}
-
-const maxMoved = 10_000;
-
-/** Invocations of some services that are bound to a deployment and have not completed. */
-export function listRemaining(deployment: string, services: string[]): Promise<{ id: string; status: Status }[]> {
-    return rows(
-        sql`select id, status from sys_invocation where pinned_deployment_id = ${deployment} and status <> 'completed' and target_service_name in (${services}) limit ${maxMoved}`,
-        { timeout: 10_000 },
-    );
 }

@@ -9,18 +9,21 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { TimedOut } from "../lib/api";
 import { type Resource, beforeNextTry, pause, useResource } from "../lib/resource";
 import {
+    type Action,
     type Count,
     type Status,
     type Summary,
+    actionsFor,
     createdAt,
     getSummary,
     newestFirst,
     searchInvocations,
 } from "./invocations";
+import { type Criteria, findNewest } from "./search";
 
-export type Filter = "all" | "active" | "attention" | "failing" | "paused" | "scheduled" | "failed";
+export type Filter = "all" | "active" | "attention" | "failing" | "paused" | "scheduled" | "succeeded" | "failed";
 
-const statuses: Record<Exclude<Filter, "all" | "failed">, Status[]> = {
+const statuses: Record<Exclude<Filter, "all" | "succeeded" | "failed">, Status[]> = {
     active: ["pending", "ready", "running", "backing-off", "suspended"],
     attention: ["backing-off", "paused"],
     failing: ["backing-off"],
@@ -30,10 +33,23 @@ const statuses: Record<Exclude<Filter, "all" | "failed">, Status[]> = {
 
 export interface Selection {
     filter: Filter;
+    /** A key, an idempotency key, the value of a label, or `name=value`. */
+    name: string;
+    deployment: string;
     service: string;
     key: string;
     /** Only invocations that were created since then. 0 for all. */
     since: number;
+}
+
+export const isByResult = (filter: Filter) => filter === "succeeded" || filter === "failed";
+
+/** The part of a selection to which an action on unfinished invocations applies. Null if there is none. */
+export function criteriaFor({ filter, ...rest }: Selection, action: Action): Criteria | null {
+    if (isByResult(filter)) return null;
+    const all = [...statuses.active, ...statuses.paused, ...statuses.scheduled];
+    const wanted = (filter === "all" ? all : statuses[filter]).filter((status) => actionsFor(status).includes(action));
+    return wanted.length === 0 ? null : { ...rest, statuses: wanted.length === all.length ? ["unfinished"] : wanted };
 }
 
 /** The loaded rows of one status, or of all. */
@@ -51,6 +67,8 @@ interface Found {
     isLive: boolean;
     /** Found by reading rows until a limit, so newer ones may be missing. */
     isSample: boolean;
+    /** A search has further matches. */
+    isPartial?: boolean;
     /** The leaders have counted everything. */
     complete: boolean;
 }
@@ -60,21 +78,25 @@ const pageSize = 100;
 const maxLoaded = 10_000;
 const searchLimit = 500;
 
-async function load({ filter, service, key, since }: Selection, seconds: number, signal: AbortSignal): Promise<Found> {
-    const wanted = filter === "all" || filter === "failed" ? [undefined] : statuses[filter];
-    if (filter !== "failed" && !key) {
-        const pages = await Promise.all(
-            wanted.map((status) => getSummary({ service, status, limit: pageSize }, signal)),
-        );
-        if (pages.every((page) => page !== null)) {
-            const parts = pages.map((page, index) =>
-                cut({ status: wanted[index], rows: page.latest, next: page.next }, since),
-            );
-            const total = since > 0 ? undefined : countIn(pages[0]?.counts ?? [], wanted, service);
-            return { total, parts, isLive: true, isSample: false, complete: pages.every((page) => page.complete) };
-        }
+async function load({ filter, ...rest }: Selection, seconds: number, signal: AbortSignal): Promise<Found> {
+    const { name, deployment, service, key, since } = rest;
+    const listed = filter === "all" || isByResult(filter) ? undefined : statuses[filter];
+    if (isByResult(filter) || name || key || deployment) {
+        const criteria = { ...rest, statuses: isByResult(filter) ? [filter] : listed };
+        const { rows, count, isPartial } = await findNewest(criteria, searchLimit, { signal, timeout: seconds * 1000 });
+        const parts = [{ status: undefined, rows, next: null }];
+        return { total: count ?? undefined, parts, isPartial, isLive: false, isSample: false, complete: true };
     }
-    const search = { service, key, since, failed: filter === "failed", statuses: wanted[0] && (wanted as Status[]) };
+    const wanted = listed ?? [undefined];
+    const pages = await Promise.all(wanted.map((status) => getSummary({ service, status, limit: pageSize }, signal)));
+    if (pages.every((page) => page !== null)) {
+        const parts = pages.map((page, index) =>
+            cut({ status: wanted[index], rows: page.latest, next: page.next }, since),
+        );
+        const total = since > 0 ? undefined : countIn(pages[0]?.counts ?? [], wanted, service);
+        return { total, parts, isLive: true, isSample: false, complete: pages.every((page) => page.complete) };
+    }
+    const search = { service, since, statuses: listed };
     const rows = await searchInvocations(search, searchLimit, seconds, signal);
     return {
         parts: [{ status: undefined, rows, next: null }],

@@ -2,7 +2,7 @@
 import { useRef } from "preact/hooks";
 import { ApiError, getJson, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
-import { useResource } from "../lib/resource";
+import { invalidate, useResource } from "../lib/resource";
 import { useWatch } from "../lib/watch";
 
 export type Status =
@@ -44,14 +44,15 @@ export interface Invocation extends Summary {
     last_start_at?: string;
     last_failure_error_code?: string;
     journal_size?: number;
-    suspended_waiting_future_json?: string;
-    /** The pattern of the rule that keeps it from starting. */
-    waits_for_rule?: string;
-    /** Whether its next attempt can be late, because many invocations of its handler fail. */
-    retries_limited?: boolean;
+    /** A JSON object with the values of the headers `x-abide-label-NAME`. */
+    labels?: string | null;
     /** The token or user that started it. */
     client?: string;
 }
+
+/** Names and values. */
+export const labelsOf = ({ labels }: Invocation) =>
+    Object.entries(JSON.parse(labels ?? "{}") as Record<string, string>);
 
 export const isFinal = (invocation: Summary) => invocation.status === "completed";
 
@@ -81,7 +82,7 @@ export async function getInvocations(ids: string[], signal?: AbortSignal): Promi
  completion_result, completion_failure, created_at, scheduled_start_at, running_at, completed_at, modified_at, retry_count,
  last_start_at, next_retry_at, last_failure, last_failure_error_code, pinned_deployment_id,
  last_attempt_deployment_id, invoked_by, invoked_by_id, invoked_by_target, invoked_by_subscription_id, restarted_from,
- idempotency_key, trace_id, scope, journal_size, suspended_waiting_future_json, waits_for_rule, retries_limited, client from sys_invocation where id in (${ids})`,
+ idempotency_key, trace_id, scope, journal_size, client, labels from sys_invocation where id in (${ids})`,
         { signal },
     );
 }
@@ -108,6 +109,17 @@ export function useInvocation(id: string, { watch = false } = {}) {
     const changes = watch && resource.data && !isFinal(resource.data);
     isReported.current = useWatch(changes ? id : null, resource.reload);
     return resource;
+}
+
+/** Loads the shown invocations and their explanations again, after a change. */
+export function refreshInvocations() {
+    invalidate("invocation:");
+    invalidate("why:");
+}
+
+/** The journal as a file for `abide invocations replay`. */
+export async function getExport(id: string): Promise<string> {
+    return (await send(route("api", "v1", "invocations", id, "export"), { timeout: 60_000 })).text();
 }
 
 /** The invocations that were started from steps of a completed one, the newest first. They share its partition key. */
@@ -194,16 +206,14 @@ export function countInvocations(signal?: AbortSignal): Promise<Count[]> {
 
 export interface SearchFilter {
     statuses?: Status[];
-    failed?: boolean;
     service?: string;
-    key?: string;
     /** Milliseconds since 1970. */
     since?: number;
 }
 
 /**
- * Looks for invocations by reading rows until the limit. Never call this on a timer: it may read every
- * invocation. The order of the rows is not by time.
+ * Looks for invocations by reading rows until the limit, for servers without a summary. Never call this on a timer: it
+ * may read every invocation. The order of the rows is not by time.
  */
 export async function searchInvocations(
     filter: SearchFilter,
@@ -213,9 +223,7 @@ export async function searchInvocations(
 ): Promise<Summary[]> {
     const conditions: string[] = [];
     if (filter.statuses) conditions.push(sql`status in (${filter.statuses})`);
-    if (filter.failed) conditions.push("status = 'completed' and completion_result = 'failure'");
     if (filter.service) conditions.push(sql`target_service_name = ${filter.service}`);
-    if (filter.key) conditions.push(sql`target_service_key = ${filter.key}`);
     if (filter.since) conditions.push(sql`created_at >= cast(${new Date(filter.since).toISOString()} as timestamp)`);
     const where = conditions.length > 0 ? ` where ${conditions.join(" and ")}` : "";
     const found = await rows<Summary>(
@@ -244,7 +252,7 @@ export const newestFirst = (a: Created, b: Created) => createdAt(b) - createdAt(
 
 export type Action = "cancel" | "kill" | "pause" | "resume" | "purge" | "restart";
 
-/** What the server accepts in a status, the most likely first. */
+/** What the server accepts in a status, for rows of a list. The page of one invocation asks the server. */
 export function actionsFor(status: Status): Action[] {
     switch (status) {
         case "completed":

@@ -8,7 +8,6 @@ import { type Payload, readHead } from "../components/payload-data";
 import { ApiError, getJson, route, rows, send, sql } from "../lib/api";
 import { useResource } from "../lib/resource";
 import { type Invocation, getInvocations } from "./invocations";
-import { queueOf } from "./waiting";
 
 export interface State {
     version: string;
@@ -193,4 +192,23 @@ function pause(ms: number, signal: AbortSignal): Promise<void> {
             reject(signal.reason);
         });
     });
+}
+
+/** The invocation that holds a key, and the first 101 that wait for it, in their order. */
+export async function queueOf(
+    service: string,
+    key: string,
+    signal: AbortSignal,
+): Promise<{ holder: string | null; waiting: string[] }> {
+    const [[holder], queue] = await Promise.all([
+        rows<{ invocation_id?: string }>(
+            sql`select invocation_id from sys_keyed_service_status where service_name = ${service} and service_key = ${key}`,
+            { signal },
+        ),
+        rows<{ id: string }>(
+            sql`select id, sequence_number from sys_inbox where service_name = ${service} and service_key = ${key} order by sequence_number limit 101`,
+            { signal },
+        ),
+    ]);
+    return { holder: holder?.invocation_id ?? null, waiting: queue.map((row) => row.id) };
 }

@@ -1,9 +1,12 @@
 /** Opens whatever an id or a name stands for. Pasting an id and pressing Enter is enough. */
-import { useRef, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { Icon, type IconName } from "../components/icon";
+import { shownStatus } from "../data/invocations";
+import { findNewest } from "../data/search";
 import { useServices } from "../data/services";
 import { messages } from "../i18n";
 import { recent } from "../lib/preferences";
+import { useResource } from "../lib/resource";
 import { navigate, to } from "../lib/router";
 
 interface Choice {
@@ -14,7 +17,7 @@ interface Choice {
 }
 
 /** What a text may stand for, the most likely first. */
-function choicesFor(input: string, services: string[]): Choice[] {
+function choicesFor(input: string, services: string[] | undefined, matches: Choice[]): Choice[] {
     const t = messages.value.find;
     const text = input.trim();
     if (!text) {
@@ -38,19 +41,45 @@ function choicesFor(input: string, services: string[]): Choice[] {
     const slash = text.indexOf("/");
     const service = slash < 0 ? text : text.slice(0, slash);
     const key = slash < 0 ? "" : text.slice(slash + 1);
-    if (key) {
+    if (key && (services?.includes(service) ?? true)) {
         return [
             { icon: "state", text, hint: t.openState, href: to(["state", service, key]) },
             { icon: "invocations", text, hint: t.byService, href: to(["invocations"], { service, key }) },
+            ...matches,
         ];
     }
-    return services
-        .filter((name) => name.toLowerCase().includes(service.toLowerCase()))
+    const named = (services ?? [])
+        .filter((name) => name.toLowerCase().includes(text.replace(/\/$/, "").toLowerCase()))
         .slice(0, 4)
         .flatMap((name): Choice[] => [
             { icon: "invocations", text: name, hint: t.byService, href: to(["invocations"], { service: name }) },
             { icon: "services", text: name, hint: t.openService, href: to(["services", name]) },
         ]);
+    // Matches arrive later, and come last so that Enter does not depend on their timing.
+    return [...named, { icon: "search", text, hint: t.byName, href: to(["invocations"], { q: text }) }, ...matches];
+}
+
+const shownMatches = 5;
+/** Milliseconds to wait for the next key. */
+const typingPause = 200;
+
+/** The newest invocations that have a text as their key, idempotency key or label. */
+function useMatches(text: string): Choice[] {
+    const [name, setName] = useState("");
+    useEffect(() => {
+        const timer = setTimeout(() => setName(/(inv|dp)_\w/.test(text) ? "" : text), typingPause);
+        return () => clearTimeout(timer);
+    }, [text]);
+    // The list of all matches shows errors.
+    const { data } = useResource(name && name === text ? `matches:${name}` : null, (signal) =>
+        findNewest({ name }, shownMatches, { signal, timeout: 3000 }),
+    );
+    return (data?.rows ?? []).map((row) => ({
+        icon: "invocations",
+        text: row.target,
+        hint: messages.value.status[shownStatus(row)],
+        href: to(["invocations", row.id]),
+    }));
 }
 
 export function FindBox() {
@@ -58,9 +87,10 @@ export function FindBox() {
     const [open, setOpen] = useState(false);
     const [at, setAt] = useState(0);
     const input = useRef<HTMLInputElement>(null);
-    const services = useServices().data?.map((service) => service.name) ?? [];
+    const services = useServices().data?.map((service) => service.name);
+    const matches = useMatches(open ? text.trim() : "");
     const t = messages.value.find;
-    const choices = open ? choicesFor(text, services) : [];
+    const choices = open ? choicesFor(text, services, matches) : [];
     const selected = Math.min(at, choices.length - 1);
     const choose = (choice: Choice | undefined) => {
         if (!choice) return;
@@ -77,7 +107,6 @@ export function FindBox() {
         else return;
         event.preventDefault();
     };
-    const showsHint = open && text.trim() !== "" && choices.length === 0;
     return (
         <div class="find" role="search">
             <Icon name="search" />
@@ -103,12 +132,7 @@ export function FindBox() {
                 onKeyDown={onKeyDown}
             />
             <kbd aria-hidden="true">/</kbd>
-            <div id="found" role="listbox" aria-label={t.label} hidden={choices.length === 0 && !showsHint}>
-                {showsHint && (
-                    <div role="option" aria-selected="false" aria-disabled="true" class="muted">
-                        {t.nothing}
-                    </div>
-                )}
+            <div id="found" role="listbox" aria-label={t.label} hidden={choices.length === 0}>
                 {choices.map((choice, index) => (
                     <Option
                         key={choice.href}

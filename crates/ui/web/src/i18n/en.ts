@@ -1,4 +1,5 @@
 import { enInstances } from "./instances";
+import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
 import { enSchedules } from "./schedules";
 
 const plural = (count: number, one: string, many = `${one}s`) =>
@@ -54,14 +55,14 @@ export const en = {
     },
     find: {
         label: "Find an invocation, object or deployment",
-        placeholder: "Find by ID or service/key",
+        placeholder: "Find by ID, key or label",
         openInvocation: "Open invocation",
         openDeployment: "Open deployment",
         openState: "Object state",
         openService: "Service",
         byService: "Invocations",
         recent: "Recent",
-        nothing: "Enter an ID (inv_…, dp_…), a service, or service/key.",
+        byName: "Search by key or label",
     },
     keys: {
         find: "Find by ID",
@@ -241,6 +242,10 @@ export const en = {
     },
     schedules: enSchedules,
     instances: enInstances,
+    traffic: enTraffic,
+    jobs: enJobs,
+    figures: enFigures,
+    repair: enRepair,
     sql: {
         title: "SQL",
         query: "Query",
@@ -307,7 +312,7 @@ export const en = {
         inFlight: "In flight",
         failing: "Retrying",
         pausedCount: "Paused",
-        completedCount: "Completed",
+        completedCount: "Ended",
         counting: "Counting…",
         recent: "Latest invocations",
         viewAll: "View all",
@@ -452,12 +457,21 @@ export const en = {
         address: "URL",
         registered: "Registered",
         inProgress: "In progress",
-        uses: { current: "Current", draining: "Draining", drained: "Drained", superseded: "Superseded" },
+        uses: {
+            current: "Current",
+            candidate: "Candidate",
+            standby: "Standby",
+            previous: "Previous",
+            draining: "Draining",
+            drained: "Drained",
+        },
         useTexts: {
             current: "New invocations start here.",
             draining: "New invocations start on newer deployments, but some still run here.",
             drained: "Nothing runs here any more.",
-            superseded: "New invocations start on newer deployments.",
+            candidate: "A ramp sends it a share of the new invocations.",
+            standby: "It receives no new invocations until it is promoted or ramped.",
+            previous: "New invocations start on newer deployments.",
         },
         counted: (time: string) => `Counted at ${time}`,
         countAgain: "Count again",
@@ -475,23 +489,12 @@ export const en = {
         oldest: "Oldest",
         nothingRuns: "Nothing runs here at present.",
         canBeRemoved: "Nothing runs here. The deployment can be removed.",
-        move: "Move to latest",
-        moveTitle: "Move invocations to the latest deployment?",
-        moveText:
-            "Each invocation is paused, then continues with the new code after its last completed step. The steps before must be the same in the new code.",
-        movePaused: "Resume paused invocations, too",
-        moving: "Moving",
-        moveEnded: "Move finished",
-        moveCounts: (moved: number, total: number) =>
-            `${moved.toLocaleString("en")} of ${total.toLocaleString("en")} moved`,
-        moveCompleted: (count: number) => `${count.toLocaleString("en")} completed first`,
-        moveFailed: (count: number) => `Not moved: ${plural(count, "invocation")}`,
-        stop: "Stop",
         remove: "Remove",
         removeTitle: "Remove this deployment?",
-        removeText: "Nothing runs here. The endpoint itself is not stopped.",
+        removeText:
+            "It is removed only if it receives no new invocations and has no unfinished ones. The endpoint itself is not stopped.",
         removeUsedText:
-            "Invocations that started here cannot continue, and services without another deployment are removed. This cannot be undone.",
+            "If you remove it anyway, invocations that started here cannot continue, and services without another deployment are removed. This cannot be undone.",
         removed: "Deployment removed",
     },
     invocations: {
@@ -504,6 +507,7 @@ export const en = {
             failing: "Retrying",
             paused: "Paused",
             scheduled: "Scheduled",
+            succeeded: "Succeeded",
             failed: "Failed",
         },
         target: "Target",
@@ -523,6 +527,12 @@ export const en = {
         sinceDeployment: (address: string, when: string) => `Since ${address} was registered, ${when}`,
         key: "Key",
         keyPlaceholder: "Exact key",
+        name: "Key or label",
+        namePlaceholder: "Key, label or name=value",
+        partial: (shown: number) =>
+            `Showing ${plural(shown, "match", "matches")}. There may be more: narrow the filters to see them.`,
+        partialOf: (shown: number, total: number) =>
+            `Showing the newest ${shown.toLocaleString("en")} of ${plural(total, "match", "matches")}.`,
         empty: {
             all: "No invocations yet",
             active: "Nothing in flight",
@@ -530,6 +540,7 @@ export const en = {
             failing: "Nothing is failing",
             paused: "Nothing is paused",
             scheduled: "Nothing is scheduled",
+            succeeded: "No successful invocations",
             failed: "No failed invocations",
         },
         emptyText: "Call a handler to see it here. Completed invocations stay visible for their retention period.",
@@ -553,7 +564,7 @@ export const en = {
     },
     invocation: {
         unknown: "Invocation not found",
-        unknownText: "The ID is wrong, or the retention period of this invocation is over.",
+        unknownText: "The ID is wrong, the invocation was cancelled before its start, or its retention period is over.",
         created: "Created",
         deployment: "Deployment",
         calledBy: "Called by",
@@ -568,6 +579,7 @@ export const en = {
         sentence: {
             pending: "Waiting for its turn",
             scheduled: (when: string) => `Starts ${when}`,
+            held: (rule: string) => `Held by the rule ${rule}`,
             ready: "Ready to start",
             running: (duration: string) => `Running for ${duration}`,
             runningStep: (step: string, duration: string) => `Running ${step} for ${duration}`,
@@ -706,7 +718,8 @@ export const en = {
         callee: "waits for the result of ",
         sleep: (when: string) => `sleeps and wakes up ${when}.`,
         promise: (name: string) => `waits for promise ${name} to be resolved.`,
-        awakeable: "waits for an awakeable or signal that another program has to send.",
+        awakeable: "waits for an awakeable that another program has to complete.",
+        signal: "waits for a signal from another program.",
         step: (name: string) => `waits for the result of ${name}.`,
         retry: (when: string, failure: string) => `keeps failing. Next attempt ${when}. Last failure: ${failure}`,
         limited: (failure: string) =>
@@ -719,7 +732,8 @@ export const en = {
         working: (name: string) => `is running ${name}.`,
         ready: "is ready and starts soon.",
         completed: "has completed. Its result arrives shortly.",
-        gone: "is no longer available.",
+        other: (cause: string) => `waits for: ${cause}`,
+        deadlock: "These invocations wait for each other: a deadlock.",
         deeper: "The chain is longer. Open the last invocation to follow it.",
     },
     payload: {

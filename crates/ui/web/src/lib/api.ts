@@ -36,7 +36,10 @@ export class TimedOut extends Error {
 
 export interface RequestOptions {
     method?: string;
+    /** Sent as JSON. */
     body?: unknown;
+    /** Sent as it is, in place of `body`. */
+    text?: string;
     signal?: AbortSignal;
     /** Milliseconds. */
     timeout?: number;
@@ -50,16 +53,17 @@ export function route(...parts: (string | number)[]): string {
 const defaultTimeout = 10_000;
 
 export async function send(url: string, options: RequestOptions = {}): Promise<Response> {
-    const { method = "GET", body, signal, timeout = defaultTimeout } = options;
+    const { method = "GET", body, text, signal, timeout = defaultTimeout } = options;
     const limit = AbortSignal.timeout(timeout);
     const headers: Record<string, string> = { accept: "application/json" };
     if (body !== undefined) headers["content-type"] = "application/json";
+    if (text !== undefined) headers["content-type"] = "application/octet-stream";
     let response: Response;
     try {
         response = await fetch(url, {
             method,
             headers,
-            body: body === undefined ? undefined : JSON.stringify(body),
+            body: body === undefined ? text : JSON.stringify(body),
             signal: signal ? AbortSignal.any([signal, limit]) : limit,
         });
     } catch (error) {

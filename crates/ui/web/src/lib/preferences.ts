@@ -33,6 +33,9 @@ export const knownNodes = stored<{ name: string; address: string }[]>("nodes", [
 /** Invocations that were opened lately, newest first. */
 export const recent = stored<{ id: string; target: string }[]>("recent", []);
 
+/** Invocations that were ended here before their start, newest first. The server keeps nothing of them. */
+export const dropped = stored<{ id: string; target: string; action: "cancel" | "kill" }[]>("dropped", []);
+
 effect(() => {
     const root = document.documentElement;
     if (theme.value === "system") root.removeAttribute("data-theme");

@@ -62,6 +62,22 @@ export async function beforeNextTry(error: unknown, signal: AbortSignal) {
     signal.throwIfAborted();
 }
 
+const maxTries = 30;
+
+/** Repeats a request while the server is busy or has no leader. `signal` ends the repetitions. */
+export async function persistently<T>(request: () => Promise<T>, signal: AbortSignal): Promise<T> {
+    for (let tries = 1; ; tries++) {
+        try {
+            return await request();
+        } catch (error) {
+            const isBusy = error instanceof ApiError && (error.status === 429 || error.status === 503);
+            if (!isBusy || tries === maxTries) throw error;
+            await pause(error.retryAfter ?? 1000);
+            signal.throwIfAborted();
+        }
+    }
+}
+
 export const pause = (milliseconds: number) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 
 async function run<T>(entry: Entry<T>) {

@@ -1,19 +1,30 @@
-/** One deployment: its services, what still runs on it, and how to retire it. */
+/** One deployment: its traffic, a check of its code, what still runs on it, and how to retire it. */
 import { useEffect } from "preact/hooks";
-import { Button, CopyButton, Empty, Note, Time } from "../../components/basics";
+import { Button, CopyButton, Empty, Note, Prose, Time } from "../../components/basics";
 import { confirm, toast } from "../../components/dialog";
 import { Loaded, describeError } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
+import { Percent, RampButton, Ramps, TrafficButton } from "../../components/traffic";
 import { type Deployment, remove, useDeployment, useRemaining } from "../../data/deployments";
 import { registeredName } from "../../data/instances";
 import { type Service, useServices } from "../../data/services";
+import {
+    type Share,
+    type Traffic,
+    alternativesTo,
+    canRollBack,
+    hasAllTraffic,
+    shareOf,
+    useTraffic,
+} from "../../data/traffic";
 import { messages } from "../../i18n";
+import { ApiError } from "../../lib/api";
 import { formatNumber, parseTime } from "../../lib/format";
 import { Link, navigate, to } from "../../lib/router";
 import { InstancesCard } from "../instances/instances-card";
 import { UseBadge, useOf } from "../deployments/status";
+import { CheckCard } from "./check";
 import { RemainingCard } from "./remaining";
-import "./deployment.css";
 
 export function DeploymentPage({ id }: { id: string }) {
     const deployment = useDeployment(id);
@@ -52,11 +63,14 @@ function Details({ deployment }: { deployment: Deployment }) {
     const { data: services } = useServices();
     const remaining = useRemaining();
     const name = registeredName(deployment.uri);
-    const use = useOf(deployment.id, services, remaining.data);
-    const offered = deployment.services.map(({ name }) => name);
-    const superseded = (services ?? [])
-        .filter((service) => offered.includes(service.name) && service.deployment_id !== deployment.id)
-        .map(({ name }) => name);
+    const { data: traffic } = useTraffic();
+    const share = shareOf(traffic, deployment.id);
+    // Invocations may have started since an earlier count.
+    const counted = remaining.loading || remaining.error ? undefined : remaining.data;
+    const use = useOf(share, counted);
+    useEffect(() => {
+        if (share) remaining.reload();
+    }, [share?.state]);
     return (
         <div class="stack">
             <header class="page-header">
@@ -67,8 +81,17 @@ function Details({ deployment }: { deployment: Deployment }) {
                         {use && <span>{t.useTexts[use]}</span>}
                     </div>
                 </div>
-                <Remove deployment={deployment} isUsed={use !== "drained"} />
+                <div class="row wrap">
+                    {traffic && share && !share.ramp && <TrafficActions share={share} traffic={traffic} />}
+                    {!share?.ramp && <Remove deployment={deployment} />}
+                </div>
             </header>
+            {traffic && share && (
+                <Ramps
+                    shares={[share, ...alternativesTo(share, traffic).filter(({ ramp }) => ramp)]}
+                    traffic={traffic}
+                />
+            )}
             {deployment.info?.map(({ message }) => (
                 <Note key={message} tone="amber">
                     {message}
@@ -79,22 +102,54 @@ function Details({ deployment }: { deployment: Deployment }) {
             <RemainingCard
                 deployment={deployment.id}
                 remaining={remaining}
-                isCurrent={use === "current"}
-                superseded={superseded}
+                isDrained={use === "drained"}
+                targets={traffic && share ? alternativesTo(share, traffic) : []}
             />
-            <Services deployment={deployment} current={services} />
+            {share && <CheckCard share={share} />}
+            <Services deployment={deployment} share={share} current={services} />
         </div>
     );
 }
 
-function Remove({ deployment: { id, uri }, isUsed }: { deployment: Deployment; isUsed: boolean }) {
+function TrafficActions({ share, traffic }: { share: Share; traffic: Traffic }) {
+    const canRamp = !hasAllTraffic(share) && alternativesTo(share, traffic).some(({ state }) => state === "current");
+    return (
+        <>
+            {!hasAllTraffic(share) && <TrafficButton share={share} action="promote" />}
+            {canRamp && <RampButton share={share} />}
+            {canRollBack(share, traffic) && <TrafficButton share={share} action="rollBack" />}
+        </>
+    );
+}
+
+/** Resolves to whether the deployment was removed. If the server refuses, the user can force the removal. */
+async function askAndRemove({ id, uri }: Deployment): Promise<boolean> {
+    const { deployments: t, traffic } = messages.value;
+    if (!(await confirm({ title: t.removeTitle, text: t.removeText, action: t.remove, danger: true }))) return false;
+    try {
+        await remove(id, { force: false });
+    } catch (error) {
+        if (!(error instanceof ApiError && error.status === 409)) throw error;
+        const text = (
+            <>
+                <span class="refusal">
+                    <Prose text={error.message} />
+                </span>
+                {t.removeUsedText}
+            </>
+        );
+        const question = { title: traffic.forceTitle, text, action: traffic.force, danger: true, typed: uri };
+        if (!(await confirm(question))) return false;
+        await remove(id, { force: true });
+    }
+    return true;
+}
+
+function Remove({ deployment }: { deployment: Deployment }) {
     const t = messages.value.deployments;
     const onClick = async () => {
-        const text = isUsed ? t.removeUsedText : t.removeText;
-        const yes = await confirm({ title: t.removeTitle, text, action: t.remove, danger: true, typed: uri });
-        if (!yes) return;
         try {
-            await remove(id);
+            if (!(await askAndRemove(deployment))) return;
             toast(t.removed);
             navigate(to(["deployments"]), { replace: true });
         } catch (error) {
@@ -144,7 +199,13 @@ function Facts({ deployment }: { deployment: Deployment }) {
 
 type Pair = Deployment["services"][number];
 
-function Services({ deployment, current }: { deployment: Deployment; current: Service[] | undefined }) {
+interface ServicesProps {
+    deployment: Deployment;
+    share: Share | undefined;
+    current: Service[] | undefined;
+}
+
+function Services({ deployment, share, current }: ServicesProps) {
     const t = messages.value;
     const latest = ({ name }: Pair) => current?.find((service) => service.name === name);
     const columns: Column<Pair>[] = [
@@ -168,6 +229,13 @@ function Services({ deployment, current }: { deployment: Deployment; current: Se
                     </Link>
                 );
             },
+        },
+        {
+            title: t.traffic.title,
+            width: "80px",
+            narrow: "48px",
+            align: "end",
+            cell: (pair) => <Percent services={share?.services.filter(({ name }) => name === pair.name)} />,
         },
         { title: t.deployments.revision, width: "80px", align: "end", cell: ({ revision }) => formatNumber(revision) },
     ];

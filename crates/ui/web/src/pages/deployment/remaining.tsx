@@ -1,38 +1,40 @@
-/** What still runs on a deployment, and the way to newer ones. */
-import { signal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
+/** What still runs on a deployment, and the way to other ones. */
+import { useEffect, useState } from "preact/hooks";
 import { Button, Note, Time } from "../../components/basics";
-import { confirm } from "../../components/dialog";
 import { Icon } from "../../components/icon";
+import { JobProgress } from "../../components/job";
 import { describeError } from "../../components/loaded";
 import type { Remaining } from "../../data/deployments";
-import { type Move, moveFrom, startMove, stopMove } from "../../data/move";
+import { isActive, moveFrom } from "../../data/jobs";
+import type { Share } from "../../data/traffic";
 import { messages } from "../../i18n";
 import { formatNumber, formatTime, parseTime } from "../../lib/format";
 import type { Resource } from "../../lib/resource";
 import { Link } from "../../lib/router";
+import { MoveDialog } from "./move-dialog";
 
 interface RemainingProps {
     deployment: string;
     remaining: Resource<Remaining[]>;
-    /** New invocations start here. */
-    isCurrent: boolean;
-    /** Services that have a newer deployment, to which their invocations can move. */
-    superseded: string[];
+    /** It receives no new invocations, and a fresh count has found no unfinished one. */
+    isDrained: boolean;
+    /** The deployments to which its invocations can move. */
+    targets: Share[];
 }
 
-export function RemainingCard({ deployment, remaining, isCurrent, superseded }: RemainingProps) {
+export function RemainingCard({ deployment, remaining, isDrained, targets }: RemainingProps) {
     const t = messages.value.deployments;
     const move = moveFrom(deployment).value;
     const rows = remaining.data?.filter((row) => row.deployment === deployment);
     const total = rows?.reduce((sum, row) => sum + row.count, 0) ?? 0;
-    const isMoving = move !== null && move.state !== "ended";
+    const isMoving = isActive(move);
+    const [isAsking, setAsking] = useState(false);
     useEffect(() => {
-        if (move?.state === "ended") remaining.reload();
-    }, [move?.state]);
+        if (move && !isMoving) remaining.reload();
+    }, [isMoving ? null : move]);
     return (
         <section class="card" aria-label={t.inProgress}>
-            <header>
+            <header class="wrap">
                 <h2>{t.inProgress}</h2>
                 <span class="muted">{remaining.data && t.counted(formatTime(remaining.at))}</span>
                 <span class="push" />
@@ -43,9 +45,14 @@ export function RemainingCard({ deployment, remaining, isCurrent, superseded }: 
                     disabled={remaining.loading}
                     onClick={remaining.reload}
                 />
-                {superseded.length > 0 && total > 0 && (
-                    <Button look="small" disabled={isMoving} onClick={() => askAndMove(deployment, superseded)}>
-                        {t.move}
+                {total > 0 && (
+                    <Link class="button small" to={["invocations"]} query={{ deployment }}>
+                        {messages.value.invocations.title}
+                    </Link>
+                )}
+                {targets.length > 0 && total > 0 && (
+                    <Button look="small" disabled={isMoving} onClick={() => setAsking(true)}>
+                        {messages.value.jobs.move}
                     </Button>
                 )}
             </header>
@@ -55,12 +62,13 @@ export function RemainingCard({ deployment, remaining, isCurrent, superseded }: 
                 {rows?.length === 0 && (
                     <div class="row muted">
                         <Icon name="check" />
-                        {isCurrent ? t.nothingRuns : t.canBeRemoved}
+                        {isDrained ? t.canBeRemoved : t.nothingRuns}
                     </div>
                 )}
                 {rows && rows.length > 0 && <Counts rows={rows} />}
-                {move && <Progress deployment={deployment} move={move} />}
+                {move && <JobProgress job={move} />}
             </div>
+            {isAsking && <MoveDialog from={deployment} targets={targets} onClose={() => setAsking(false)} />}
         </section>
     );
 }
@@ -83,66 +91,5 @@ function Counts({ rows }: { rows: Remaining[] }) {
                 </dd>
             </div>
         </dl>
-    );
-}
-
-async function askAndMove(deployment: string, services: string[]) {
-    const t = messages.value.deployments;
-    const paused = signal(true);
-    const text = (
-        <>
-            {t.moveText}
-            <label class="row option">
-                <input
-                    type="checkbox"
-                    checked={paused.value}
-                    onChange={(event) => {
-                        paused.value = event.currentTarget.checked;
-                    }}
-                />
-                {t.movePaused}
-            </label>
-        </>
-    );
-    if (await confirm({ title: t.moveTitle, text, action: t.move }))
-        await startMove(deployment, { services, paused: paused.value });
-}
-
-const shownFailures = 200;
-
-function Progress({ deployment, move }: { deployment: string; move: Move }) {
-    const t = messages.value.deployments;
-    const { total, moved, completed, failed, state, error } = move;
-    const done = moved + completed + failed.length;
-    return (
-        <div class="move" role="status">
-            <div class="row wrap">
-                <strong>{state === "ended" ? t.moveEnded : t.moving}</strong>
-                <span>{t.moveCounts(moved, total ?? 0)}</span>
-                {completed > 0 && <span class="muted">{t.moveCompleted(completed)}</span>}
-                {state !== "ended" && (
-                    <Button look="small" disabled={state === "stopping"} onClick={() => stopMove(deployment)}>
-                        {t.stop}
-                    </Button>
-                )}
-            </div>
-            {state !== "ended" && <progress value={done} max={total ?? undefined} aria-label={t.moving} />}
-            {error && <Note tone="red">{describeError(error)}</Note>}
-            {failed.length > 0 && (
-                <>
-                    <p>{t.moveFailed(failed.length)}</p>
-                    <ul class="failed-list">
-                        {failed.slice(0, shownFailures).map(({ invocation_id: id, error }) => (
-                            <li key={id}>
-                                <Link class="link mono" to={["invocations", id]}>
-                                    …{id.slice(-8)}
-                                </Link>{" "}
-                                {error}
-                            </li>
-                        ))}
-                    </ul>
-                </>
-            )}
-        </div>
     );
 }

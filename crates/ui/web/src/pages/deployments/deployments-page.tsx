@@ -1,13 +1,14 @@
 /** All deployments, the newest first, with what still runs on the old ones. */
+import { useEffect } from "preact/hooks";
 import { Button, Time } from "../../components/basics";
 import { Loaded, describeError } from "../../components/loaded";
 import { FirstService, RegisterForm } from "../../components/register";
 import { type Column, Table } from "../../components/table";
+import { Percent, Ramps } from "../../components/traffic";
 import { type Deployment, useDeployments, useRemaining } from "../../data/deployments";
-import { useServices } from "../../data/services";
+import { shareOf, useTraffic } from "../../data/traffic";
 import { messages } from "../../i18n";
 import { formatCount, formatTime, parseTime } from "../../lib/format";
-import { isNarrow } from "../../lib/preferences";
 import { navigate, query, setQuery, to } from "../../lib/router";
 import { UseBadge, useOf } from "./status";
 import { Tabs } from "./tabs";
@@ -58,8 +59,12 @@ export function DeploymentsPage() {
 
 function List({ rows }: { rows: Deployment[] | undefined }) {
     const t = messages.value;
-    const services = useServices();
+    const { data: traffic } = useTraffic();
     const remaining = useRemaining();
+    // Invocations may have started on a deployment between the count and the end of its traffic.
+    useEffect(() => {
+        if (traffic) remaining.reload();
+    }, [traffic?.deployments.map(({ state }) => state).join()]);
     const count = ({ id }: Deployment) =>
         remaining.data?.reduce((sum, row) => (row.deployment === id ? sum + row.count : sum), 0);
     const columns: Column<Deployment>[] = [
@@ -73,7 +78,16 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
             title: t.invocations.status,
             width: "112px",
             narrow: "96px",
-            cell: ({ id }) => <UseBadge use={useOf(id, services.data, remaining.data)} />,
+            cell: ({ id }) => (
+                <UseBadge use={useOf(shareOf(traffic, id), remaining.loading ? undefined : remaining.data)} />
+            ),
+        },
+        {
+            title: t.traffic.title,
+            width: "80px",
+            narrow: "56px",
+            align: "end",
+            cell: ({ id }) => <Percent services={shareOf(traffic, id)?.services} />,
         },
         {
             title: t.deployments.inProgress,
@@ -86,11 +100,10 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
         },
         { title: t.overview.services, width: "80px", align: "end", cell: (row) => formatCount(row.services.length) },
         {
-            title: isNarrow.value ? t.invocations.age : t.deployments.registered,
+            title: t.deployments.registered,
             width: "104px",
-            narrow: "48px",
             align: "end",
-            cell: (row) => <Time at={parseTime(row.created_at)} short={isNarrow.value} />,
+            cell: (row) => <Time at={parseTime(row.created_at)} />,
         },
         {
             title: t.invocations.id,
@@ -101,6 +114,7 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
     ];
     return (
         <div class="stack">
+            {traffic && <Ramps shares={traffic.deployments} traffic={traffic} />}
             <section class="card">
                 <Table
                     label={t.frame.pages.deployments}

@@ -1,60 +1,152 @@
-/** What can be done with an invocation: the most likely action as a button, the others in a menu. */
+/** The actions that the server offers for an invocation: the most likely one as a button, the others in a menu. */
 import { useState } from "preact/hooks";
 import { Button } from "../../components/basics";
-import { toast } from "../../components/dialog";
+import { confirm, toast } from "../../components/dialog";
+import type { IconName } from "../../components/icon";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
 import { describeError } from "../../components/loaded";
 import { Menu, type MenuItem } from "../../components/menu";
-import { type Action, type Invocation, act, actionsFor, restart } from "../../data/invocations";
-import { resumeOnLatest } from "../../data/move";
+import { type Action, type Invocation, act, getExport, refreshInvocations, restart } from "../../data/invocations";
+import { type Chain, type Repair, type Link as WaitingLink, wake } from "../../data/waiting";
 import { messages } from "../../i18n";
+import { download } from "../../lib/download";
+import { dropped } from "../../lib/preferences";
 import { invalidate } from "../../lib/resource";
 import { Link, navigate, to } from "../../lib/router";
+import { AwakeableDialog } from "./awakeable-dialog";
 
-export function Actions({ invocation, onChange }: { invocation: Invocation; onChange: () => void }) {
-    const t = messages.value.invocation;
-    const [busy, setBusy] = useState(false);
-    const perform = async (action: Action) => {
-        const answer = await askBefore(action, invocation.target);
-        if (!answer) return;
-        setBusy(true);
-        try {
-            if (action === "restart") {
-                announceNew(await restart(invocation.id));
-            } else {
-                if (action === "resume" && answer.deployment === "latest") await moveToLatest(invocation);
-                else await act(invocation.id, action, answer.deployment);
-                toast(t.done[action]);
-            }
-            if (action === "purge") navigate(to(["invocations"]));
-            else onChange();
-        } catch (error) {
-            toast(describeError(error as Error), "red");
-        }
-        setBusy(false);
-    };
-    const [first, ...others] = actionsFor(invocation.status);
-    const items: MenuItem[] = others.map((action) => ({
-        label: t.actions[action],
-        icon: actionIcons[action],
-        danger: isDangerous(action),
-        onSelect: () => perform(action),
-    }));
+/** The most likely first. The explanation of a wait has the button that ends it. */
+const order: Repair[] = [
+    "resume",
+    "resume-on-latest",
+    "restart",
+    "cancel",
+    "wake",
+    "complete-awakeable",
+    "pause",
+    "kill",
+    "purge",
+];
+
+const icons: Record<Repair, IconName> = {
+    ...actionIcons,
+    "resume-on-latest": "play",
+    wake: "clock",
+    "complete-awakeable": "signal",
+};
+
+export function Actions({ invocation, chain }: { invocation: Invocation; chain: Chain | undefined }) {
+    const t = messages.value;
+    const [link] = chain?.links ?? [];
+    const { perform, busy, dialog } = useRepair(link);
+    const offered = order.filter((action) => link?.actions.includes(action));
+    const first = chain?.advice === "resume-on-latest" && chain.links.length === 1 ? chain.advice : offered[0];
+    const items: MenuItem[] = offered
+        .filter((action) => action !== first)
+        .map((action) => ({
+            label: labelOf(action, link),
+            icon: icons[action],
+            danger: isDangerous(action),
+            onSelect: () => perform(action),
+        }));
     return (
-        <div class="row">
+        <div class="row wrap">
             {first && (
-                <Button icon={actionIcons[first]} busy={busy} onClick={() => perform(first)}>
-                    {t.actions[first]}
+                <Button icon={icons[first]} busy={busy} onClick={() => perform(first)}>
+                    {labelOf(first, link)}
                 </Button>
             )}
-            <Menu label={messages.value.common.more} icon="more" items={items} />
+            {!!invocation.journal_size && (
+                <Button icon="download" onClick={() => exportJournal(invocation.id)}>
+                    {t.repair.export}
+                </Button>
+            )}
+            {items.length > 0 && <Menu label={t.common.more} icon="more" items={items} />}
+            {dialog}
         </div>
     );
 }
 
-async function moveToLatest(invocation: Invocation) {
-    const { failed } = await resumeOnLatest([invocation]);
-    if (failed[0]) throw new Error(failed[0].error);
+/** One action on any invocation of a chain. */
+export function RepairButton({ link, action }: { link: WaitingLink; action: Repair }) {
+    const { perform, busy, dialog } = useRepair(link);
+    return (
+        <>
+            <Button look="small" icon={icons[action]} busy={busy} onClick={() => perform(action)}>
+                {labelOf(action, link)}
+            </Button>
+            {dialog}
+        </>
+    );
+}
+
+const wakeOf = (link: WaitingLink | undefined) => (link?.waits_for === "schedule" ? "start" : "wake");
+
+function labelOf(action: Repair, link: WaitingLink | undefined): string {
+    const { invocation, repair } = messages.value;
+    return { ...invocation.actions, ...repair.actions }[action === "wake" ? wakeOf(link) : action];
+}
+
+function useRepair(link: WaitingLink | undefined) {
+    const [busy, setBusy] = useState(false);
+    // As it was when the dialog opened.
+    const [completing, setCompleting] = useState<WaitingLink | null>(null);
+    const perform = async (action: Repair) => {
+        if (!link) return;
+        if (action === "complete-awakeable") return setCompleting(link);
+        const change = await (action === "wake" || action === "resume-on-latest"
+            ? askForRepair(action, link)
+            : askForAction(action, link));
+        if (!change) return;
+        setBusy(true);
+        try {
+            await change();
+        } catch (error) {
+            toast(describeError(error as Error), "red");
+        }
+        if (action !== "purge") refreshInvocations();
+        setBusy(false);
+    };
+    const dialog = completing && (
+        <AwakeableDialog id={completing.id} awakeables={completing.awakeables} onClose={() => setCompleting(null)} />
+    );
+    return { perform, busy, dialog };
+}
+
+/** Resolves to the change if the user confirms it. */
+async function askForRepair(action: "wake" | "resume-on-latest", link: WaitingLink) {
+    const t = messages.value.repair;
+    const name = action === "wake" ? wakeOf(link) : action;
+    const title = `${t.actions[name]}: ${link.target}`;
+    if (!(await confirm({ title, text: t.explain[name], action: t.actions[name] }))) return null;
+    return async () => {
+        await (action === "wake" ? wake(link.id) : act(link.id, "resume", "latest"));
+        toast(t.done[name]);
+    };
+}
+
+/** The server deletes an invocation that is cancelled or killed while it waits for one of these. */
+const beforeStart = ["schedule", "key", "queue"];
+const maxDropped = 20;
+
+async function askForAction(action: Action, { id, target, waits_for: cause }: WaitingLink) {
+    if (!(await askBefore(action, target, { offersLatest: false }))) return null;
+    return async () => {
+        if (action === "restart") return announceNew(await restart(id));
+        await act(id, action, "keep");
+        if ((action === "cancel" || action === "kill") && beforeStart.includes(cause))
+            dropped.value = [{ id, target, action }, ...dropped.value].slice(0, maxDropped);
+        toast(messages.value.invocation.done[action]);
+        if (action === "purge") navigate(to(["invocations"]));
+    };
+}
+
+async function exportJournal(id: string) {
+    try {
+        download(await getExport(id), `${id}.json`, "application/json");
+    } catch (error) {
+        toast(describeError(error as Error), "red");
+    }
 }
 
 /** Tells that a new invocation started, with a link to it. */

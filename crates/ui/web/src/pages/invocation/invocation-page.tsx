@@ -1,14 +1,15 @@
 /** One invocation: what it does now, what holds it up, and every step so far. */
-import { useEffect, useMemo } from "preact/hooks";
-import { CopyButton, Empty, Note, Time } from "../../components/basics";
+import { useEffect, useMemo, useRef } from "preact/hooks";
+import { Badge, CopyButton, Empty, Note, Time } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { StatusBadge, Target } from "../../components/status";
-import { type Invocation, getRestarts, isFinal, splitFailure, useInvocation } from "../../data/invocations";
+import { type Invocation, getRestarts, isFinal, labelsOf, splitFailure, useInvocation } from "../../data/invocations";
 import { type Journal, type Step, toSteps, useJournal } from "../../data/journal";
+import { type Chain, useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { now } from "../../lib/clock";
 import { formatDuration, formatNumber, formatRelative, parseTime } from "../../lib/format";
-import { recent } from "../../lib/preferences";
+import { dropped, recent } from "../../lib/preferences";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
 import { Actions } from "./actions";
@@ -18,8 +19,9 @@ import "./invocation.css";
 
 export function InvocationPage({ id }: { id: string }) {
     const invocation = useInvocation(id, { watch: true });
-    const t = messages.value.invocation;
     const target = invocation.data?.target;
+    const seen = useRef<string | null>(null);
+    if (invocation.data) seen.current = id;
     useEffect(() => {
         if (!target) return;
         recent.value = [{ id, target }, ...recent.value.filter((other) => other.id !== id)].slice(0, 8);
@@ -27,32 +29,69 @@ export function InvocationPage({ id }: { id: string }) {
     }, [id, target]);
     return (
         <Loaded resource={invocation} placeholder={<div class="card loading-block" aria-busy="true" />}>
-            {(data) =>
-                data ? (
-                    <Details invocation={data} onChange={invocation.reload} />
-                ) : (
-                    <section class="card">
-                        <Empty heading="h1" icon="search" title={t.unknown} text={t.unknownText}>
-                            <code>{id}</code>
-                            <Link class="button" to={["invocations"]}>
-                                {messages.value.invocations.title}
-                            </Link>
-                        </Empty>
-                    </section>
-                )
-            }
+            {(data) => (data ? <Details invocation={data} /> : <Missing id={id} wasSeen={seen.current === id} />)}
         </Loaded>
     );
 }
 
-function Details({ invocation, onChange }: { invocation: Invocation; onChange: () => void }) {
+/** `wasSeen`: the invocation has disappeared while its page was open. */
+function Missing({ id, wasSeen }: { id: string; wasSeen: boolean }) {
+    const t = messages.value;
+    const known = dropped.value.find((other) => other.id === id);
+    const list = (
+        <Link class="button" to={["invocations"]}>
+            {t.invocations.title}
+        </Link>
+    );
+    if (known) {
+        const isKilled = known.action === "kill";
+        return (
+            <div class="stack">
+                <header class="page-header">
+                    <div>
+                        <h1>
+                            <Target target={known.target} />
+                        </h1>
+                        <div class="row wrap status-line">
+                            <Badge tone={isKilled ? "red" : "grey"}>
+                                {isKilled ? t.status.killed : t.status.cancelled}
+                            </Badge>
+                        </div>
+                    </div>
+                </header>
+                <section class="card">
+                    <Empty icon="check" title={t.repair.ended} text={t.repair.dropped}>
+                        <code>{id}</code>
+                        {list}
+                    </Empty>
+                </section>
+            </div>
+        );
+    }
+    const [title, text] = wasSeen
+        ? [t.repair.ended, t.repair.endedText]
+        : [t.invocation.unknown, t.invocation.unknownText];
+    return (
+        <section class="card">
+            <Empty heading="h1" icon={wasSeen ? "check" : "search"} title={title} text={text}>
+                <code>{id}</code>
+                {list}
+            </Empty>
+        </section>
+    );
+}
+
+function Details({ invocation }: { invocation: Invocation }) {
     const journal = useJournal(invocation.id);
-    // The journal is read again when it grew or an attempt failed.
+    const chain = useChain(invocation.id);
+    // Both are read again when the journal grew or an attempt failed.
     const version = `${invocation.journal_size} ${invocation.status} ${invocation.retry_count} ${invocation.modified_at}`;
     useEffect(() => {
         if (journal.data) journal.reload();
+        chain.reload();
     }, [version]);
     const steps = useMemo(() => (journal.data ? toSteps(journal.data) : []), [journal.data]);
+    const awakeables = (!isFinal(invocation) && chain.data?.links[0]?.awakeables) || [];
     return (
         <div class="stack invocation">
             <header class="page-header">
@@ -62,15 +101,15 @@ function Details({ invocation, onChange }: { invocation: Invocation; onChange: (
                     </h1>
                     <div class="row wrap status-line">
                         <StatusBadge invocation={invocation} />
-                        <span>{sentence(invocation, steps)}</span>
+                        <span>{sentence(invocation, chain.data, steps)}</span>
                     </div>
                 </div>
-                <Actions invocation={invocation} onChange={onChange} />
+                <Actions invocation={invocation} chain={chain.data} />
             </header>
             {!hasRecovered(invocation, journal.data) && <FailureNote invocation={invocation} />}
-            {isWaiting(invocation, steps) && <Why invocation={invocation} />}
+            {!isFinal(invocation) && (chain.error || isWaiting(invocation, chain.data)) && <Why chain={chain} />}
             <Facts invocation={invocation} />
-            <Timeline invocation={invocation} journal={journal} />
+            <Timeline invocation={invocation} journal={journal} awakeables={awakeables} />
         </div>
     );
 }
@@ -86,17 +125,16 @@ function hasRecovered(invocation: Invocation, journal: Journal | undefined): boo
 /** Short waits need no explanation. */
 const minWait = 3000;
 
-function isWaiting({ status }: Invocation, steps: Step[]): boolean {
-    const open = steps.filter((step) => step.end === null);
-    // The status says until when it sleeps.
-    if (open.length === 1 && open[0]?.wakeUp) return false;
-    if (status === "pending" || status === "suspended") return true;
-    const waits = open.length > 0 && open.every((step) => step.kind !== "Run" && now.value - step.begin > minWait);
-    return status === "running" && waits;
+const working = ["running", "run", "ready", "completed"];
+
+function isWaiting({ status, modified_at: modified }: Invocation, chain: Chain | undefined): boolean {
+    const cause = chain?.links[0]?.waits_for;
+    if (!cause || working.includes(cause)) return false;
+    return status !== "running" || now.value - (parseTime(modified) ?? 0) > minWait;
 }
 
 /** The status in words: what happens now, or what came of it. */
-function sentence(invocation: Invocation, steps: Step[]): string {
+function sentence(invocation: Invocation, chain: Chain | undefined, steps: Step[]): string {
     const t = messages.value.invocation.sentence;
     const time = now.value;
     const created = parseTime(invocation.created_at) ?? time;
@@ -111,10 +149,11 @@ function sentence(invocation: Invocation, steps: Step[]): string {
         }
         case "running":
             if (open?.kind === "Run" && open.name) return t.runningStep(open.name, formatDuration(time - open.begin));
-            if (open && (open.wakeUp || isWaiting(invocation, steps))) return awaited(open);
-            return t.running(formatDuration(time - (parseTime(invocation.running_at) ?? created)));
+            return awaited(chain) ?? t.running(formatDuration(time - (parseTime(invocation.running_at) ?? created)));
         case "suspended":
-            return awaited(open);
+        case "pending":
+        case "ready":
+            return awaited(chain) ?? t[invocation.status];
         case "backing-off": {
             const next = parseTime(invocation.next_retry_at);
             return next === null || next <= time ? t.retryingNow : t.retrying(formatRelative(next, time));
@@ -126,10 +165,24 @@ function sentence(invocation: Invocation, steps: Step[]): string {
     }
 }
 
-function awaited(step: Step | undefined): string {
+function awaited(chain: Chain | undefined): string | null {
     const t = messages.value.invocation.sentence;
-    if (step?.wakeUp) return t.sleeping(formatRelative(Math.max(step.wakeUp, now.value), now.value));
-    return step?.name ? t.awaiting(step.name) : t.suspended;
+    const [link, next] = chain?.links ?? [];
+    switch (link?.waits_for) {
+        case "sleep":
+            return t.sleeping(formatRelative(Math.max(parseTime(link.until) ?? 0, now.value), now.value));
+        case "limit":
+            return link.rule ? t.held(link.rule) : t.pending;
+        case "call":
+            return next ? t.awaiting(next.target) : t.suspended;
+        case "promise":
+        case "step":
+            return t.awaiting(link.name ?? "");
+        case "signal":
+            return t.suspended;
+        default:
+            return null;
+    }
 }
 
 function FailureNote({ invocation }: { invocation: Invocation }) {
@@ -205,6 +258,25 @@ function Facts({ invocation }: { invocation: Invocation }) {
                 {invocation.idempotency_key}
             </code>,
         ]);
+    const labels = labelsOf(invocation).map(([name, value]) => `${name}=${value}`);
+    if (labels.length > 0) {
+        facts.push([
+            messages.value.repair.labels,
+            <span class="row wrap">
+                {labels.map((label) => (
+                    <Link
+                        key={label}
+                        class="link mono truncate"
+                        to={["invocations"]}
+                        query={{ q: label }}
+                        title={label}
+                    >
+                        {label}
+                    </Link>
+                ))}
+            </span>,
+        ]);
+    }
     if (invocation.restarted_from) {
         facts.push([t.restartedFrom, <ShortLink id={invocation.restarted_from} />]);
     }
@@ -231,7 +303,11 @@ function Facts({ invocation }: { invocation: Invocation }) {
                 {facts.map(([name, value]) => (
                     <div
                         key={name}
-                        class={name === messages.value.invocations.id || name === t.trace ? "double" : undefined}
+                        class={
+                            [messages.value.invocations.id, t.trace, messages.value.repair.labels].includes(name)
+                                ? "double"
+                                : undefined
+                        }
                     >
                         <dt>{name}</dt>
                         <dd>{value}</dd>

@@ -7,6 +7,8 @@ import type { Span } from "../../lib/time-scale";
 export interface Recorded {
     invocation: Invocation;
     journal: Journal;
+    /** The IDs of the awakeables for which it waits. The journal has no entry for them yet. */
+    awakeables?: string[];
 }
 
 export interface StepRow {
@@ -33,8 +35,9 @@ export type Callees = ReadonlyMap<string, Recorded | null | undefined>;
 
 const maxDepth = 10;
 
-export function toRows({ invocation, journal }: Recorded, opened: Callees, depth = 0): Row[] {
-    return stepsOf(invocation, journal).flatMap((step): Row[] => {
+export function toRows({ invocation, journal, awakeables = [] }: Recorded, opened: Callees, depth = 0): Row[] {
+    const pending = journal.more ? [] : awakeables.map((id, at) => pendingAwakeable(id, at, journal));
+    return [...stepsOf(invocation, journal), ...pending].flatMap((step): Row[] => {
         const key = `${invocation.id}:${step.index}`;
         const row: StepRow = {
             kind: "step",
@@ -98,6 +101,14 @@ function failedAttempts(after: number, failures: Failure[], end: number | null):
         calleeIndex: null,
         failures,
     };
+}
+
+/** Below the indexes of failed attempts. */
+const firstPendingIndex = -1e9;
+
+function pendingAwakeable(id: string, at: number, { entries }: Journal): Step {
+    const begin = parseTime(entries.at(-1)?.appended_at) ?? 0;
+    return { ...failedAttempts(0, [], null), index: firstPendingIndex - at, kind: "Awakeable", name: id, begin };
 }
 
 /** From the first to the last moment that is shown. */

@@ -6,10 +6,11 @@ import { describeError } from "../../components/loaded";
 import { PayloadView } from "../../components/payload";
 import { type Invocation, isFinal, restart } from "../../data/invocations";
 import { type Step, calleeOf, loadPayload, partsOf } from "../../data/journal";
+import { useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { formatDateTime, formatDuration } from "../../lib/format";
 import { navigate, to } from "../../lib/router";
-import { announceNew } from "./actions";
+import { RepairButton, announceNew } from "./actions";
 import { kindOf } from "./step-kind";
 
 export function StepDetails({ owner, step, failing }: { owner: Invocation; step: Step; failing: boolean }) {
@@ -55,6 +56,17 @@ export function StepDetails({ owner, step, failing }: { owner: Invocation; step:
                 </div>
             )}
             {step.index >= 0 && <StepActions owner={owner} step={step} />}
+            {step.kind === "Awakeable" && step.end === null && <PendingAwakeable owner={owner} id={step.name} />}
+        </div>
+    );
+}
+
+function PendingAwakeable({ owner, id }: { owner: Invocation; id: string }) {
+    const link = useChain(owner.id).data?.links[0];
+    return (
+        <div class="row wrap">
+            {link && <RepairButton link={{ ...link, awakeables: [id] }} action="complete-awakeable" />}
+            <CopyButton text={id}>{messages.value.repair.awakeable}</CopyButton>
         </div>
     );
 }
@@ -94,7 +106,8 @@ function StepActions({ owner, step }: { owner: Invocation; step: Step }) {
     const name = step.name || kindOf(step);
     // A new run keeps every entry before this one.
     const from = Math.max(step.index - 1, 0);
-    const refusal = isFinal(owner) ? null : t.restartNotCompleted;
+    const refusal = isFinal(owner) || owner.target_service_ty === "workflow" ? null : t.restartNotCompleted;
+    const canRestart = useChain(owner.id).data?.links[0]?.actions.includes("restart") ?? false;
     const restartHere = async () => {
         if (
             !(await confirm({
@@ -123,9 +136,11 @@ function StepActions({ owner, step }: { owner: Invocation; step: Step }) {
                     {t.open}
                 </Button>
             )}
-            <Button look="small" icon="restart" busy={busy} disabled={refusal !== null} onClick={restartHere}>
-                {t.restartHere}
-            </Button>
+            {(canRestart || refusal) && (
+                <Button look="small" icon="restart" busy={busy} disabled={!canRestart} onClick={restartHere}>
+                    {t.restartHere}
+                </Button>
+            )}
             {refusal && <span class="muted">{refusal}</span>}
             <span class="push" />
             <CopyButton text={() => location.origin + to(["invocations", owner.id], { step: String(step.index) })}>

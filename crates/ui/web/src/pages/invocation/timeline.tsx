@@ -33,9 +33,11 @@ const openedBefore = new Map<string, ReadonlyMap<string, string>>();
 interface TimelineProps {
     invocation: Invocation;
     journal: Resource<Journal>;
+    /** The IDs of those for which it waits. */
+    awakeables: string[];
 }
 
-export function Timeline({ invocation, journal }: TimelineProps) {
+export function Timeline({ invocation, journal, awakeables }: TimelineProps) {
     const t = messages.value.invocation;
     const [fold, setFold] = useState(true);
     const [marksPath, setMarksPath] = useState(true);
@@ -46,8 +48,8 @@ export function Timeline({ invocation, journal }: TimelineProps) {
     const { data } = journal;
     const rows = useMemo(() => {
         const shown = new Map([...opened.keys()].map((key) => [key, callees.get(key)]));
-        return data ? toRows({ invocation, journal: data }, shown) : [];
-    }, [invocation, data, opened, callees]);
+        return data ? toRows({ invocation, journal: data, awakeables }, shown) : [];
+    }, [invocation, data, opened, callees, awakeables.join()]);
     if (!data) {
         return (
             <Loaded resource={journal} placeholder={<section class="card loading-block" aria-busy="true" />}>
@@ -389,7 +391,7 @@ export function iconOf(kind: string): IconName {
     return icons[kind] ?? (/State/.test(kind) ? "state" : "signal");
 }
 
-const waits = ["Sleep", "GetPromise", "AttachInvocation", "GetInvocationOutput"];
+const waits = ["Sleep", "Awakeable", "GetPromise", "AttachInvocation", "GetInvocationOutput"];
 
 interface StepLineProps {
     row: StepRow;

@@ -1,17 +1,17 @@
-/** Why an invocation waits: one sentence for each link of the chain. */
-import { Button } from "../../components/basics";
+/** Why an invocation waits: one sentence for each link of the chain, and what to do about the last one. */
+import { Button, CopyButton } from "../../components/basics";
 import { describeError } from "../../components/loaded";
 import { Reason } from "../../components/reason";
-import type { Invocation } from "../../data/invocations";
-import { type Link as WaitingLink, explain } from "../../data/waiting";
+import type { Advice, Chain, Link as WaitingLink } from "../../data/waiting";
 import { messages } from "../../i18n";
-import { useResource } from "../../lib/resource";
+import type { Resource } from "../../lib/resource";
 import { Link } from "../../lib/router";
+import { RepairButton } from "./actions";
 
-export function Why({ invocation }: { invocation: Invocation }) {
+export function Why({ chain: { data, error, reload } }: { chain: Resource<Chain> }) {
     const t = messages.value;
-    const key = `why:${invocation.id}:${invocation.status}:${invocation.journal_size}`;
-    const { data, error, reload } = useResource(key, (signal) => explain(invocation.id, signal), { every: 5000 });
+    const last = data?.links.at(-1);
+    const named = (id: string) => data?.links.find((link) => link.id === id) ?? { id, target: id };
     return (
         <section class="card why" aria-label={t.invocation.why}>
             <header>
@@ -25,25 +25,51 @@ export function Why({ invocation }: { invocation: Invocation }) {
                     </>
                 )}
             </header>
-            <ol>
-                {data?.links.map((link, index) => (
-                    <li key={link.id}>
-                        {index === 0 ? (
-                            t.why.subject
-                        ) : (
-                            <>
-                                <Target link={link} />{" "}
-                            </>
-                        )}
-                        <Reason cause={link.cause} />
-                        {"next" in link.cause && (
-                            <Target link={data.links[index + 1] ?? { id: link.cause.next, target: link.cause.next }} />
-                        )}
-                    </li>
-                )) ?? <li class="muted">{error ? "" : t.common.loading}</li>}
-                {data?.isCut && <li class="muted">{t.why.deeper}</li>}
-            </ol>
+            {data && (
+                <ol>
+                    {data.links.map((link, index) => (
+                        <li key={link.id}>
+                            {index === 0 ? (
+                                t.why.subject
+                            ) : (
+                                <>
+                                    <Target link={link} />{" "}
+                                </>
+                            )}
+                            <Reason link={link} />
+                            {link.next && <Target link={named(link.next)} />}
+                            {link.awakeables.map((id) => (
+                                <div key={id} class="row copied">
+                                    <code class="truncate">{id}</code>
+                                    <CopyButton text={id} />
+                                </div>
+                            ))}
+                        </li>
+                    ))}
+                    {data.end === "cut" && <li class="muted">{t.why.deeper}</li>}
+                    {data.end === "deadlock" && <li>{t.why.deadlock}</li>}
+                </ol>
+            )}
+            {data?.advice && last && <Advised advice={data.advice} link={last} isOwn={data.links.length === 1} />}
         </section>
+    );
+}
+
+function Advised({ advice, link, isOwn }: { advice: Advice; link: WaitingLink; isOwn: boolean }) {
+    const t = messages.value.repair;
+    const action = link.actions.find((action) => action === advice);
+    // The header of the page has these.
+    const isShown = isOwn && (action === "resume" || action === "resume-on-latest");
+    return (
+        <div class="row wrap advice">
+            <span>{t.advice[advice]}</span>
+            {action && !isShown && <RepairButton link={link} action={action} />}
+            {advice === "change-rule" && (
+                <Link class="button small" to={["limits"]}>
+                    {t.openLimits}
+                </Link>
+            )}
+        </div>
     );
 }
 

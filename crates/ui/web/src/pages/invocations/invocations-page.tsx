@@ -4,22 +4,31 @@ import { Button, Chips, Empty, Note } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { invocationColumns } from "../../components/status";
 import { Table } from "../../components/table";
-import { type Filter, type InvocationList, type Selection, useInvocationList } from "../../data/invocation-list";
+import {
+    type Filter,
+    type InvocationList,
+    type Selection,
+    isByResult,
+    useInvocationList,
+} from "../../data/invocation-list";
 import { useDeployments } from "../../data/deployments";
 import type { BatchResult } from "../../data/invocations";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatNumber, formatRelative, formatTime, parseTime } from "../../lib/format";
 import { Link, query, setQuery } from "../../lib/router";
+import { AllMatching, ChangeProgress } from "./all-matching";
 import { Refusals, SelectionBar } from "./selection-bar";
 import "./invocations.css";
 
-const filters: Filter[] = ["all", "active", "attention", "failing", "paused", "scheduled", "failed"];
+const filters: Filter[] = ["all", "active", "attention", "failing", "paused", "scheduled", "succeeded", "failed"];
 
 function selectionOf(parameters: URLSearchParams): Selection {
     const filter = parameters.get("status") as Filter;
     return {
         filter: filters.includes(filter) ? filter : "all",
+        name: parameters.get("q")?.trim() ?? "",
+        deployment: parameters.get("deployment") ?? "",
         service: parameters.get("service") ?? "",
         key: parameters.get("key") ?? "",
         since: parseTime(parameters.get("since")) || 0,
@@ -36,6 +45,7 @@ export function InvocationsPage() {
                 <div>
                     <h1>{t.title}</h1>
                 </div>
+                <AllMatching selection={selection} />
             </header>
             <div class="filters">
                 <Chips
@@ -44,13 +54,42 @@ export function InvocationsPage() {
                     choices={filters.map((value) => ({ value, label: t.filters[value] }))}
                     onChange={(status) => setQuery({ status: status === "all" ? null : status })}
                 />
-                <div class="row push">
+                <div class="row wrap push">
+                    <NameFilter name={selection.name} />
+                    {selection.deployment && <DeploymentFilter id={selection.deployment} />}
                     <SinceFilter since={selection.since} />
                     <ServiceFilter selection={selection} />
                 </div>
             </div>
+            <ChangeProgress />
             <List selection={selection} list={list} />
         </>
+    );
+}
+
+function NameFilter({ name }: { name: string }) {
+    const t = messages.value.invocations;
+    const [typed, setTyped] = useState(name);
+    useEffect(() => setTyped(name), [name]);
+    return (
+        <input
+            class="field name"
+            aria-label={t.name}
+            placeholder={t.namePlaceholder}
+            spellcheck={false}
+            value={typed}
+            onInput={(event) => setTyped(event.currentTarget.value)}
+            onChange={(event) => setQuery({ q: event.currentTarget.value.trim() })}
+        />
+    );
+}
+
+/** The page of a deployment sets this filter. A click removes it. */
+function DeploymentFilter({ id }: { id: string }) {
+    return (
+        <Button icon="close" title={id} onClick={() => setQuery({ deployment: null })}>
+            {messages.value.invocation.deployment} …{id.slice(-6)}
+        </Button>
     );
 }
 
@@ -150,7 +189,7 @@ function List({ selection, list }: { selection: Selection; list: InvocationList 
             <Table
                 key={JSON.stringify(selection)}
                 label={t.title}
-                columns={invocationColumns({ duration: selection.filter === "all" || selection.filter === "failed" })}
+                columns={invocationColumns({ duration: selection.filter === "all" || isByResult(selection.filter) })}
                 rows={rows}
                 keyOf={(row) => row.id}
                 linkTo={(row) => ({ to: ["invocations", row.id] })}
@@ -176,13 +215,18 @@ function List({ selection, list }: { selection: Selection; list: InvocationList 
     }
     return (
         <Loaded resource={resource} placeholder={table}>
-            {({ isSample, complete, total }) => (
+            {({ isSample, isPartial, isLive, complete, total }) => (
                 <div class="stack">
                     <Refusals failed={refused} onClose={() => setRefused([])} />
                     {!complete && <Note>{t.incomplete}</Note>}
                     {isSample && <Note>{t.sample(rows?.length ?? 0)}</Note>}
-                    {rows?.length === 0 ? complete && <NothingFound selection={selection} /> : table}
-                    {rows && rows.length > 0 && !hasMore && <Forgotten shown={rows.length} total={total} />}
+                    {isPartial && (
+                        <Note>
+                            {total === undefined ? t.partial(rows?.length ?? 0) : t.partialOf(rows?.length ?? 0, total)}
+                        </Note>
+                    )}
+                    {rows?.length === 0 ? complete && !isPartial && <NothingFound selection={selection} /> : table}
+                    {isLive && rows && rows.length > 0 && !hasMore && <Forgotten shown={rows.length} total={total} />}
                 </div>
             )}
         </Loaded>
@@ -203,9 +247,9 @@ function Forgotten({ shown, total = 0 }: { shown: number; total?: number }) {
     );
 }
 
-function NothingFound({ selection: { filter, service, key, since } }: { selection: Selection }) {
+function NothingFound({ selection: { filter, ...others } }: { selection: Selection }) {
     const t = messages.value.invocations;
-    const isFiltered = service !== "" || key !== "" || since > 0;
+    const isFiltered = Object.values(others).some(Boolean);
     return (
         <section class="card">
             <Empty
@@ -214,7 +258,11 @@ function NothingFound({ selection: { filter, service, key, since } }: { selectio
                 text={!isFiltered && filter === "all" ? t.emptyText : undefined}
             >
                 {isFiltered || filter !== "all" ? (
-                    <Button onClick={() => setQuery({ status: null, service: null, key: null, since: null })}>
+                    <Button
+                        onClick={() =>
+                            setQuery({ status: null, q: null, deployment: null, service: null, key: null, since: null })
+                        }
+                    >
                         {t.clear}
                     </Button>
                 ) : (

@@ -5,7 +5,7 @@ import { Dialog, toast } from "../../components/dialog";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
 import { describeError } from "../../components/loaded";
 import { type Action, type BatchResult, type Summary, actOnAll, actionsFor } from "../../data/invocations";
-import { resumeOnLatest } from "../../data/move";
+import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { Link } from "../../lib/router";
 
@@ -22,6 +22,7 @@ interface SelectionBarProps {
 
 export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefusal }: SelectionBarProps) {
     const t = messages.value;
+    const { data: services = [] } = useServices();
     /** What is in progress. */
     const [busy, setBusy] = useState<Action | "select" | null>(null);
     const perform = async (action: Action, rows: Summary[]) => {
@@ -29,14 +30,8 @@ export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefus
         if (!answer) return;
         setBusy(action);
         try {
-            const result =
-                action === "resume" && answer.deployment === "latest"
-                    ? await resumeOnLatest(rows)
-                    : await actOnAll(
-                          rows.map(({ id }) => id),
-                          action,
-                          answer.deployment,
-                      );
+            const ids = rows.map(({ id }) => id);
+            const result = await actOnAll(ids, action, answer.deployment);
             toast(t.invocations.done(result.succeeded), result.succeeded === 0 ? "red" : "green");
             onRefusal(result.failed);
             onClear();
@@ -51,7 +46,11 @@ export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefus
         await onSelectAll?.().catch((error: Error) => toast(describeError(error), "red"));
         setBusy(null);
     };
-    const accepting = (action: Action) => selected.filter((row) => actionsFor(row.status).includes(action));
+    // A workflow runs once for each key.
+    const workflows = new Set(services.filter(({ ty }) => ty === "Workflow").map(({ name }) => name));
+    const isOnce = ({ target }: Summary) => workflows.has(target.slice(0, target.indexOf("/")));
+    const accepting = (action: Action) =>
+        selected.filter((row) => actionsFor(row.status).includes(action) && !(action === "restart" && isOnce(row)));
     const actions = order.map((action) => ({ action, rows: accepting(action) })).filter(({ rows }) => rows.length > 0);
     if (selected.length === 0) return null;
     return (

@@ -1,14 +1,17 @@
-/** One service: what runs of it, its handlers, and its settings. */
+/** One service: what runs of it, its traffic, its figures, its handlers, and its settings. */
 import { useEffect } from "preact/hooks";
 import { Badge, Empty } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { CountFacts } from "../../components/service-counts";
+import { useFigures } from "../../data/figures";
 import { type Service, useCounts, useService } from "../../data/services";
 import { messages } from "../../i18n";
-import { formatNumber } from "../../lib/format";
+import { formatCount, formatNumber } from "../../lib/format";
 import { Link } from "../../lib/router";
+import { FiguresCard } from "./figures";
 import { Handlers } from "./handlers";
 import { SettingsCard } from "./settings";
+import { TrafficCard } from "./traffic";
 import "./service.css";
 
 export function ServicePage({ service: name }: { service: string }) {
@@ -67,6 +70,8 @@ function Details({ service }: { service: Service }) {
                 </div>
             </header>
             <Activity service={service.name} />
+            <TrafficCard service={service.name} />
+            <FiguresCard service={service} />
             <Handlers service={service} />
             <SettingsCard service={service} />
         </div>
@@ -74,11 +79,35 @@ function Details({ service }: { service: Service }) {
 }
 
 function Activity({ service }: { service: string }) {
+    const t = messages.value.figures;
     const counts = useCounts();
+    const { data: figures } = useFigures(service, "1d");
     return (
         <section class="card" aria-label={messages.value.service.activity}>
-            <dl class="facts body">
+            <dl class="facts activity body">
                 <CountFacts service={service} counts={counts.data?.counts ?? null} />
+                {(["succeeded", "failed"] as const).map((status) => {
+                    const count = figures?.totals.reduce((sum, total) => sum + total[status], 0);
+                    return (
+                        <div key={status}>
+                            <dt>{t.inDay(t[status])}</dt>
+                            <dd class="count-fact">
+                                {count ? (
+                                    <Link
+                                        class="count"
+                                        to={["invocations"]}
+                                        query={{ service, status }}
+                                        title={formatNumber(count)}
+                                    >
+                                        {formatCount(count)}
+                                    </Link>
+                                ) : (
+                                    <span class="muted">{count ?? "–"}</span>
+                                )}
+                            </dd>
+                        </div>
+                    );
+                })}
             </dl>
         </section>
     );

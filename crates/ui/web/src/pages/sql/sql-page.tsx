@@ -7,10 +7,11 @@ import { type Result, type SqlError, locate, maxRows, runSql } from "../../data/
 import { messages } from "../../i18n";
 import { ApiError } from "../../lib/api";
 import { now } from "../../lib/clock";
+import { download } from "../../lib/download";
 import { formatDuration, formatNumber } from "../../lib/format";
 import { Editor, selectPlace } from "./editor";
 import { examples } from "./examples";
-import { type Format, download, toText } from "./export";
+import { type Format, toText } from "./export";
 import { Grid } from "./grid";
 import { Sidebar } from "./sidebar";
 import "./sql.css";

@@ -1,0 +1,94 @@
+/** The progress of work on many invocations, its counts, and the invocations that did not pass. */
+import { type Job, type Outcome, type Result, isActive } from "../data/jobs";
+import { messages } from "../i18n";
+import { formatNumber } from "../lib/format";
+import { Link } from "../lib/router";
+import { Badge, Button, Note, type Tone } from "./basics";
+import { describeError } from "./loaded";
+import "./job.css";
+
+const tones: Record<Outcome, Tone> = {
+    passed: "green",
+    incompatible: "red",
+    unknown: "amber",
+    refused: "amber",
+    skipped: "grey",
+};
+
+export function JobProgress({ job, onClose }: { job: Job; onClose?: () => void }) {
+    const t = messages.value.jobs;
+    const { kind, total, done, counts, problems, state, error } = job;
+    const title = t.states[state](t.names[kind]);
+    const failed = done - counts.passed - counts.skipped;
+    // The other jobs have the number of those that passed in their summary.
+    const shown = (Object.keys(tones) as Outcome[]).filter(
+        (outcome) => counts[outcome] > 0 && (outcome !== "passed" || kind === "check"),
+    );
+    return (
+        <div class="job">
+            <div class="row wrap">
+                <div class="row wrap" role="status">
+                    <strong>{title}</strong>
+                    <span>{summary(job)}</span>
+                    {shown.map((outcome) => (
+                        <Badge key={outcome} tone={tones[outcome]}>
+                            {t.outcomes[outcome]} {formatNumber(counts[outcome])}
+                        </Badge>
+                    ))}
+                </div>
+                <span class="push" />
+                {isActive(job) ? (
+                    <Button look="small" disabled={state === "stopping"} onClick={job.stop}>
+                        {t.stop}
+                    </Button>
+                ) : (
+                    onClose && (
+                        <Button look="quiet small" icon="close" label={messages.value.common.close} onClick={onClose} />
+                    )
+                )}
+            </div>
+            {isActive(job) && (
+                <>
+                    <progress value={done} max={total || 1} aria-label={title} />
+                    <span class="muted">{t.keepOpen}</span>
+                </>
+            )}
+            {error && <Note tone="red">{describeError(error)}</Note>}
+            {kind === "check" && state === "ended" && done === counts.skipped && (
+                <Note tone="amber">{t.noJournals}</Note>
+            )}
+            {problems.length > 0 && (
+                <ul class="failed-list" aria-label={t.problems}>
+                    {problems.map((problem) => (
+                        <Problem key={problem.id} {...problem} />
+                    ))}
+                </ul>
+            )}
+            {failed > problems.length && <span class="muted">{t.firstOf(problems.length, failed)}</span>}
+        </div>
+    );
+}
+
+function summary({ kind, total, done, counts, state }: Job): string {
+    const t = messages.value.jobs;
+    if (total === null) return state === "running" ? messages.value.overview.counting : "";
+    if (kind === "check") return t.checked(done - counts.skipped, total);
+    if (kind === "move") return t.moved(counts.passed, total);
+    return kind === "dry-run" ? t.wouldMove(counts.passed, total) : t.changed(counts.passed, total);
+}
+
+function Problem({ id, target, outcome, step = null, reason, message }: Result) {
+    const t = messages.value.jobs;
+    return (
+        <li>
+            <div class="row wrap">
+                <Link class="link truncate" to={["invocations", id]} query={{ step: step?.toString() }} title={id}>
+                    {target} <span class="mono">…{id.slice(-8)}</span>
+                </Link>
+                <Badge tone={tones[outcome]}>{t.outcomes[outcome]}</Badge>
+                {step !== null && <span class="muted">{t.step(step)}</span>}
+            </div>
+            <div title={message ?? undefined}>{reason}</div>
+        </li>
+    );
+}

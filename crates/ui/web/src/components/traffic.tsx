@@ -1,0 +1,156 @@
+/** The traffic of deployments: their shares, the buttons that change them, and the progress of ramps. */
+import { useState } from "preact/hooks";
+import { type Ramp, type Share, type Traffic, automaticRollback, changeTraffic, parseSteps } from "../data/traffic";
+import { messages } from "../i18n";
+import { now } from "../lib/clock";
+import { formatRelative, formatTime, parseTime } from "../lib/format";
+import { Link } from "../lib/router";
+import { Button, Note } from "./basics";
+import { confirm, toast } from "./dialog";
+import { Field, FormDialog } from "./form-dialog";
+import { describeError } from "./loaded";
+import "./traffic.css";
+
+/** The share of new invocations; a range if it differs between the services. */
+export function Percent({ services }: { services: Share["services"] | undefined }) {
+    if (!services?.length) return <span class="muted">–</span>;
+    const percents = services.map(({ percent }) => percent);
+    const [min, max] = [Math.min(...percents), Math.max(...percents)];
+    return <span class={max === 0 ? "muted" : undefined}>{min === max ? `${max}%` : `${min}–${max}%`}</span>;
+}
+
+/** Promotes a deployment or rolls it back, after a question. */
+export function TrafficButton({
+    share,
+    action,
+    look,
+}: {
+    share: Share;
+    action: "promote" | "rollBack";
+    look?: string;
+}) {
+    const t = messages.value.traffic;
+    const [busy, setBusy] = useState(false);
+    const onClick = async () => {
+        const title = t[`${action}Title`](share.address);
+        if (!(await confirm({ title, text: t[`${action}Text`], action: t[action] }))) return;
+        setBusy(true);
+        try {
+            await changeTraffic(share.id, { percent: action === "promote" ? 100 : 0 });
+            toast(action === "promote" ? t.promoted : t.rolledBack);
+        } catch (error) {
+            toast(describeError(error as Error), "red");
+        }
+        setBusy(false);
+    };
+    return (
+        <Button icon={action === "promote" ? "deployments" : "restart"} look={look} busy={busy} onClick={onClick}>
+            {t[action]}
+        </Button>
+    );
+}
+
+export function RampButton({ share }: { share: Share }) {
+    const t = messages.value.traffic;
+    const [isOpen, setOpen] = useState(false);
+    const [typed, setTyped] = useState("5, 25, 100");
+    const [every, setEvery] = useState("10m");
+    const start = async () => {
+        const steps = parseSteps(typed);
+        if (!steps) throw new Error(t.invalidSteps);
+        await changeTraffic(share.id, { steps, every: every.trim() });
+        toast(steps[0] === 100 ? t.promoted : t.rampStarted);
+    };
+    return (
+        <>
+            <Button onClick={() => setOpen(true)}>{t.ramp}</Button>
+            {isOpen && (
+                <FormDialog
+                    title={t.rampTitle(share.address)}
+                    action={t.startRamp}
+                    onClose={() => setOpen(false)}
+                    onSubmit={start}
+                >
+                    <p class="muted">{t.rampText}</p>
+                    <Field label={t.steps} hint={t.stepsHint}>
+                        <input class="field" required value={typed} onInput={(e) => setTyped(e.currentTarget.value)} />
+                    </Field>
+                    <Field label={t.every} hint={t.everyHint}>
+                        <input class="field" required value={every} onInput={(e) => setEvery(e.currentTarget.value)} />
+                    </Field>
+                </FormDialog>
+            )}
+        </>
+    );
+}
+
+/** The ramps of some deployments, and those of their automatic rollbacks that no later release has followed. */
+export function Ramps({ shares, traffic }: { shares: Share[]; traffic: Traffic }) {
+    const t = messages.value.traffic;
+    const latest = traffic.releases.findLast(({ deployment }) => shares.some(({ id }) => id === deployment));
+    const share = shares.find(({ id }) => id === latest?.deployment);
+    const rollback = share && automaticRollback(share.id, traffic);
+    return (
+        <>
+            {rollback && (
+                <Note tone="amber">
+                    <span class="rollback-note">
+                        {t.rolledBackItself(share.address, formatTime(parseTime(rollback.at) ?? 0))} {rollback.reason}
+                    </span>
+                </Note>
+            )}
+            {shares.map((share) => share.ramp && <RampCard key={share.id} share={share} ramp={share.ramp} />)}
+        </>
+    );
+}
+
+function RampCard({ share, ramp }: { share: Share; ramp: Ramp }) {
+    const t = messages.value.traffic;
+    const title = t.rampTo(share.address);
+    const next = parseTime(ramp.next_at);
+    const status =
+        next === null ? t.lastStep : next > now.value ? t.nextStep(formatRelative(next, now.value)) : t.nextStepDue;
+    return (
+        <section class="card ramp" aria-label={title}>
+            <header class="wrap">
+                <h2>
+                    <Link to={["deployments", share.id]}>{title}</Link>
+                </h2>
+                <span class="muted">{status}</span>
+                <span class="push" />
+                <TrafficButton share={share} action="promote" look="small" />
+                <TrafficButton share={share} action="rollBack" look="small" />
+            </header>
+            <div class="body stack">
+                <ol class="ramp-steps" aria-label={t.steps}>
+                    {ramp.steps.map((step) => (
+                        <li
+                            key={step}
+                            class={step <= ramp.percent ? "reached" : undefined}
+                            aria-current={step === ramp.percent ? "step" : undefined}
+                        >
+                            {step}%
+                        </li>
+                    ))}
+                </ol>
+                <dl class="facts flow">
+                    {(["candidate", "current"] as const).map((side) => (
+                        <div key={side}>
+                            <dt>{t[side]}</dt>
+                            <dd>{t.tally(ramp[side].failing, ramp[side].attempted)}</dd>
+                        </div>
+                    ))}
+                    <div>
+                        <dt>{t.every}</dt>
+                        <dd>{ramp.every}</dd>
+                    </div>
+                </dl>
+                {ramp.held && (
+                    <Note tone="amber">
+                        {t.held} {ramp.held}
+                    </Note>
+                )}
+            </div>
+        </section>
+    );
+}

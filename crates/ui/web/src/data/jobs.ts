@@ -1,0 +1,183 @@
+/**
+ * Work on many invocations: checks, moves, and actions on all that match a filter.
+ *
+ * The server stores no job, so the browser pages through the invocations. A job continues while the user visits other
+ * pages, and ends with the tab. Start at [`startCheck`], [`startMove`] and [`startChange`].
+ */
+import { type Signal, signal } from "@preact/signals";
+import { getJson, route } from "../lib/api";
+import { persistently } from "../lib/resource";
+import { type Action, type Deployment, actOnAll } from "./invocations";
+import { type Counted, type Match, type SearchStatus, countMatches, pagesOf } from "./search";
+
+/** `refused` has passed the check, if there was one, but was not changed. `skipped` has no journal any more. */
+export type Outcome = "passed" | "incompatible" | "unknown" | "refused" | "skipped";
+
+export interface Result {
+    id: string;
+    outcome: Outcome;
+    target?: string | null;
+    /** The index in the journal of the first step that differs. */
+    step?: number | null;
+    reason?: string | null;
+    /** The error of the SDK. */
+    message?: string | null;
+}
+
+export interface Job {
+    kind: "check" | "move" | "dry-run" | Action;
+    /** Null until the invocations are counted. */
+    total: number | null;
+    done: number;
+    counts: Record<Outcome, number>;
+    /** The first [`maxProblems`] that did not pass. */
+    problems: Result[];
+    state: "running" | "stopping" | "stopped" | "ended";
+    error: Error | null;
+    stop: () => void;
+}
+
+export const maxProblems = 200;
+/** The most invocations in one request for replays or moves. */
+const replayBatch = 100;
+const changeBatch = 1000;
+
+const jobs = new Map<string, Signal<Job | null>>();
+
+function jobOf(name: string): Signal<Job | null> {
+    const known = jobs.get(name) ?? signal<Job | null>(null);
+    jobs.set(name, known);
+    return known;
+}
+
+/** The last check against a deployment. */
+export const checkOf = (deployment: string) => jobOf(`check:${deployment}`);
+/** The last move away from a deployment. */
+export const moveFrom = (deployment: string) => jobOf(`move:${deployment}`);
+/** The last action on all invocations of a filter. */
+export const lastChange = jobOf("change");
+
+export const isActive = (job: Job | null) => job?.state === "running" || job?.state === "stopping";
+
+interface Plan {
+    kind: Job["kind"];
+    count: (signal: AbortSignal) => Promise<Counted[]>;
+    batchSize: number;
+    perform: (batch: Match[]) => Promise<Result[]>;
+}
+
+async function run(shown: Signal<Job | null>, { kind, count, batchSize, perform }: Plan) {
+    if (isActive(shown.peek())) return;
+    const stopping = new AbortController();
+    const { signal } = stopping;
+    const report = (changes: Partial<Job>) => {
+        job = { ...job, ...changes };
+        shown.value = job;
+    };
+    const stop = () => {
+        stopping.abort();
+        report({ state: "stopping" });
+    };
+    const counts = { passed: 0, incompatible: 0, unknown: 0, refused: 0, skipped: 0 };
+    let job: Job = { kind, total: null, done: 0, counts, problems: [], state: "running", error: null, stop };
+    report({});
+    try {
+        const all = await count(signal);
+        report({ total: all.reduce((sum, { count }) => sum + count, 0) });
+        for (const counted of all) {
+            for await (const page of pagesOf(counted, signal)) {
+                for (let at = 0; at < page.length; at += batchSize) {
+                    signal.throwIfAborted();
+                    // A request that was sent is not aborted, so that its changes are counted.
+                    const results = await persistently(() => perform(page.slice(at, at + batchSize)), signal);
+                    report(added(job, results));
+                }
+            }
+        }
+        // Some may have stopped matching since they were counted.
+        report({ state: "ended", total: job.done });
+    } catch (error) {
+        report({ state: "stopped", error: error === signal.reason ? null : (error as Error) });
+    }
+}
+
+function added(job: Job, results: Result[]): Partial<Job> {
+    const counts = { ...job.counts };
+    for (const { outcome } of results) counts[outcome] += 1;
+    const problems = results.filter(({ outcome }) => outcome !== "passed" && outcome !== "skipped");
+    return { done: job.done + results.length, counts, problems: [...job.problems, ...problems].slice(0, maxProblems) };
+}
+
+interface Replayed extends Pick<Result, "target" | "step" | "reason" | "message"> {
+    invocation_id: string;
+    verdict: "compatible" | "incompatible" | "unknown";
+    moved?: boolean;
+}
+
+async function replay(url: string, batch: Match[], options: object = {}): Promise<Result[]> {
+    const body = { invocation_ids: batch.map(({ id }) => id), ...options };
+    // The server starts replays for 30 s, and each may take as long again.
+    const { results } = await getJson<{ results: Replayed[] }>(url, { method: "POST", body, timeout: 90_000 });
+    return results.map(({ invocation_id: id, verdict, moved, ...rest }) => {
+        if (rest.target === null) return { id, outcome: "skipped" };
+        if (verdict !== "compatible") return { id, outcome: verdict, ...rest };
+        return { id, outcome: moved === false ? "refused" : "passed", ...rest };
+    });
+}
+
+/** Replays the journals of some services against a deployment. */
+export function startCheck(deployment: string, services: string[], only?: SearchStatus): Promise<void> {
+    return run(checkOf(deployment), {
+        kind: "check",
+        count: async (signal) => {
+            const all: Counted[] = [];
+            for (const service of services) all.push(await countMatches({ service, statuses: only && [only] }, signal));
+            return all;
+        },
+        batchSize: replayBatch,
+        perform: async (batch) => {
+            const url = route("api", "v1", "deployments", deployment, "replays");
+            const kept = batch.filter((row) => row.journal_size > 0);
+            const gone = batch.filter((row) => row.journal_size === 0);
+            const results = kept.length > 0 ? await replay(url, kept) : [];
+            return [...results, ...gone.map(({ id }): Result => ({ id, outcome: "skipped" }))];
+        },
+    });
+}
+
+export interface MoveOptions {
+    dryRun: boolean;
+    /** Also moves invocations that wait for an awakeable. */
+    force: boolean;
+    /** Resumes the paused ones after their move. */
+    resume: boolean;
+}
+
+/** Moves the unfinished invocations of a deployment whose journals pass the check. */
+export function startMove(from: string, to: string, { dryRun, force, resume }: MoveOptions): Promise<void> {
+    const url = route("api", "v1", "deployments", to, "moves");
+    return run(moveFrom(from), {
+        kind: dryRun ? "dry-run" : "move",
+        count: async (signal) => [await countMatches({ deployment: from, statuses: ["unfinished"] }, signal)],
+        batchSize: replayBatch,
+        perform: (batch) => replay(url, batch, { dry_run: dryRun, force, resume }),
+    });
+}
+
+/** Performs an action on the invocations whose number the user has confirmed. */
+export function startChange(counted: Counted, action: Action, deployment: Deployment): Promise<void> {
+    return run(lastChange, {
+        kind: action,
+        count: async () => [counted],
+        batchSize: changeBatch,
+        perform: async (batch) => {
+            const ids = batch.map(({ id }) => id);
+            const { failed } = await actOnAll(ids, action, deployment);
+            const reasons = new Map(failed.map(({ invocation_id: id, error }) => [id, error]));
+            return batch.map(({ id, target }) => {
+                const reason = reasons.get(id);
+                return { id, target, reason, outcome: reason === undefined ? "passed" : "refused" };
+            });
+        },
+    });
+}

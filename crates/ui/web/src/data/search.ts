@@ -1,0 +1,110 @@
+/** Finds invocations by a name, a status, a service or a deployment. Start at [`findNewest`] and [`countMatches`]. */
+import { type RequestOptions, getJson, route } from "../lib/api";
+import { persistently } from "../lib/resource";
+import { type Status, type Summary, createdAt, newestFirst } from "./invocations";
+
+export type SearchStatus = Status | "unfinished" | "succeeded" | "failed";
+
+/** All fields must match. Empty ones match everything. */
+export interface Criteria {
+    /** An ID, a key, an idempotency key, the value of a label, or `name=value`. */
+    name?: string;
+    service?: string;
+    key?: string;
+    deployment?: string;
+    /** One of them. Several must all be statuses of unfinished invocations. */
+    statuses?: SearchStatus[];
+    /** Created since then, in milliseconds since 1970. */
+    since?: number;
+}
+
+export interface Match extends Summary {
+    key: string | null;
+    /** 0 if the journal is no longer retained. */
+    journal_size: number;
+}
+
+interface Answer {
+    invocations: Match[];
+    count: number | null;
+    complete: boolean;
+    next: string | null;
+}
+
+function ask(criteria: Criteria, more: Record<string, string | null | undefined>, options: RequestOptions) {
+    const { name, service, key, deployment } = criteria;
+    const search = new URLSearchParams();
+    for (const [parameter, value] of Object.entries({ q: name || key, service, deployment, ...more })) {
+        if (value) search.set(parameter, value);
+    }
+    return getJson<Answer>(`${route("api", "v1", "invocations")}?${search}`, options);
+}
+
+/** The server has no parameters for these criteria. */
+const fits = ({ key, since = 0 }: Criteria, row: Match) => (!key || row.key === key) && createdAt(row) >= since;
+
+export interface Newest {
+    rows: Match[];
+    /** Whether there may be further matches. */
+    isPartial: boolean;
+    /** The number of all matches, if it is known. */
+    count: number | null;
+}
+
+/** The newest matches. Without a name or a key, the server reads all invocations: never call this on a timer. */
+export async function findNewest(criteria: Criteria, limit: number, options: RequestOptions): Promise<Newest> {
+    const statuses = criteria.statuses ?? [undefined];
+    const answers = await Promise.all(statuses.map((status) => ask(criteria, { status, limit: `${limit}` }, options)));
+    // An invocation can change its status between two answers.
+    const found = new Map(answers.flatMap((answer) => answer.invocations).map((row) => [row.id, row]));
+    const rows = [...found.values()].filter((row) => fits(criteria, row)).sort(newestFirst);
+    const hasOlder = ({ invocations, count }: Answer) =>
+        invocations.length < (count ?? 0) && invocations.every((row) => createdAt(row) >= (criteria.since ?? 0));
+    const complete = answers.every((answer) => answer.complete);
+    return {
+        rows: rows.slice(0, limit),
+        isPartial: !complete || rows.length > limit || answers.some(hasOlder),
+        count: complete && !criteria.key && !criteria.since ? total(answers) : null,
+    };
+}
+
+const total = (answers: Answer[]) => answers.reduce((sum, answer) => sum + (answer.count ?? 0), 0);
+
+/** The matches at one moment. */
+export interface Counted {
+    criteria: Criteria;
+    count: number;
+    /** When the newest one was created. Later ones were not counted, so [`pagesOf`] leaves them out. */
+    newest: number;
+}
+
+const timeout = 60_000;
+const pageSize = 1000;
+
+export async function countMatches(criteria: Criteria, signal: AbortSignal): Promise<Counted> {
+    const count = (status: SearchStatus | undefined) =>
+        persistently(() => ask(criteria, { status, limit: "1", exact: "true" }, { signal, timeout }), signal);
+    const answers = await Promise.all((criteria.statuses ?? [undefined]).map(count));
+    const newest = Math.max(0, ...answers.flatMap((answer) => answer.invocations).map(createdAt));
+    const counted = { criteria, count: total(answers), newest };
+    if (!criteria.key && !criteria.since) return counted;
+    let fitting = 0;
+    for await (const page of pagesOf(counted, signal)) fitting += page.length;
+    return { ...counted, count: fitting };
+}
+
+/** All matches in pages of up to 1000. One pass in the order of their IDs finds each once, even if its status changes. */
+export async function* pagesOf({ criteria, count, newest }: Counted, signal: AbortSignal): AsyncGenerator<Match[]> {
+    if (count === 0) return;
+    const { statuses = [] } = criteria;
+    const status = statuses.length > 1 ? "unfinished" : statuses[0];
+    const isWanted = (row: Match) =>
+        fits(criteria, row) && createdAt(row) <= newest && (statuses.length <= 1 || statuses.includes(row.status));
+    let after: string | null = null;
+    do {
+        const more = { status, order: "id", limit: `${pageSize}`, after };
+        const page: Answer = await persistently(() => ask(criteria, more, { signal, timeout }), signal);
+        yield page.invocations.filter(isWanted);
+        after = page.next;
+    } while (after !== null);
+}

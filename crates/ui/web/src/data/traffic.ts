@@ -1,0 +1,106 @@
+/** Which deployments get new invocations: promotions, rollbacks and ramps. Start at [`useTraffic`]. */
+import { ApiError, getJson, route } from "../lib/api";
+import { invalidate, useResource } from "../lib/resource";
+
+export interface Tally {
+    attempted: number;
+    /** Those that failed at least once. */
+    failing: number;
+}
+
+export interface Ramp {
+    steps: number[];
+    /** The current step. */
+    percent: number;
+    every: string;
+    /** Null in the last step. */
+    next_at: string | null;
+    candidate: Tally;
+    current: Tally;
+    /** Why it cannot advance. */
+    held: string | null;
+}
+
+/** The traffic of one deployment. */
+export interface Share {
+    id: string;
+    address: string;
+    created_at: string;
+    state: "current" | "candidate" | "standby" | "previous";
+    services: { name: string; revision: number; percent: number }[];
+    ramp: Ramp | null;
+}
+
+export interface Release {
+    at: string;
+    deployment: string;
+    kind: "registered" | "promoted" | "ramp-started" | "rolled-back";
+    /** Why a ramp rolled back by itself. */
+    reason: string | null;
+}
+
+/** Both lists have the oldest first. */
+export interface Traffic {
+    deployments: Share[];
+    releases: Release[];
+}
+
+/** Null if the server is too old to have it. */
+export async function getTraffic(signal?: AbortSignal): Promise<Traffic | null> {
+    try {
+        return await getJson<Traffic>(route("api", "v1", "traffic"), { signal });
+    } catch (error) {
+        if (error instanceof ApiError && error.status === 404) return null;
+        throw error;
+    }
+}
+
+export function useTraffic() {
+    return useResource("traffic", getTraffic, {
+        every: (traffic) => (traffic?.deployments.some(({ ramp }) => ramp) ? 1000 : 5000),
+    });
+}
+
+/** 100 promotes a deployment, and 0 rolls it back. */
+export type TrafficChange = { percent: 0 | 100 } | { steps: number[]; every: string };
+
+export async function changeTraffic(id: string, body: TrafficChange) {
+    await getJson<Share>(route("api", "v1", "deployments", id, "traffic"), { method: "PUT", body });
+    for (const key of ["traffic", "service", "deployment", "figures"]) invalidate(key);
+}
+
+export const shareOf = (traffic: Traffic | null | undefined, id: string) =>
+    traffic?.deployments.find((share) => share.id === id);
+
+export const hasTraffic = (share: Share) => share.services.some(({ percent }) => percent > 0);
+
+export const hasAllTraffic = (share: Share) => share.services.every(({ percent }) => percent === 100);
+
+/** The other deployments that have one of its services, the newest first. */
+export function alternativesTo(share: Share, traffic: Traffic): Share[] {
+    const names = new Set(share.services.map(({ name }) => name));
+    const isRelated = (other: Share) => other.id !== share.id && other.services.some(({ name }) => names.has(name));
+    return traffic.deployments.filter(isRelated).reverse();
+}
+
+/** Whether a rollback would take invocations away from a deployment. */
+export function canRollBack(share: Share, traffic: Traffic): boolean {
+    if (share.state === "candidate") return true;
+    // During a ramp, the rollback belongs to the candidate.
+    const isAlone = share.services.some(({ percent }) => percent === 100);
+    const hasEarlier = alternativesTo(share, traffic).some(({ state }) => state === "previous" || state === "current");
+    return share.state === "current" && isAlone && hasEarlier;
+}
+
+/** The rollback that a ramp made by itself, unless the traffic of the deployment has changed since. */
+export function automaticRollback(id: string, traffic: Traffic): Release | null {
+    const last = traffic.releases.findLast((release) => release.deployment === id);
+    return last?.kind === "rolled-back" && last.reason ? last : null;
+}
+
+/** Reads `5, 25, 100`. Null unless the percentages ascend within 1 to 100. */
+export function parseSteps(text: string): number[] | null {
+    const steps = (text.match(/[^\s,，%]+/g) ?? []).map((part) => (/^\d+$/.test(part) ? Number(part) : Number.NaN));
+    const isValid = steps.length > 0 && steps.every((step, at) => step > (steps[at - 1] ?? 0) && step <= 100);
+    return isValid ? steps : null;
+}

@@ -1,0 +1,89 @@
+/** Measures of a service over time: one colour for each deployment, and a vertical line for each release. */
+import { type Counts, type Figures, type Point, linesOf } from "../../data/figures";
+import { messages } from "../../i18n";
+import { formatTime } from "../../lib/format";
+
+const width = 600;
+const height = 100;
+const colours = 6;
+/** Lines with fewer points are hard to see, so they get dots. */
+const shortLine = 10;
+
+/** The class that gives the history at an index its colour. */
+export const seriesClass = (index: number) => `series-${index % colours}`;
+
+interface ChartProps {
+    title: string;
+    subtitle: string;
+    figures: Figures;
+    /** All but the first are dashed. */
+    measures: (keyof Counts)[];
+    format: (value: number) => string;
+    nameOf: (deployment: string | null) => string;
+}
+
+export function Chart({ title, subtitle, figures, measures, format, nameOf }: ChartProps) {
+    const t = messages.value;
+    const [from, to] = [Date.parse(figures.from), Date.parse(figures.to)];
+    const series = figures.deployments.flatMap((history, index) =>
+        measures.map((measure, at) => ({
+            look: `${seriesClass(index)} ${at > 0 ? "dashed" : ""}`,
+            name: `${nameOf(history.deployment)} · ${t.figures[measure]}`,
+            lines: linesOf(history, measure, figures.period_ms),
+        })),
+    );
+    const points = series.flatMap(({ name, lines }) => lines.flat().map((point) => ({ name, ...point })));
+    const max = points.reduce((max, { value }) => Math.max(max, value), 0);
+    const x = (at: number) => ((at - from) / Math.max(to - from, 1)) * width;
+    const place = ({ at, value }: Point) => `${x(at).toFixed(1)} ${(height * (1 - value / (max || 1))).toFixed(1)}`;
+    const periodWidth = x(from + figures.period_ms);
+    // A line without length is a dot, which keeps its shape when the chart is stretched.
+    const dots = (lines: Point[][]) =>
+        lines
+            .filter((line) => line.length < shortLine)
+            .flat()
+            .filter(({ value }) => value > 0)
+            .map((point) => `M${place(point)}h0`);
+    const periods = new Map<number, string>();
+    for (const { at, name, value } of points)
+        if (value > 0) periods.set(at, `${periods.get(at) ?? formatTime(at)}\n${name}: ${format(value)}`);
+    return (
+        <figure class="chart">
+            <figcaption>
+                <strong>{title}</strong> <span class="muted">{subtitle}</span>
+            </figcaption>
+            <div class="values" aria-hidden="true">
+                <span>{max > 0 && format(max)}</span>
+                <span>0</span>
+            </div>
+            <svg
+                viewBox={`0 0 ${width} ${height}`}
+                preserveAspectRatio="none"
+                role="img"
+                aria-label={t.figures.chart(title, format(max))}
+            >
+                <path class="rule" d={`M0 0H${width}M0 ${height / 2}H${width}M0 ${height}H${width}`} />
+                {[...periods].map(([at, text]) => (
+                    <rect key={at} x={x(at) - periodWidth / 2} width={periodWidth} height={height}>
+                        <title>{text}</title>
+                    </rect>
+                ))}
+                {figures.releases.map(({ at, kind, deployment }, index) => (
+                    <path key={index} class={`release ${kind}`} d={`M${x(Date.parse(at)).toFixed(1)} 0V${height}`}>
+                        <title>{`${formatTime(Date.parse(at))} ${t.traffic.releases[kind]}: ${nameOf(deployment)}`}</title>
+                    </path>
+                ))}
+                {series.map(({ look, lines }, index) => (
+                    <g key={index} class={look}>
+                        <path d={lines.map((line) => `M${line.map(place).join("L")}`).join("")} />
+                        <path class="dots" d={dots(lines).join("")} />
+                    </g>
+                ))}
+            </svg>
+            <div class="times" aria-hidden="true">
+                <span>{formatTime(from)}</span>
+                <span>{formatTime(to)}</span>
+            </div>
+        </figure>
+    );
+}

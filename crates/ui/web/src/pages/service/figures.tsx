@@ -1,0 +1,157 @@
+/** Results and latency of a service by handler and deployment, with its releases. */
+import { Chips, Note, Time } from "../../components/basics";
+import { Loaded } from "../../components/loaded";
+import { type Column, Table } from "../../components/table";
+import { type Figures, type Range, type Total, useFigures } from "../../data/figures";
+import type { Service } from "../../data/services";
+import { shareOf, useTraffic } from "../../data/traffic";
+import { messages } from "../../i18n";
+import { formatCount, formatDuration, parseTime } from "../../lib/format";
+import { query, setQuery } from "../../lib/router";
+import { Chart, seriesClass } from "./chart";
+import "./figures.css";
+
+const ranges: Range[] = ["1d", "1h"];
+const counted = ["succeeded", "failed", "failed_attempts"] as const;
+const shownReleases = 10;
+
+export function FiguresCard({ service }: { service: Service }) {
+    const t = messages.value.figures;
+    const range = query.value.get("last") === "1h" ? "1h" : "1d";
+    // `handler` opens the form for a call.
+    const handler = query.value.get("of") ?? "";
+    const figures = useFigures(service.name, range, handler);
+    if (figures.data === null) return null;
+    const known = [
+        ...service.handlers.map(({ name }) => name),
+        ...(figures.data?.totals ?? []).map((it) => it.handler),
+    ];
+    const handlers = [...new Set([...known, handler])].filter(Boolean);
+    return (
+        <section class="card figures" aria-label={t.title}>
+            <header class="wrap">
+                <h2>{t.title}</h2>
+                <div class="row wrap push">
+                    <Chips
+                        label={t.range}
+                        value={range}
+                        choices={ranges.map((value) => ({ value, label: t.ranges[value] }))}
+                        onChange={(last) => setQuery({ last: last === "1d" ? null : last })}
+                    />
+                    <select
+                        class="field"
+                        aria-label={t.handler}
+                        value={handler}
+                        onChange={(event) => setQuery({ of: event.currentTarget.value })}
+                    >
+                        <option value="">{t.allHandlers}</option>
+                        {handlers.map((name) => (
+                            <option key={name} value={name}>
+                                {name}
+                            </option>
+                        ))}
+                    </select>
+                </div>
+            </header>
+            <Loaded resource={figures} placeholder={<div class="loading-block" aria-busy="true" />}>
+                {(data) => data && <Content figures={data} />}
+            </Loaded>
+        </section>
+    );
+}
+
+function Content({ figures }: { figures: Figures }) {
+    const t = messages.value.figures;
+    const { data: traffic } = useTraffic();
+    // A removed deployment has no address any more.
+    const nameOf = (id: string | null) =>
+        id === null ? t.noDeployment : (shareOf(traffic, id)?.address ?? `…${id.slice(-7)}`);
+    const named = (id: string | null) => (
+        <span title={id ?? undefined}>
+            <i class={`swatch ${seriesClass(figures.deployments.findIndex((it) => it.deployment === id))}`} />
+            {nameOf(id)}
+        </span>
+    );
+    const isEmpty = figures.totals.length === 0;
+    const per = t.per(formatDuration(figures.period_ms));
+    return (
+        <>
+            <div class="body stack">
+                {!figures.complete && <Note tone="amber">{t.incomplete}</Note>}
+                {isEmpty ? (
+                    <p class="muted">{t.none}</p>
+                ) : (
+                    <>
+                        <ul class="legend">
+                            {figures.deployments.map(({ deployment }) => (
+                                <li key={deployment} class="truncate">
+                                    {named(deployment)}
+                                </li>
+                            ))}
+                        </ul>
+                        <div class="charts">
+                            {counted.map((measure) => (
+                                <Chart
+                                    key={measure}
+                                    title={t[measure]}
+                                    subtitle={per}
+                                    measures={[measure]}
+                                    format={formatCount}
+                                    {...{ figures, nameOf }}
+                                />
+                            ))}
+                            <Chart
+                                title={t.latency}
+                                subtitle={t.percentiles}
+                                measures={["p50_ms", "p99_ms"]}
+                                format={formatDuration}
+                                {...{ figures, nameOf }}
+                            />
+                        </div>
+                    </>
+                )}
+                {figures.releases.length > 0 && (
+                    <ol class="releases muted" aria-label={t.releases}>
+                        {figures.releases.slice(-shownReleases).map(({ at, kind, deployment, reason }, index) => (
+                            <li key={index}>
+                                <Time at={parseTime(at)} /> · {messages.value.traffic.releases[kind]} ·{" "}
+                                {nameOf(deployment)}
+                                {reason && ` · ${reason}`}
+                            </li>
+                        ))}
+                    </ol>
+                )}
+            </div>
+            {!isEmpty && (
+                <Table
+                    label={t.totals}
+                    columns={columnsOf(named)}
+                    rows={figures.totals}
+                    keyOf={({ handler, deployment }) => `${handler} ${deployment}`}
+                />
+            )}
+        </>
+    );
+}
+
+function columnsOf(named: (deployment: string | null) => preact.ComponentChildren): Column<Total>[] {
+    const t = messages.value.figures;
+    const wide = { width: "minmax(0, 1fr)", narrow: "minmax(0, 1fr)" };
+    return [
+        { title: t.handler, ...wide, cell: ({ handler }) => <strong>{handler}</strong> },
+        { title: messages.value.invocation.deployment, ...wide, cell: ({ deployment }) => named(deployment) },
+        ...counted.map((measure): Column<Total> => ({
+            title: t[measure],
+            width: measure === "failed_attempts" ? "112px" : "80px",
+            narrow: measure === "failed_attempts" ? undefined : "64px",
+            align: "end",
+            cell: (row) => (row[measure] > 0 ? formatCount(row[measure]) : <span class="muted">0</span>),
+        })),
+        ...(["p50_ms", "p99_ms"] as const).map((measure): Column<Total> => ({
+            title: t[measure],
+            width: "72px",
+            align: "end",
+            cell: ({ [measure]: ms }) => (ms === null ? <span class="muted">–</span> : formatDuration(ms)),
+        })),
+    ];
+}

@@ -1,0 +1,84 @@
+/** Ramps, charts, and work on all invocations of a search. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type History, linesOf } from "../src/data/figures";
+import { type Filter, criteriaFor } from "../src/data/invocation-list";
+import { checkOf, maxProblems, moveFrom, startCheck, startMove } from "../src/data/jobs";
+import { countMatches, findNewest } from "../src/data/search";
+import { parseSteps } from "../src/data/traffic";
+
+const { signal } = new AbortController();
+
+/** Answers searches for `count` invocations, one a second. `post` gives the result of a replay. */
+function serve(count: number, post: (id: string) => object = () => ({})) {
+    const batches: number[] = [];
+    const rows = Array.from({ length: count }, (_, at) => ({
+        id: `inv_${at}`,
+        status: "paused",
+        created_at: new Date(at * 1000).toISOString(),
+        journal_size: at === 0 ? 0 : 2,
+    }));
+    globalThis.fetch = async (url, options) => {
+        if (options?.body) {
+            const ids = (JSON.parse(String(options.body)) as { invocation_ids: string[] }).invocation_ids;
+            batches.push(ids.length);
+            return Response.json({ results: ids.map((id) => ({ invocation_id: id, target: "a/b", ...post(id) })) });
+        }
+        const search = new URL(String(url), "http://localhost").searchParams;
+        const [from, limit] = [Number(search.get("after")), Number(search.get("limit"))];
+        if (search.get("order") !== "id")
+            return Response.json({ invocations: rows.toReversed().slice(0, limit), count, complete: true });
+        // This one was created after the count.
+        const later = { ...rows[1], id: "inv_later", created_at: new Date().toISOString() };
+        const next = from + limit < count ? String(from + limit) : null;
+        return Response.json({ invocations: [...rows, later].slice(from, from + limit), next });
+    };
+    return batches;
+}
+
+test("a check pages through what it has counted, and keeps a limited number of problems", async () => {
+    const batches = serve(1250, () => ({ verdict: "incompatible", step: 1 }));
+    await startCheck("dp_1", ["a"]);
+    const job = checkOf("dp_1").value;
+    assert.deepEqual([job?.state, job?.total, job?.counts.incompatible, job?.counts.skipped], ["ended", 1250, 1249, 1]);
+    assert.equal(job?.problems.length, maxProblems);
+    assert.equal(Math.max(...batches), 100);
+});
+
+test("a compatible invocation that stays is not counted as moved", async () => {
+    serve(3, (id) => ({ verdict: "compatible", moved: id !== "inv_1" }));
+    await startMove("dp_1", "dp_2", { dryRun: false, force: false, resume: false });
+    const job = moveFrom("dp_1").value;
+    assert.deepEqual([job?.counts.passed, job?.total, job?.problems.map(({ id }) => id)], [2, 3, ["inv_1"]]);
+});
+
+test("a time limits the count and the list, although the server does not know it", async () => {
+    serve(1250);
+    assert.equal((await countMatches({ since: 1_200_000 }, signal)).count, 50);
+    assert.equal((await findNewest({ since: 1_200_000 }, 100, {})).isPartial, false);
+    assert.equal((await findNewest({ since: 1_000_000 }, 100, {})).isPartial, true);
+});
+
+test("an action on all of a filter applies only to the statuses that allow it", () => {
+    const statuses = (filter: Filter, action: "resume" | "kill") =>
+        criteriaFor({ filter, name: "", deployment: "", service: "", key: "", since: 0 }, action)?.statuses;
+    assert.deepEqual(statuses("all", "resume"), ["backing-off", "paused"]);
+    assert.deepEqual(statuses("all", "kill"), ["unfinished"]);
+    assert.deepEqual(statuses("paused", "kill"), ["paused"]);
+    assert.equal(statuses("scheduled", "resume"), undefined);
+    assert.equal(statuses("failed", "kill"), undefined);
+});
+
+test("the steps of a ramp ascend within 1 to 100", () => {
+    assert.deepEqual(parseSteps("5%, 25 100"), [5, 25, 100]);
+    for (const text of ["", "0, 5", "5, 5", "50, 5", "101", "2.5", "five"]) assert.equal(parseSteps(text), null, text);
+});
+
+test("a period without data is zero for a count, and a gap for a latency", () => {
+    const period = (at: number) => ({ at: new Date(at).toISOString(), succeeded: 2, p50_ms: 7 });
+    const history = { periods: [10, 20, 60].map(period) } as History;
+    const values = (measure: "succeeded" | "p50_ms") =>
+        linesOf(history, measure, 10).map((line) => line.map(({ at, value }) => `${at}:${value}`).join(" "));
+    assert.deepEqual(values("succeeded"), ["10:2 20:2 30:0 50:0 60:2"]);
+    assert.deepEqual(values("p50_ms"), ["10:7 20:7", "60:7"]);
+});
