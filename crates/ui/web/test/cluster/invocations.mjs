@@ -69,7 +69,8 @@ scenario("an invocation is paused, resumed, cancelled and killed, and a refusal 
     await page.goto(page.url().replace(id, other));
     await step(page, "Sleep").waitFor();
     // The page does not learn in time that somebody else ended the invocation.
-    await page.route(/\/(query|watch)\b/, () => {});
+    await button(page, "Cancel").waitFor();
+    await page.route(/\/(query|watch|why)\b/, () => {});
     await cluster.admin("PATCH", `invocations/${other}/kill`);
     await cluster.reaches(other, "completed");
     await act(page, "Pause");

@@ -7,6 +7,7 @@ import "./instances.mjs";
 import "./state.mjs";
 import "./hostile.mjs";
 import "./views.mjs";
+import "./release.mjs";
 import "./secure.mjs";
 import "./failures.mjs";
 import "./large.mjs";

@@ -4,7 +4,7 @@ import { createServer } from "node:http2";
 import { createRequire } from "node:module";
 
 const services = new URL("../../../../../tests/cluster/services/typescript/package.json", import.meta.url);
-const { TerminalError, createEndpointHandler, handlers, object, service } =
+const { TerminalError, createEndpointHandler, handlers, object, service, workflow } =
     createRequire(services)("@restatedev/restate-sdk");
 
 export const hour = 3_600_000;
@@ -99,14 +99,25 @@ const attack = {
     },
 };
 
-/** An endpoint with the shop. It can go down and come back at the same address. */
+/** A version of a workflow: `incompatible` has another first step, and `broken` fails after that step. */
+export function parcels(version) {
+    // A failed attempt is not repeated while the test runs.
+    const options = { inactivityTimeout: 0, retryPolicy: { initialInterval: hour, maxInterval: hour } };
+    const run = handlers.workflow.workflow(options, async (ctx, wait) => {
+        if (version === "incompatible") await ctx.run("weigh", () => 2);
+        await ctx.run("pack", () => "packed");
+        if (version === "broken") throw new Error("no carrier for this parcel");
+        if (wait === "sleep") await ctx.sleep(hour);
+        return wait === "approval" ? await ctx.awakeable().promise : "sent";
+    });
+    return workflow({ name: "parcel", handlers: { run } });
+}
+
+/** An endpoint with the shop, or with other services. It can go down and come back at the same address. */
 export class Shop {
-    static async start() {
+    static async start(services = [service(checkout), service(payments), object(inventory), object(attack)]) {
         const shop = new Shop();
-        shop.handler = createEndpointHandler({
-            services: [service(checkout), service(payments), object(inventory), object(attack)],
-            logger: () => {},
-        });
+        shop.handler = createEndpointHandler({ services, logger: () => {} });
         await shop.listen();
         return shop;
     }

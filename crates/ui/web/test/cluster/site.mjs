@@ -1,7 +1,7 @@
 // One cluster, one shop and one browser for all scenarios. A scenario leaves all nodes running.
 import { after, before, test } from "node:test";
 import { launch, visit } from "../visit.mjs";
-import { Cluster, deadline } from "./cluster.mjs";
+import { Cluster, deadline, eventually } from "./cluster.mjs";
 import { Shop } from "./shop.mjs";
 
 export let cluster;
@@ -53,11 +53,14 @@ export const status = (page, text) => page.locator(".status-line .badge", { hasT
 /** Chooses an action of an invocation and confirms it. */
 export async function act(page, name, { confirm = name } = {}) {
     const direct = page.locator(".page-header").getByRole("button", { name, exact: true });
-    if (await direct.isVisible()) {
-        await direct.click();
-    } else {
-        await button(page, "More actions").click();
-        await page.getByRole("menuitem", { name, exact: true }).click();
-    }
+    const item = page.getByRole("menuitem", { name, exact: true });
+    const menu = button(page, "More actions");
+    // The actions arrive after the status.
+    await eventually(`${name} is offered`, async () => {
+        if (await direct.isVisible()) return true;
+        if (await menu.and(page.locator("[aria-expanded=false]")).isVisible()) await menu.click();
+        return item.isVisible();
+    });
+    await direct.or(item).click();
     await page.getByRole("dialog").getByRole("button", { name: confirm, exact: true }).click();
 }

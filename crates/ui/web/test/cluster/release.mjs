@@ -1,0 +1,165 @@
+// Three releases of a workflow while its invocations are in flight: an incompatible one, a broken one and a good one.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { checkView } from "../visit.mjs";
+import { eventually } from "./cluster.mjs";
+import { Shop, parcels } from "./shop.mjs";
+import { act, button, cluster, open, row, scenario, status, step } from "./site.mjs";
+
+const expected = /40[49]/;
+
+const go = (page, view) => page.goto(page.url().replace(/\/ui\/.*/, `/ui/${view}`));
+const confirm = (page, name) => button(page.getByRole("dialog"), name).click();
+
+async function serve(t, version) {
+    const endpoint = await Shop.start([parcels(version)]);
+    t.after(async () => {
+        const { deployments } = await cluster.admin("GET", "deployments");
+        const own = deployments.find(({ uri }) => uri === `${endpoint.uri}/`);
+        if (own) await cluster.admin("DELETE", `deployments/${own.id}?force=true`);
+        await endpoint.close();
+    });
+    return endpoint;
+}
+
+/** Ends on the page of the deployment, and returns its ID. */
+async function registerStandby(page, { uri }) {
+    await go(page, "deployments?register=1");
+    await page.getByLabel("Service URL").fill(uri);
+    await page.getByLabel("Standby").check();
+    await button(page, "Discover").click();
+    await button(page, "Register").click();
+    await status(page, "Standby").waitFor();
+    return page.url().match(/dp_\w+/)[0];
+}
+
+async function move(page, to, { force = false } = {}) {
+    await button(page, "Move").click();
+    await page.getByLabel("Target deployment").selectOption(to);
+    await page.getByLabel("Also move those that wait for an awakeable").setChecked(force);
+    await confirm(page, "Move");
+}
+
+scenario("a bad release is seen, undone and repaired", async (t) => {
+    const [first, incompatible, broken, good] = await Promise.all(
+        ["first", "incompatible", "broken", "good"].map((version) => serve(t, version)),
+    );
+    const { id: oldest } = await cluster.admin("POST", "deployments", { uri: first.uri });
+    const send = (key, input, options) => cluster.send(`parcel/${key}/run`, input, options);
+    const headers = { "x-abide-label-customer": "C-77" };
+    const waiting = [await send("A-1041", "sleep"), await send("A-1042", "approval", { headers })];
+    for (const id of waiting) {
+        await eventually("it waits after its first step", async () => {
+            const { links } = await cluster.admin("GET", `api/v1/invocations/${id}/why`);
+            return links[0].actions.includes("wake") || links[0].awakeables.length > 0;
+        });
+        await cluster.reaches(id, "suspended");
+    }
+    const page = await open(t, "overview", { expected });
+
+    // A check names the step that differs, and a move leaves such invocations where they are.
+    const second = await registerStandby(page, incompatible);
+    await button(page, "Check").click();
+    await page.getByText("Incompatible 2").waitFor();
+    await page.getByText("Step 1", { exact: true }).first().waitFor();
+    await go(page, `deployments/${oldest}`);
+    await move(page, second);
+    await page.getByText("0 of 2 moved").waitFor();
+    await go(page, `deployments/${second}`);
+    await button(page, "Remove").click();
+    await confirm(page, "Remove");
+    await page.getByText("Deployment removed").waitFor();
+
+    // A ramp of broken code rolls back by itself, and its invocations resume on the current deployment.
+    const third = await registerStandby(page, broken);
+    await button(page, "Ramp").click();
+    await page.getByRole("dialog").getByLabel("Steps").fill("50, 100");
+    await confirm(page, "Start ramp");
+    await page.getByText("Next step in").waitFor();
+    await Promise.all(Array.from({ length: 120 }, (_, at) => send(`B-${at}`, "none")));
+    await page.getByText("rolled back automatically").waitFor();
+    await status(page, "Standby").waitFor();
+    await go(page, `invocations?deployment=${third}`);
+    await row(page, "parcel/B-").click();
+    await act(page, "Resume on latest");
+    await status(page, "Succeeded").waitFor();
+    await eventually("no attempt runs on the broken code", async () => {
+        const count = async (status) =>
+            (await cluster.admin("GET", `api/v1/invocations?deployment=${third}&status=${status}`)).count;
+        return (await count("backing-off")) === (await count("unfinished"));
+    });
+    await go(page, `invocations?deployment=${third}`);
+    await button(page, "Resume all").click();
+    await page.getByLabel("Continue on the latest deployment").check();
+    await confirm(page, "Resume");
+    await page.getByText(/Done for (\d+) of \1 invocations/).waitFor();
+
+    // Good code is promoted, rolled back in two clicks, and promoted again.
+    const fourth = await registerStandby(page, good);
+    await page.getByLabel("Journals").selectOption("Only completed");
+    await button(page, "Check").click();
+    await page.getByText("Check finished").waitFor();
+    await page.getByText(/^Compatible \d+/).waitFor();
+    for (const [action, state] of [
+        ["Promote", "Current"],
+        ["Roll back", "Standby"],
+        ["Promote", "Current"],
+    ]) {
+        await act(page, action);
+        await status(page, state).waitFor();
+    }
+    await go(page, "services/parcel?last=1h");
+    await page.getByRole("table", { name: "Totals by handler" }).getByText(broken.uri).waitFor();
+    await checkView(page);
+
+    await go(page, `deployments/${oldest}`);
+    await move(page, fourth);
+    await page.getByText("1 of 2 moved").waitFor();
+    await page.locator(".failed-list", { hasText: "awakeable" }).waitFor();
+    await button(page, "Remove").click();
+    await confirm(page, "Remove");
+    await page.getByText("unfinished invocations need it (1)").waitFor();
+    await page.keyboard.press("Escape");
+    await move(page, fourth, { force: true });
+    await page.getByText("The deployment can be removed.").waitFor();
+    await button(page, "Remove").click();
+    await confirm(page, "Remove");
+    await page.getByText("Deployment removed").waitFor();
+
+    // Both are found by their names, and their waits are ended.
+    await page.locator("#find").fill("A-1041");
+    await page.getByRole("option", { name: "parcel/A-1041/run" }).click();
+    await button(page, "End sleep").click();
+    await confirm(page, "End sleep");
+    await status(page, "Succeeded").waitFor();
+    await page.locator("#find").fill("customer=C-77");
+    await page.keyboard.press("Enter");
+    await row(page, "parcel/A-1042/run").click();
+    await page.getByRole("link", { name: "customer=C-77" }).waitFor();
+    await step(page, "sign_").waitFor();
+    const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export").click()]);
+    assert.ok(readFileSync(await download.path(), "utf8").includes(waiting[1]));
+    await button(page, "Complete awakeable").click();
+    await page.getByRole("dialog").locator("textarea").fill(`"approved"`);
+    await page.getByRole("dialog").locator("[type=submit]").click();
+    await status(page, "Succeeded").waitFor();
+    await step(page, "Output").locator(".select").click();
+    await page.locator(".payload", { hasText: `"approved"` }).waitFor();
+
+    // A rule holds a call, and a scheduled one is cancelled.
+    await go(page, `invocations/${await send("C-1", "none", { delay: "1h" })}`);
+    await button(page, "Start now").waitFor();
+    await act(page, "Cancel", { confirm: "Confirm cancellation" });
+    await status(page, "Cancelled").waitFor();
+    await cluster.admin("PUT", "limits/rules", [{ pattern: "service:parcel", limits: {}, paused: true }]);
+    let sent = 0;
+    const held = await eventually("the rule holds a call", async () => {
+        const id = await send(`D-${sent++}`, "none");
+        const { links } = await cluster.admin("GET", `api/v1/invocations/${id}/why`);
+        return links[0].rule && id;
+    });
+    await go(page, `invocations/${held}`);
+    await page.getByText("Held by the rule service:parcel").waitFor();
+    await cluster.admin("POST", "limits/rules/bulk-delete", [{ pattern: "service:parcel" }]);
+    await status(page, "Succeeded").waitFor();
+});
