@@ -101,8 +101,8 @@ fn database(memtables: &WriteBufferManager, open_files_max: usize) -> Options {
 fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
-    // A backlog is read in random order, and each row costs the decompression of its block.
-    table.set_block_size(4 << 10);
+    // A backlog is read in random order, and each row costs the copy and the checksum of its block.
+    table.set_block_size(2 << 10);
     table.set_bloom_filter(10.0, false);
     table.set_optimize_filters_for_memory(true);
     // Charge filters and indexes to the budget.
@@ -124,9 +124,12 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     // exist.
     options.set_memtable_prefix_bloom_ratio(0.02);
     options.set_memtable_whole_key_filtering(true);
-    options.set_compression_type(DBCompressionType::Lz4);
+    // A small partition has only level 0 and the base level. They are rewritten and read most, and compression would take an
+    // eighth of the CPU of a drain.
+    use DBCompressionType::{Lz4, None};
+    options.set_compression_per_level(&[None, None, Lz4]);
     options.set_min_blob_size(BLOB_BYTES_MIN as u64);
-    options.set_blob_compression_type(DBCompressionType::Lz4);
+    options.set_blob_compression_type(Lz4);
     options.set_blob_gc_age_cutoff(0.5);
     options.set_blob_gc_force_threshold(0.5);
     options.set_target_file_size_base(32 << 20);
