@@ -1,6 +1,8 @@
 //! The JSON format in which the metadata plane stores the schema. No other module knows its field
 //! names.
 
+mod traffic;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -8,16 +10,18 @@ use abide_types::{DeploymentId, HandlerKind, ServiceKind, SubscriptionId, Timest
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::traffic::TrafficDoc;
 use crate::id_token::IdToken;
 use crate::kafka::{KafkaCluster, Subscription};
 use crate::object_state::{StateExpiry, StateLimits};
 use crate::payload::{ContentTypeRule, InputRule, InputRules, OutputRule};
 use crate::schema::{Deployment, Handler, HttpVersion, ProtocolType, Schema, ServiceRevision};
 use crate::settings::{Defaults, OnMaxAttempts, Overrides, RetryOverrides};
+use crate::traffic::Traffic;
 
 /// The format that this version writes. Documents in a newer format are rejected, because rewriting
 /// them would lose data.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 
 /// Why a document cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -58,6 +62,9 @@ struct Document {
     /// Since format 2.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     subscriptions: Vec<SubscriptionDoc>,
+    /// Standby and ramps need format 4. Older versions drop past releases when they rewrite the document.
+    #[serde(default, skip_serializing_if = "TrafficDoc::is_empty")]
+    traffic: TrafficDoc,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -249,13 +256,14 @@ impl Schema {
     pub fn to_json(&self) -> Vec<u8> {
         let kafka = self.kafka();
         // Write the oldest possible format, so that nodes of previous versions can read it.
-        let needs_latest =
+        let needs_three =
             |deployment: &Deployment| deployment.is_function() || deployment.id_token.is_some();
-        let has_latest = self.deployments().any(needs_latest);
+        let has_three = self.deployments().any(needs_three);
         let has_kafka = !kafka.clusters.is_empty() || !kafka.subscriptions.is_empty();
         let document = Document {
-            format: match (has_latest, has_kafka) {
-                (true, _) => FORMAT,
+            format: match (has_three, has_kafka) {
+                _ if self.needs_traffic_feature() => FORMAT,
+                (true, _) => 3,
                 (false, true) => 2,
                 (false, false) => 1,
             },
@@ -263,6 +271,7 @@ impl Schema {
             // Clusters of the configuration file are not stored.
             kafka_clusters: kafka.clusters.values().map(Into::into).collect(),
             subscriptions: self.subscriptions().map(Into::into).collect(),
+            traffic: self.traffic().into(),
         };
         serde_json::to_vec(&document).expect("strings, numbers and maps with string keys")
     }
@@ -277,10 +286,8 @@ impl Schema {
             return Err(DocumentError::Newer { found: format });
         }
         let document: Document = serde_json::from_slice(json)?;
-        let deployments: Vec<_> = document
-            .deployments
-            .into_iter()
-            .map(Deployment::try_from)
+        let deployments = (document.deployments.into_iter())
+            .map(|doc| Deployment::try_from(doc).map(|it| (it.id, it)))
             .collect::<Result<_, _>>()?;
         let clusters = document.kafka_clusters.into_iter().map(KafkaCluster::from);
         let clusters = clusters.map(|cluster| (cluster.name.clone(), cluster));
@@ -290,11 +297,25 @@ impl Schema {
             Ok((subscription.id, subscription))
         });
         let subscriptions = subscriptions.collect::<Result<_, DocumentError>>()?;
-        Ok(Self::new(deployments, defaults).change_kafka(|kafka| {
+        let schema = Self::indexed(
+            deployments,
+            Default::default(),
+            read_traffic(document.traffic)?,
+            defaults,
+        );
+        Ok(schema.change_kafka(|kafka| {
             kafka.clusters = clusters.collect();
             kafka.subscriptions = subscriptions;
         }))
     }
+}
+
+fn read_traffic(doc: TrafficDoc) -> Result<Traffic, DocumentError> {
+    let invalid = |value| DocumentError::BadValue {
+        field: "traffic",
+        value,
+    };
+    Traffic::try_from(doc).map_err(invalid)
 }
 
 impl From<&KafkaCluster> for KafkaClusterDoc {

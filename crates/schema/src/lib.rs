@@ -14,10 +14,13 @@ mod notes;
 pub mod oauth;
 mod object_state;
 mod payload;
+mod ramp;
 mod register;
+mod release;
 mod schema;
 mod settings;
 mod subscriptions;
+mod traffic;
 
 pub use abide_input::Rate;
 pub use document::DocumentError;
@@ -33,9 +36,13 @@ pub use object_state::{StateExpiry, StateLimits};
 pub use payload::{
     ContentTypeRule, ContentTypeRuleError, InputError, InputRule, InputRules, OutputRule,
 };
+pub use ramp::{Comparison, Judgement, Ramp, Tally};
 pub use register::{
     Discovered, RegisterError, RegisterOptions, Registered, ServiceChanges, UpdateDeploymentError,
     UpdateServiceError, register, update_deployment, update_service,
+};
+pub use release::{
+    TrafficError, advance_ramp, keep_restrictions, promote, register_standby, roll_back, start_ramp,
 };
 pub use schema::{
     Deployment, Handler, HttpVersion, ProtocolType, ResolveError, ResolvedHandler, Schema,
@@ -46,3 +53,4 @@ pub use settings::{
     RetryPolicy,
 };
 pub use subscriptions::{KafkaClusterError, SubscriptionError};
+pub use traffic::{Release, ReleaseKind, TRAFFIC_FEATURE};

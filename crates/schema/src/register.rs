@@ -80,6 +80,11 @@ pub enum RegisterError {
         "detected a new service revision for '{0}' changing the service type from previous revision. Service type cannot be changed across revisions."
     )]
     KindChanged(String),
+    /// A deployment that receives invocations cannot be replaced by one on standby.
+    #[error(
+        "cannot replace deployment {0} on standby, because it receives invocations: use another address"
+    )]
+    HasTraffic(DeploymentId),
     /// A content type is invalid.
     #[error("{service}/{handler}: {source}")]
     ContentType {
@@ -109,7 +114,7 @@ impl RegisterError {
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::KindChanged(_) => Some(ErrorCode::Meta0006),
-            Self::ContentType { .. } | Self::JsonSchema { .. } => None,
+            Self::HasTraffic(_) | Self::ContentType { .. } | Self::JsonSchema { .. } => None,
         }
     }
 }
@@ -229,7 +234,7 @@ pub fn register(
     };
     let breaking = options.breaking || options.force;
     let services = revisions(schema, &discovered.manifest, breaking)?;
-    let next = schema.with_deployment(Deployment {
+    let deployment = Deployment {
         id: registered.deployment(),
         uri: discovered.uri,
         role: discovered.role,
@@ -243,8 +248,10 @@ pub fn register(
         max_protocol_version: discovered.manifest.protocol_max,
         sdk_version: discovered.sdk_version,
         services,
-    });
-    Ok((next, registered))
+    };
+    let mut traffic = schema.traffic().clone();
+    traffic.activate(deployment.id);
+    Ok((schema.with_traffic(deployment, traffic), registered))
 }
 
 /// Changes the endpoint of a deployment, for invocations that are pinned to it. Its services are
@@ -357,8 +364,7 @@ fn revisions(
         if latest.is_some_and(|latest| latest.kind != service.kind) && !breaking {
             return Err(RegisterError::KindChanged(service.name.clone()));
         }
-        let revision = 1 + latest.map_or(0, |latest| latest.revision);
-        let mut service = service_revision(service, revision)?;
+        let mut service = service_revision(service, schema.next_revision(&service.name))?;
         if let Some(latest) = latest.filter(|latest| latest.kind == service.kind) {
             service.state_limits = latest.state_limits;
         }

@@ -3,14 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use abide_types::{DeploymentId, HandlerKind, InvocationTarget, ServiceKind, Timestamp};
+use abide_types::{
+    DeploymentId, HandlerKind, InvocationId, InvocationTarget, ServiceKind, Timestamp,
+};
 
 use crate::function::FunctionArn;
 use crate::id_token::IdToken;
 use crate::kafka::Kafka;
 use crate::object_state::StateLimits;
 use crate::payload::{InputRules, OutputRule};
+use crate::ramp::Ramp;
 use crate::settings::{Defaults, HandlerSettings, Overrides, Retention};
+use crate::traffic::{Release, Traffic};
 
 /// The lowest and the highest service protocol version that the engine supports.
 pub(crate) const PROTOCOL_MIN: u32 = 5;
@@ -84,7 +88,7 @@ pub struct ServiceRevision {
     pub name: String,
     /// Its kind. It is the same in all revisions unless a breaking change was allowed.
     pub kind: ServiceKind,
-    /// The number of the registration. New invocations use the highest revision.
+    /// The number of the registration. New invocations use the highest revision that is not on standby.
     pub revision: u32,
     /// Whether clients can call it through the ingress.
     pub public: bool,
@@ -225,12 +229,15 @@ impl ResolvedHandler {
 
 /// All registered deployments, services and subscriptions.
 ///
-/// Invariant: the index is derived from `deployments` and `defaults`. Every change rebuilds it.
+/// Invariant: the index is derived from `deployments`, `traffic` and `defaults`. Every change rebuilds it.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Schema {
     deployments: BTreeMap<DeploymentId, Deployment>,
     kafka: Arc<Kafka>,
+    traffic: Arc<Traffic>,
     defaults: Defaults,
+    /// The candidate of each service that has a ramp.
+    candidates: BTreeMap<String, DeploymentId>,
     offered: BTreeMap<DeploymentId, BTreeMap<String, Arc<ServiceView>>>,
     latest: BTreeMap<String, Arc<ServiceView>>,
 }
@@ -242,26 +249,33 @@ impl Schema {
             .into_iter()
             .map(|deployment| (deployment.id, deployment))
             .collect();
-        Self::indexed(deployments, Arc::default(), defaults)
+        Self::indexed(deployments, Arc::default(), Traffic::default(), defaults)
     }
 
-    fn indexed(
+    pub(crate) fn indexed(
         deployments: BTreeMap<DeploymentId, Deployment>,
         kafka: Arc<Kafka>,
+        mut traffic: Traffic,
         defaults: Defaults,
     ) -> Self {
+        let exists = |(id, name): &(DeploymentId, String)| {
+            (deployments.get(id)).is_some_and(|deployment| deployment.services.contains_key(name))
+        };
+        traffic.standby.retain(exists);
+        let ramped = (traffic.standby.iter()).filter(|(id, _)| traffic.ramps.contains_key(id));
+        let candidates: BTreeMap<_, _> = ramped.map(|(id, name)| (name.clone(), *id)).collect();
+        (traffic.ramps).retain(|id, _| candidates.values().any(|candidate| candidate == id));
         let mut offered: BTreeMap<DeploymentId, BTreeMap<String, Arc<ServiceView>>> =
             BTreeMap::new();
         let mut latest: BTreeMap<String, Arc<ServiceView>> = BTreeMap::new();
         for deployment in deployments.values() {
             for service in deployment.services.values() {
                 let view = Arc::new(view(deployment, service, &defaults));
-                let newest = latest
-                    .entry(service.name.clone())
-                    .or_insert_with(|| view.clone());
                 // Deployments are ordered by id, so the later one of two equal revisions is used.
-                if newest.revision <= view.revision {
-                    *newest = view.clone();
+                let is_newest =
+                    (latest.get(&service.name)).is_none_or(|it| it.revision <= view.revision);
+                if is_newest && !traffic.is_standby(deployment.id, &service.name) {
+                    latest.insert(service.name.clone(), view.clone());
                 }
                 offered
                     .entry(deployment.id)
@@ -272,10 +286,37 @@ impl Schema {
         Self {
             deployments,
             kafka,
+            traffic: Arc::new(traffic),
             defaults,
+            candidates,
             offered,
             latest,
         }
+    }
+
+    /// Ends the ramps of services whose current deployment changes, because their comparison no longer holds.
+    fn changed(&self, deployments: BTreeMap<DeploymentId, Deployment>, traffic: Traffic) -> Self {
+        let next = Self::indexed(
+            deployments,
+            self.kafka.clone(),
+            traffic,
+            self.defaults.clone(),
+        );
+        let current = |schema: &Self, name: &str| Some(schema.latest.get(name)?.deployment);
+        let mut traffic = next.traffic().clone();
+        for (name, candidate) in &next.candidates {
+            if current(self, name) != current(&next, name) {
+                traffic.ramps.remove(candidate);
+            }
+        }
+        match traffic == *next.traffic {
+            true => next,
+            false => Self::indexed(next.deployments, next.kafka, traffic, next.defaults),
+        }
+    }
+
+    pub(crate) fn traffic(&self) -> &Traffic {
+        &self.traffic
     }
 
     /// The registered Kafka clusters and subscriptions.
@@ -293,7 +334,9 @@ impl Schema {
 
     /// Whether both schemas have the same registrations. Ignores the defaults of the server.
     pub fn registers_the_same(&self, other: &Self) -> bool {
-        self.deployments == other.deployments && self.kafka == other.kafka
+        self.deployments == other.deployments
+            && self.kafka == other.kafka
+            && self.traffic == other.traffic
     }
 
     /// The defaults of the server.
@@ -304,6 +347,83 @@ impl Schema {
     /// Returns the handler for new invocations of `service/handler`.
     pub fn resolve(&self, service: &str, handler: &str) -> Result<&ResolvedHandler, ResolveError> {
         self.service(service)?.handler(handler)
+    }
+
+    /// Like [`Self::resolve`], for calls of handlers. These can also reach handlers that only a candidate has.
+    pub fn resolve_callee(
+        &self,
+        service: &str,
+        handler: &str,
+    ) -> Result<&ResolvedHandler, ResolveError> {
+        self.resolve(service, handler).or_else(|error| {
+            let candidate = self.candidates.get(service);
+            (candidate.and_then(|id| self.resolve_at(*id, service, handler).ok())).ok_or(error)
+        })
+    }
+
+    /// The deployment for an invocation that is not pinned.
+    pub fn deployment_for(
+        &self,
+        id: &InvocationId,
+        target: &InvocationTarget,
+    ) -> Option<DeploymentId> {
+        let current = self.latest.get(&target.service)?;
+        let candidate = self
+            .candidate_of(&target.service)
+            .filter(|(candidate, ramp)| {
+                ramp.includes(*candidate, id, target.key.as_deref())
+                    || !current.handlers.contains_key(&target.handler)
+            });
+        Some(candidate.map_or(current.deployment, |(candidate, _)| candidate))
+    }
+
+    /// The candidate of a service, if it has a ramp.
+    pub fn candidate_of(&self, service: &str) -> Option<(DeploymentId, &Ramp)> {
+        let candidate = *self.candidates.get(service)?;
+        Some((candidate, self.ramp(candidate)?))
+    }
+
+    /// The ramp of a candidate.
+    pub fn ramp(&self, candidate: DeploymentId) -> Option<&Ramp> {
+        self.traffic.ramps.get(&candidate)
+    }
+
+    /// All ramps with their candidates.
+    pub fn ramps(&self) -> impl Iterator<Item = (DeploymentId, &Ramp)> {
+        self.traffic.ramps.iter().map(|(id, ramp)| (*id, ramp))
+    }
+
+    /// The last changes of the traffic, the oldest first.
+    pub fn releases(&self) -> &[Release] {
+        &self.traffic.releases
+    }
+
+    /// Whether a deployment has the latest revision of a service.
+    pub fn is_current(&self, deployment: DeploymentId, service: &str) -> bool {
+        (self.latest.get(service)).is_some_and(|view| view.deployment == deployment)
+    }
+
+    /// Whether a service of a deployment is on standby.
+    pub fn is_standby(&self, deployment: DeploymentId, service: &str) -> bool {
+        self.traffic.is_standby(deployment, service)
+    }
+
+    /// Whether a deployment receives new invocations.
+    pub fn has_traffic(&self, deployment: &Deployment) -> bool {
+        let mut services = deployment.services.keys();
+        self.ramp(deployment.id).is_some()
+            || services.any(|name| self.is_current(deployment.id, name))
+    }
+
+    /// Whether only nodes with [`TRAFFIC_FEATURE`](crate::TRAFFIC_FEATURE) can read this schema.
+    pub fn needs_traffic_feature(&self) -> bool {
+        !self.traffic.standby.is_empty()
+    }
+
+    /// A revision above all of a service.
+    pub(crate) fn next_revision(&self, service: &str) -> u32 {
+        let offers = self.deployments().filter_map(|it| it.services.get(service));
+        1 + offers.map(|offer| offer.revision).max().unwrap_or(0)
     }
 
     /// Returns the handler `service/handler` as offered by `deployment`, for invocations that are
@@ -361,9 +481,15 @@ impl Schema {
     /// Returns this schema with a deployment added or replaced.
     #[must_use]
     pub(crate) fn with_deployment(&self, deployment: Deployment) -> Self {
+        self.with_traffic(deployment, self.traffic().clone())
+    }
+
+    /// The same, with other traffic.
+    #[must_use]
+    pub(crate) fn with_traffic(&self, deployment: Deployment, traffic: Traffic) -> Self {
         let mut deployments = self.deployments.clone();
         deployments.insert(deployment.id, deployment);
-        Self::indexed(deployments, self.kafka.clone(), self.defaults.clone())
+        self.changed(deployments, traffic)
     }
 
     /// Returns this schema without a deployment, or `None` if it does not exist. The previous
@@ -386,7 +512,7 @@ impl Schema {
     pub fn without_deployments(&self, ids: &BTreeSet<DeploymentId>) -> Self {
         let mut deployments = self.deployments.clone();
         deployments.retain(|id, _| !ids.contains(id));
-        Self::indexed(deployments, self.kafka.clone(), self.defaults.clone())
+        self.changed(deployments, self.traffic().clone())
     }
 }
 

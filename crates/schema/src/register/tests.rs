@@ -418,8 +418,8 @@ fn documents_are_decoded_and_unknown_formats_rejected() {
         Schema::from_json(b"", Defaults::default()).unwrap(),
         Schema::default()
     );
-    let newer = Schema::from_json(br#"{"format":4,"else":1}"#, Defaults::default());
-    assert!(newer.unwrap_err().to_string().contains("format 4"));
+    let newer = Schema::from_json(br#"{"format":5,"else":1}"#, Defaults::default());
+    assert!(newer.unwrap_err().to_string().contains("format 5"));
     for bad in [
         "{",
         "{}",

@@ -1,0 +1,186 @@
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use abide_service_protocol::manifest;
+use abide_types::{InvocationId, PartitionKey};
+use serde_json::json;
+
+use super::*;
+use crate::{Defaults, HttpVersion, ServiceChanges, update_service};
+
+const NOW: Timestamp = Timestamp(1000);
+const MINUTE: Duration = Duration::from_secs(60);
+const V1: DeploymentId = DeploymentId(1);
+const V2: DeploymentId = DeploymentId(2);
+const V3: DeploymentId = DeploymentId(3);
+
+type Register =
+    fn(&Schema, Discovered, &RegisterOptions<'_>) -> Result<(Schema, Registered), RegisterError>;
+
+/// Registers handlers such as `S/h`, one for each service.
+fn try_add(
+    schema: &Schema,
+    id: DeploymentId,
+    how: Register,
+    handlers: &[&str],
+) -> Result<Schema, RegisterError> {
+    let services = handlers.iter().map(|path| {
+        let (service, handler) = path.split_once('/').unwrap();
+        json!({"name": service, "ty": "SERVICE", "handlers": [{"name": handler}]})
+    });
+    let services: Vec<_> = services.collect();
+    let body = json!({"protocolMode": "BIDI_STREAM", "minProtocolVersion": 5, "maxProtocolVersion": 7, "services": services});
+    let manifest = manifest::read(manifest::Response {
+        content_type: Some("application/vnd.restate.endpointmanifest.v4+json"),
+        server: None,
+        body: body.to_string().as_bytes(),
+    });
+    let discovered = Discovered {
+        uri: format!("http://v{}/", id.0),
+        role: None,
+        id_token: None,
+        additional_headers: Default::default(),
+        metadata: Default::default(),
+        http_version: HttpVersion::Http2,
+        sdk_version: None,
+        manifest: manifest.unwrap(),
+    };
+    let options = RegisterOptions {
+        id,
+        at: NOW,
+        force: true,
+        breaking: false,
+        routing_headers: &[],
+    };
+    Ok(stored(&how(schema, discovered, &options)?.0))
+}
+
+fn add(schema: &Schema, id: DeploymentId, how: Register, handlers: &[&str]) -> Schema {
+    try_add(schema, id, how, handlers).unwrap()
+}
+
+fn stored(schema: &Schema) -> Schema {
+    let read = Schema::from_json(&schema.to_json(), Defaults::default()).unwrap();
+    assert_eq!(read, *schema);
+    read
+}
+
+/// `V1` is current, and `V2` on standby.
+fn with_standby() -> Schema {
+    let schema = add(&Schema::default(), V1, register, &["S/h"]);
+    add(&schema, V2, register_standby, &["S/h", "New/h"])
+}
+
+fn ramping() -> Schema {
+    stored(&start_ramp(&with_standby(), V2, &[5, 50, 100], MINUTE, NOW).unwrap())
+}
+
+/// How many of 1,000 new invocations a deployment gets.
+fn share(schema: &Schema, deployment: DeploymentId) -> usize {
+    let target = schema.resolve("S", "h").unwrap().target(None);
+    let ids = (0..1000_u128).map(|number| InvocationId::new(PartitionKey(0), number.to_be_bytes()));
+    ids.filter(|id| schema.deployment_for(id, &target) == Some(deployment))
+        .count()
+}
+
+#[test]
+fn a_deployment_on_standby_gets_nothing_until_it_is_promoted() {
+    let schema = with_standby();
+    assert_eq!(share(&schema, V1), 1000);
+    assert!(schema.service("New").is_err() && schema.needs_traffic_feature());
+    let promoted = stored(&promote(&schema, V2, NOW).unwrap());
+    assert_eq!(share(&promoted, V2), 1000);
+    assert!(promoted.service("New").is_ok() && !promoted.needs_traffic_feature());
+    assert_eq!(promote(&promoted, V2, Timestamp(2000)).unwrap(), promoted);
+    assert_eq!(share(&promote(&promoted, V1, NOW).unwrap(), V1), 1000);
+}
+
+#[test]
+fn each_rollback_goes_back_further_and_keeps_new_services() {
+    let schema = promote(&with_standby(), V2, NOW).unwrap();
+    let schema = add(&schema, V3, register, &["S/h"]);
+    let schema = stored(&roll_back(&schema, V3, NOW, "").unwrap());
+    assert_eq!(share(&schema, V2), 1000);
+    let schema = roll_back(&schema, V2, NOW, "").unwrap();
+    assert_eq!(share(&schema, V1), 1000);
+    assert_eq!(schema.service("New").unwrap().deployment, V2);
+    assert_eq!(roll_back(&schema, V2, NOW, "").unwrap(), schema);
+    assert_eq!(
+        roll_back(&schema, V1, NOW, ""),
+        Err(TrafficError::NoEarlier(V1))
+    );
+    assert_eq!(share(&add(&schema, V3, register, &["S/h"]), V3), 1000);
+}
+
+#[test]
+fn no_change_of_the_traffic_publishes_a_private_service() {
+    let hide = ServiceChanges {
+        public: Some(false),
+        ..ServiceChanges::default()
+    };
+    let hidden = |schema: &Schema| update_service(schema, "S", &hide).unwrap();
+    let promoted = promote(&hidden(&with_standby()), V2, NOW).unwrap();
+    let current = hidden(&promote(&with_standby(), V2, NOW).unwrap());
+    let rolled_back = roll_back(&current, V2, NOW, "").unwrap();
+    for (schema, deployment) in [(promoted, V2), (rolled_back, V1)] {
+        let handler = schema.resolve("S", "h").unwrap();
+        assert_eq!((handler.deployment, handler.public), (deployment, false));
+    }
+}
+
+#[test]
+fn a_ramp_ends_with_the_promotion() {
+    let schema = ramping();
+    assert!((30..70).contains(&share(&schema, V2)));
+    assert_eq!(schema.service("New").unwrap().deployment, V2);
+    let schema = stored(&advance_ramp(&schema, V2, NOW).unwrap());
+    assert!((450..550).contains(&share(&schema, V2)));
+    let schema = advance_ramp(&schema, V2, NOW).unwrap();
+    assert_eq!((share(&schema, V2), schema.ramp(V2)), (1000, None));
+    let kinds: Vec<_> = schema.releases().iter().map(|it| it.kind).collect();
+    assert_eq!(kinds, [ReleaseKind::RampStarted, ReleaseKind::Promoted]);
+}
+
+#[test]
+fn other_changes_of_its_services_end_a_ramp() {
+    let schema = ramping();
+    for ended in [
+        add(&schema, V3, register, &["S/h"]),
+        promote(&schema, V1, NOW).unwrap(),
+        roll_back(&schema, V2, NOW, "").unwrap(),
+    ] {
+        assert_eq!((share(&ended, V2), ended.ramp(V2)), (0, None));
+    }
+    assert_eq!(schema.without_deployment(V1).unwrap().ramp(V2), None);
+    for unrelated in [
+        add(&schema, V3, register, &["Other/h"]),
+        add(&schema, V3, register_standby, &["S/h"]),
+    ] {
+        assert_eq!(unrelated.ramp(V2), schema.ramp(V2));
+    }
+}
+
+#[test]
+fn invalid_changes_are_refused() {
+    let ramp = |schema: &Schema, id, steps: &[u8]| {
+        start_ramp(schema, id, steps, MINUTE, Timestamp(2000)).unwrap_err()
+    };
+    for steps in [&[][..], &[0, 5], &[5, 5], &[25, 5], &[101]] {
+        assert_eq!(ramp(&with_standby(), V2, steps), TrafficError::Steps);
+    }
+    assert_eq!(ramp(&with_standby(), V1, &[5]), TrafficError::NoOther(V1));
+    assert_eq!(ramp(&with_standby(), V3, &[5]), TrafficError::NotFound(V3));
+    let lacking = add(&with_standby(), V3, register_standby, &["S/other"]);
+    assert_eq!(
+        ramp(&lacking, V3, &[5]),
+        TrafficError::LacksHandler(V3, "S/h".to_owned())
+    );
+    let second = add(&ramping(), V3, register_standby, &["S/h"]);
+    assert!(matches!(
+        ramp(&second, V3, &[5]),
+        TrafficError::Ramping { candidate: V2, .. }
+    ));
+    for id in [V1, V2] {
+        let replaced = try_add(&ramping(), id, register_standby, &["S/h"]);
+        assert_eq!(replaced, Err(RegisterError::HasTraffic(id)));
+    }
+}

@@ -1,0 +1,70 @@
+//! What decides about the deployment of new invocations, besides the revisions of services.
+//!
+//! The current deployment of a service has its highest revision that is not on standby. A candidate is on standby, and gets
+//! the share of its ramp.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use abide_types::{DeploymentId, Timestamp};
+
+use crate::ramp::Ramp;
+
+/// The cluster feature that standby and ramps need.
+pub const TRAFFIC_FEATURE: &str = "traffic";
+/// The number of releases that are remembered.
+const RELEASES_MAX: usize = 50;
+
+/// The traffic of all services.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Traffic {
+    /// The services of deployments that are on standby.
+    pub(crate) standby: BTreeSet<(DeploymentId, String)>,
+    /// By candidate. Invariant: a service has at most one.
+    pub(crate) ramps: BTreeMap<DeploymentId, Ramp>,
+    /// The oldest first.
+    pub(crate) releases: Vec<Release>,
+}
+
+/// A past change of the traffic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Release {
+    /// When it happened.
+    pub at: Timestamp,
+    /// The deployment that got or lost traffic.
+    pub deployment: DeploymentId,
+    /// Its services.
+    pub services: Vec<String>,
+    /// What happened.
+    pub kind: ReleaseKind,
+    /// Why a ramp rolled back. Otherwise empty.
+    pub reason: String,
+}
+
+/// The kind of a [`Release`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReleaseKind {
+    /// The deployment became the current one.
+    Promoted,
+    /// Its ramp began.
+    RampStarted,
+    /// It went to standby.
+    RolledBack,
+}
+
+impl Traffic {
+    pub(crate) fn is_standby(&self, deployment: DeploymentId, service: &str) -> bool {
+        self.standby.contains(&(deployment, service.to_owned()))
+    }
+
+    /// Ends the standby and the ramp of a deployment.
+    pub(crate) fn activate(&mut self, deployment: DeploymentId) {
+        self.standby.retain(|(id, _)| *id != deployment);
+        self.ramps.remove(&deployment);
+    }
+
+    pub(crate) fn remember(&mut self, release: Release) {
+        self.releases.push(release);
+        let excess = self.releases.len().saturating_sub(RELEASES_MAX);
+        self.releases.drain(..excess);
+    }
+}
