@@ -100,6 +100,18 @@ impl SecretHeaders {
             .try_for_each(|entry| self.open_entry(entry))
     }
 
+    /// Removes the secret headers from a journal, sealed or not.
+    pub fn remove(&self, journal: &mut [RawEntry]) {
+        for entry in journal {
+            entry.change_headers(|name, value| {
+                match self.contains(name) || value.starts_with(PREFIX) {
+                    true => HeaderChange::Remove,
+                    false => HeaderChange::Keep,
+                }
+            });
+        }
+    }
+
     fn open_entry(&self, entry: &mut RawEntry) -> Result<(), ForeignHeaders> {
         let is_input = entry.ty == MessageType::Input.code();
         let searched = match entry.message_type() {

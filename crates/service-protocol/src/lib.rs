@@ -15,10 +15,12 @@ pub mod entry;
 pub mod failure;
 pub mod frame;
 mod headers;
+pub mod labels;
 pub mod manifest;
 pub mod message_type;
 pub mod notification;
 mod payload;
+pub mod replay;
 pub mod scope;
 pub mod version;
 

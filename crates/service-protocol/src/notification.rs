@@ -22,6 +22,14 @@ pub enum NotificationId {
 impl NotificationId {
     /// The signal that cancels an invocation.
     pub const CANCEL: Self = Self::Signal(1);
+
+    /// The index of the signal, if it belongs to an awakeable.
+    pub const fn awakeable(&self) -> Option<u32> {
+        match self {
+            Self::Signal(index @ 17..) => Some(*index),
+            _ => None,
+        }
+    }
 }
 
 impl std::fmt::Display for NotificationId {

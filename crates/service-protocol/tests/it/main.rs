@@ -3,4 +3,5 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod documentation;
+mod replay;
 mod worked_exchanges;

@@ -1,0 +1,127 @@
+//! The JSON file with one invocation. Start at [`Recording::to_export`].
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+
+use super::recording::Recording;
+use crate::{MessageType, ProtocolVersion, RawEntry};
+
+const FORMAT: u32 = 1;
+
+/// Why a file is not an export.
+#[derive(Debug, thiserror::Error)]
+pub enum ExportError {
+    /// It has other fields, or is cut off.
+    #[error("{0}")]
+    Json(#[from] serde_json::Error),
+    /// A later version has written it.
+    #[error("unsupported format {0}: upgrade this program")]
+    Newer(u32),
+    /// A field was changed.
+    #[error("its {0} is damaged")]
+    Damaged(&'static str),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Export {
+    format: u32,
+    id: String,
+    service: String,
+    key: Option<String>,
+    handler: String,
+    protocol: u16,
+    /// As text, because programs that read JSON round large numbers.
+    random_seed: String,
+    scope: Option<String>,
+    limit_key: Option<String>,
+    idempotency_key: Option<String>,
+    journal: Vec<Entry>,
+    /// The CRC-32C of the compact JSON with 0 in this field.
+    checksum: u32,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    /// For readers.
+    kind: String,
+    code: u16,
+    /// The message in Base64.
+    payload: String,
+}
+
+impl Export {
+    fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("strings, numbers and lists")
+    }
+}
+
+impl Recording {
+    /// The content of an export.
+    pub fn to_export(&self) -> String {
+        let entries = self.journal.iter().map(|entry| Entry {
+            kind: entry
+                .message_type()
+                .map_or("", MessageType::name)
+                .to_owned(),
+            code: entry.ty,
+            payload: STANDARD.encode(&entry.payload),
+        });
+        let mut export = Export {
+            format: FORMAT,
+            id: self.id.to_string(),
+            service: self.service.clone(),
+            key: self.key.clone(),
+            handler: self.handler.clone(),
+            protocol: self.protocol.number(),
+            random_seed: self.random_seed.to_string(),
+            scope: self.scope.clone(),
+            limit_key: self.limit_key.clone(),
+            idempotency_key: self.idempotency_key.clone(),
+            journal: entries.collect(),
+            checksum: 0,
+        };
+        export.checksum = crc32c::crc32c(export.to_json().as_bytes());
+        export.to_json()
+    }
+
+    /// Reads an export, also if its JSON was formatted.
+    pub fn from_export(json: &str) -> Result<Self, ExportError> {
+        let mut export: Export = serde_json::from_str(json)?;
+        if FORMAT < export.format {
+            return Err(ExportError::Newer(export.format));
+        }
+        let checksum = std::mem::take(&mut export.checksum);
+        if checksum != crc32c::crc32c(export.to_json().as_bytes()) {
+            return Err(ExportError::Damaged("content"));
+        }
+        let entries = export.journal.iter().map(|entry| {
+            let payload = STANDARD.decode(&entry.payload).ok()?.into();
+            Some(RawEntry {
+                ty: entry.code,
+                payload,
+            })
+        });
+        let journal = entries.collect::<Option<Vec<_>>>();
+        let has_input = |journal: &Vec<RawEntry>| {
+            journal
+                .first()
+                .is_some_and(|it| it.ty == MessageType::Input.code())
+        };
+        Ok(Self {
+            id: export.id.parse().map_err(|_| ExportError::Damaged("id"))?,
+            protocol: ProtocolVersion::from_number(export.protocol)
+                .ok_or(ExportError::Damaged("protocol"))?,
+            random_seed: (export.random_seed.parse()).map_err(|_| ExportError::Damaged("seed"))?,
+            journal: journal
+                .filter(has_input)
+                .ok_or(ExportError::Damaged("journal"))?,
+            service: export.service,
+            key: export.key,
+            handler: export.handler,
+            scope: export.scope,
+            limit_key: export.limit_key,
+            idempotency_key: export.idempotency_key,
+        })
+    }
+}
