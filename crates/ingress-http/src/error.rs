@@ -89,6 +89,8 @@ pub(crate) enum IngressError {
     MethodNotAllowed,
     #[error("bad header {name}: {source}")]
     BadHeader { name: String, source: ToStrError },
+    #[error(transparent)]
+    BadLabel(abide_service_protocol::labels::LabelError),
     #[error("input validation error: {0}")]
     Input(#[from] InputError),
     #[error("bad delay query parameter, must be a ISO8601 duration: {0}")]
@@ -164,6 +166,7 @@ impl IngressError {
             | Self::BadLimitKey(_)
             | Self::LimitKeyWithoutScope
             | Self::BadHeader { .. }
+            | Self::BadLabel(_)
             | Self::Input(_)
             | Self::BadDelay(_)
             | Self::DelayOnCall

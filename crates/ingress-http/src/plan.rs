@@ -10,6 +10,7 @@ use abide_access::Handler;
 use abide_input::duration;
 use abide_partition_client::api::NewInvocation;
 use abide_schema::{ResolvedHandler, Schema, ServiceView};
+use abide_service_protocol::labels;
 use abide_types::{
     AwakeableId, ConcurrencyScope, HandlerKind, InvocationId, ServiceKind, Timestamp, check_name,
     parse_limit_key,
@@ -239,6 +240,7 @@ pub(crate) fn new_invocation(
         (None, None) => None,
     };
     let headers = handler_headers(parts)?;
+    labels::check(&headers).map_err(IngressError::BadLabel)?;
     if delay.is_some() && mode == Mode::Call {
         return Err(IngressError::DelayOnCall);
     }

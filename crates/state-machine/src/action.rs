@@ -1,6 +1,8 @@
 //! The actions and replies that the state machine returns after applying a record. Only the leader
 //! performs them; followers discard them.
 
+use std::time::Duration;
+
 use abide_service_protocol::RawEntry;
 use abide_types::{
     ConcurrencyScope, InvocationId, InvocationTarget, PartitionId, QueueId, Timestamp,
@@ -111,6 +113,10 @@ pub enum Action {
         trace: Option<Box<proto::TraceContext>>,
         /// When the first of its rows can be deleted.
         purge_at: Timestamp,
+        /// The id of the deployment to which it is pinned.
+        deployment: Option<Bytes>,
+        /// The time since it was accepted or, if it was delayed, due.
+        took: Duration,
     },
     /// The invocation is listed under another status.
     StatusChanged {

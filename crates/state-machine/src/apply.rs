@@ -177,6 +177,7 @@ impl Transaction<'_> {
         match command.kind {
             Some(Kind::Invoke(invoke)) => return self.invoke(invoke),
             Some(Kind::Operate(operate)) => return self.operate(operate),
+            Some(Kind::Move(order)) => return self.move_to(order).map(Reply::OperateOutcome),
             Some(Kind::RestartAsNew(restart)) => return self.restart_as_new(&restart),
             Some(Kind::ChangeSchedule(change)) => return self.change_schedule(*change),
             Some(Kind::StepSchedule(step)) => self.step_schedule(*step)?,

@@ -17,7 +17,7 @@ use crate::journal_rows::{journal_rows, read_journal};
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::lifecycle::{decode_row, exclusive_object};
 use crate::mutations::Waiting;
-use crate::names::{NAMES_COMPLETE, lacks_name, name_of};
+use crate::names::{NAMES_COMPLETE, lacks_name, names_of};
 use crate::proto::{Invocation, Promise, Schedule, Status, Timer};
 use crate::store::{Store, StoreError};
 
@@ -129,8 +129,8 @@ impl Check<'_> {
                 !lacks_name(row) || state.as_deref() != Some(NAMES_COMPLETE),
                 "the names are complete without that of {id}"
             );
-            let name = name_of(row).filter(|_| row.is_named);
-            expected.extend(name.map(|name| keys::name(name, id)));
+            let names = names_of(row).into_iter().filter(|_| row.is_named);
+            expected.extend(names.map(|name| keys::name(name, id)));
         }
         let found: BTreeSet<Bytes> = found.into_keys().collect();
         ensure!(

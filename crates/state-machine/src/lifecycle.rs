@@ -124,6 +124,7 @@ impl Transaction<'_> {
             },
             ..Default::default()
         };
+        self.add_names(&id, &mut invocation, &invoke.input);
         self.append(
             &id,
             &mut invocation,
@@ -131,7 +132,6 @@ impl Transaction<'_> {
             invoke.input,
         )?;
         invocation.command_count = 1;
-        self.add_name(&id, &mut invocation);
         self.trace_start(&id, &invocation);
         let mut execute_at = None;
         if invoke.execute_at > self.at.0 {
@@ -327,6 +327,10 @@ impl Transaction<'_> {
             outcome: outcome.clone(),
             trace: invocation.trace.clone(),
             purge_at: purge_at(&invocation),
+            deployment: (invocation.pinned.as_ref()).map(|pinned| pinned.deployment.clone()),
+            took: self
+                .at
+                .since(Timestamp(invocation.created_at.max(invocation.execute_at))),
         });
         if invocation.journal_retention_ms == 0 {
             self.delete_journal(id, &mut invocation);

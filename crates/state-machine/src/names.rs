@@ -1,17 +1,20 @@
-//! The index of invocations by their idempotency keys.
+//! The index of invocations by their idempotency keys, the values of their labels, and their keys within scopes. Other keys
+//! need none, because they determine the partition key.
 //!
 //! It leaves out the keys that an ingress generates, so that a call without a key costs nothing.
 //! Invocations from before the index are missing too. A partition is therefore scanned until they
-//! are deleted. Start at [`Transaction::add_name`].
+//! are deleted. Start at [`Transaction::add_names`].
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use abide_service_protocol::labels;
 use abide_types::InvocationId;
 use bytes::Bytes;
 
 use crate::apply::Transaction;
 use crate::keys::{self, Table};
-use crate::proto::Invocation;
+use crate::proto::{Invocation, Pair};
 use crate::store::StoreError;
 use crate::term::NAMES_SINCE;
 
@@ -29,32 +32,52 @@ pub fn mark_as_generated(ulid: u128) -> u128 {
     ulid & !(0xF_FFFF << 60) | MARK << 60
 }
 
-/// Whether the table has the invocations with this idempotency key.
+/// Whether the table has the invocations with this name.
 pub fn is_name(key: &str) -> bool {
     key.len() != 26 || key.get(10..14) != Some(MARK_TEXT)
 }
 
 /// Whether the table should have an invocation, and does not.
 pub fn lacks_name(invocation: &Invocation) -> bool {
-    !invocation.is_named && name_of(invocation).is_some()
+    !invocation.is_named && !names_of(invocation).is_empty()
 }
 
-pub(crate) fn name_of(invocation: &Invocation) -> Option<&str> {
-    (invocation.idempotency_key.as_deref()).filter(|key| is_name(key))
+pub(crate) fn names_of(invocation: &Invocation) -> BTreeSet<&str> {
+    let scoped = (invocation.target.as_ref()).filter(|_| invocation.flow.is_some());
+    let keys = [
+        invocation.idempotency_key.as_deref(),
+        scoped.and_then(|it| it.key.as_deref()),
+    ];
+    let values = invocation.labels.iter().map(|label| label.value.as_str());
+    let names = keys.into_iter().flatten().chain(values);
+    names.filter(|name| is_name(name)).collect()
 }
 
 impl Transaction<'_> {
-    /// Adds a new invocation to the table.
-    pub(crate) fn add_name(&mut self, id: &InvocationId, invocation: &mut Invocation) {
-        if let Some(name) = name_of(invocation).filter(|_| NAMES_SINCE <= self.term.version) {
-            self.store.create(keys::name(name, id), Bytes::new());
-            invocation.is_named = true;
+    /// Gives a new invocation the labels of its input, and adds it to the table.
+    pub(crate) fn add_names(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        input: &[u8],
+    ) {
+        if self.term.version < NAMES_SINCE {
+            return;
         }
+        let labels = labels::of_input(input).into_iter();
+        invocation.labels = labels.map(|(key, value)| Pair { key, value }).collect();
+        let names = names_of(invocation);
+        for name in &names {
+            self.store.create(keys::name(name, id), Bytes::new());
+        }
+        invocation.is_named = !names.is_empty();
     }
 
-    pub(crate) fn remove_name(&mut self, id: &InvocationId, invocation: &Invocation) {
-        if let Some(name) = name_of(invocation).filter(|_| invocation.is_named) {
-            self.store.delete(keys::name(name, id));
+    pub(crate) fn remove_names(&mut self, id: &InvocationId, invocation: &Invocation) {
+        if invocation.is_named {
+            for name in names_of(invocation) {
+                self.store.delete(keys::name(name, id));
+            }
         }
     }
 

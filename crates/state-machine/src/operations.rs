@@ -1,5 +1,5 @@
 //! Operations on invocations by operators and by the leader's retry policy: cancel, kill, pause,
-//! resume, purge.
+//! resume, move, purge.
 
 use abide_service_protocol::Notification;
 use abide_types::{InvocationId, QueueId};
@@ -12,6 +12,7 @@ use crate::keys;
 use crate::lifecycle::is_forgotten;
 use crate::proto::{self, Invocation, Operation, Status};
 use crate::store::StoreError;
+use crate::term::MOVES_SINCE;
 
 impl Transaction<'_> {
     pub(crate) fn operate(&mut self, operate: proto::Operate) -> Result<Reply, StoreError> {
@@ -143,6 +144,43 @@ impl Transaction<'_> {
                 self.save(id, &mut invocation);
             }
         }
+        Ok(OperateOutcome::Done)
+    }
+
+    /// Pins the invocation to another deployment. Answers `WrongState` if it has changed since its check.
+    pub(crate) fn move_to(&mut self, order: proto::Move) -> Result<OperateOutcome, StoreError> {
+        let id = InvocationId::from_bytes(&order.id).filter(|_| MOVES_SINCE <= self.term.version);
+        let Some(id) = id else {
+            return Ok(OperateOutcome::WrongState);
+        };
+        let Some(mut invocation) = self.load_retained(&id)? else {
+            return Ok(OperateOutcome::NotFound);
+        };
+        let status = invocation.status();
+        let is_same = invocation.incarnation == order.incarnation;
+        let Some(pinned) = invocation.pinned.as_mut().filter(|_| is_same) else {
+            return Ok(OperateOutcome::WrongState);
+        };
+        // The request was repeated.
+        if pinned.deployment == order.to {
+            return Ok(OperateOutcome::Done);
+        }
+        if status == Status::Completed {
+            return Ok(OperateOutcome::AlreadyCompleted);
+        }
+        if pinned.deployment != order.from || invocation.journal_length != order.journal_length {
+            return Ok(OperateOutcome::WrongState);
+        }
+        if status == Status::Invoked && order.runs {
+            return Ok(OperateOutcome::CannotMove);
+        }
+        pinned.deployment = order.to;
+        if status == Status::Invoked {
+            // An attempt may have begun at the old deployment since the proposal. A new start discards its effects.
+            self.stop(&id, &mut invocation, Status::Paused)?;
+            self.start(&id, &mut invocation);
+        }
+        self.save(&id, &mut invocation);
         Ok(OperateOutcome::Done)
     }
 

@@ -74,6 +74,9 @@ impl Transaction<'_> {
             restarted_from: Bytes::from(id),
             ..Default::default()
         };
+        if let Some(input) = copied.first() {
+            self.add_names(&new_id, &mut new, &input.payload);
+        }
         for entry in copied {
             new.command_count += u32::from(entry.is_command());
             if entry.ty == MessageType::Output.code()

@@ -89,7 +89,7 @@ impl Transaction<'_> {
             self.disarm_timer(&timer);
         }
         self.report_status(id, &invocation, listed_status(&invocation), None);
-        self.remove_name(id, &invocation);
+        self.remove_names(id, &invocation);
         self.store.delete(keys::invocation(id));
         Ok(())
     }

@@ -51,8 +51,11 @@ pub const BACKLOG_SINCE: u32 = 6;
 /// Since this version, the first entries of a journal share a row.
 pub(crate) const PACKED_SINCE: u32 = 6;
 
-/// Since this version, invocations can be found by their idempotency keys.
+/// Since this version, invocations can be found by their idempotency keys and labels.
 pub(crate) const NAMES_SINCE: u32 = 6;
+
+/// Since this version, invocations can be moved without being resumed.
+pub const MOVES_SINCE: u32 = 6;
 
 /// The LSNs of two terms can overlap by fewer than this power of two. A recovery would have to lose
 /// more records.

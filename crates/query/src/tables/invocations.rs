@@ -617,6 +617,13 @@ fn sys_invocation() -> Vec<Column<Row>> {
         let attempt = row.attempt.as_ref();
         attempt.map(|attempt| attempt.retries_limited).into()
     }));
+    columns.push(Column::new("labels", Ty::Text, |row| {
+        let labels = row.invocation.labels.iter();
+        let labels = labels.map(|label| (label.key.clone(), label.value.clone().into()));
+        let labels: serde_json::Map<_, _> = labels.collect();
+        let json = (!labels.is_empty()).then(|| serde_json::Value::from(labels).to_string());
+        json.into()
+    }));
     columns
 }
 

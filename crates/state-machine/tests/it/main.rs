@@ -17,6 +17,7 @@ mod harness;
 mod hostile;
 mod instances;
 mod invariants;
+mod moves;
 mod mutations;
 mod object_state;
 mod packing;

@@ -78,3 +78,25 @@ fn an_idempotency_key_is_a_name_until_its_invocation_is_deleted() {
     world.operate(&id, Operation::Purge);
     assert_eq!(world.rows(Table::Name), 1);
 }
+
+#[test]
+fn each_value_of_a_label_is_one_name() {
+    let mut world = World::new(1);
+    let target = target("Svc", None, "go");
+    let id = target.invocation_id(None, 1);
+    let labels = [("order", "A-1"), ("parent", "A-1"), ("shop", "north")];
+    let headers = labels.map(|(name, value)| (format!("x-abide-label-{name}"), value.to_owned()));
+    let invoke = state::Invoke {
+        id: Bytes::from(id),
+        target: Some((&target).into()),
+        input: abide_service_protocol::RawEntry::input(headers.into(), Bytes::new()).payload,
+        completion_retention_ms: 1000,
+        ..Default::default()
+    };
+    world.command(&id, Kind::Invoke(invoke));
+    assert_eq!(world.invocation(&id).unwrap().labels.len(), 3);
+    assert_eq!(world.rows(Table::Name), 1 + 2);
+    world.effects(&id, vec![output(""), end()]);
+    world.operate(&id, Operation::Purge);
+    assert_eq!(world.rows(Table::Name), 1);
+}
