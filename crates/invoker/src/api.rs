@@ -152,6 +152,8 @@ pub enum Effect {
         /// The name of the state entry.
         name: Bytes,
     },
+    /// The handler waits for an awakeable in this encoded `abide_service_protocol::Await`. Nothing is stored.
+    Awaiting(Bytes),
     /// The deployment is unreachable. Precedes `Failed`.
     Unreachable(Demand),
     /// Terminal: the handler is suspended.

@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
+use abide_service_protocol::replay::{Recording, Verdict};
+use abide_types::DeploymentId;
 use futures::FutureExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -143,6 +145,12 @@ impl Invoker {
     /// The options of this invoker.
     pub fn options(&self) -> &InvokerOptions {
         &self.shared.options
+    }
+
+    /// Replays a journal against a deployment without executing its steps. Has no timeout.
+    pub async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict {
+        let replayed = attempt::replay(&self.shared, deployment, recording).await;
+        replayed.unwrap_or_else(Verdict::Unknown)
     }
 
     /// Starts an attempt. `slot` is released after the last effect. An aborted attempt sends no

@@ -98,6 +98,10 @@ impl PartitionClient {
         }
     }
 
+    pub(crate) fn fabric(&self) -> &Fabric {
+        &self.inner.fabric
+    }
+
     /// Number of partitions of the cluster.
     pub fn partition_count(&self) -> u16 {
         self.inner.partitions
@@ -466,7 +470,11 @@ impl PartitionClient {
     }
 
     /// Proposes a command without a reply. Returns when it is applied.
-    async fn propose(&self, partition: PartitionId, command: Kind) -> Result<(), RouteError> {
+    pub(crate) async fn propose(
+        &self,
+        partition: PartitionId,
+        command: Kind,
+    ) -> Result<(), RouteError> {
         match self.ask(partition, Request::Propose(command)).await? {
             Response::Done => Ok(()),
             other => Err(unexpected(partition, &other)),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use abide_state_machine::is_forgotten;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status};
-use abide_types::{InvocationId, PartitionId, Timestamp};
+use abide_types::{DeploymentId, InvocationId, PartitionId, Timestamp};
 use prost::Message as _;
 
 use crate::PartitionClient;
@@ -117,22 +117,48 @@ fn read(
     row: ScanRow,
     now: Timestamp,
 ) -> Result<Option<InvocationInfo>, ScanError> {
-    let damaged = |what: &str| ScanError::Unreadable {
-        partition,
-        reason: format!("the {what} of an invocation is damaged"),
-    };
-    let id = keys::parse_invocation(&row.key).ok_or_else(|| damaged("key"))?;
-    let invocation = state::Invocation::decode(row.value).map_err(|_| damaged("row"))?;
-    if is_forgotten(&invocation, now) {
-        return Ok(None);
+    Ok(Stored::read(partition, row, now)?.map(|stored| stored.info))
+}
+
+/// An invocation with its row.
+#[derive(Debug, Clone)]
+pub struct Stored {
+    /// Its description.
+    pub info: InvocationInfo,
+    pub(crate) row: state::Invocation,
+    pub(crate) attempt: AttemptInfo,
+}
+
+impl Stored {
+    /// `None` if its retention has passed.
+    pub(crate) fn read(
+        partition: PartitionId,
+        row: ScanRow,
+        now: Timestamp,
+    ) -> Result<Option<Self>, ScanError> {
+        let damaged = |what: &str| ScanError::Unreadable {
+            partition,
+            reason: format!("the {what} of an invocation is damaged"),
+        };
+        let id = keys::parse_invocation(&row.key).ok_or_else(|| damaged("key"))?;
+        let invocation = state::Invocation::decode(row.value).map_err(|_| damaged("row"))?;
+        let attempt = row.attempt.unwrap_or_default();
+        Ok((!is_forgotten(&invocation, now)).then(|| Self {
+            info: describe_attempted(id, partition, &invocation, &attempt),
+            row: invocation,
+            attempt,
+        }))
     }
-    let attempt = row.attempt.unwrap_or_default();
-    Ok(Some(describe_attempted(
-        id,
-        partition,
-        &invocation,
-        &attempt,
-    )))
+
+    /// The names and values of its labels.
+    pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        (self.row.labels.iter()).map(|label| (label.key.as_str(), label.value.as_str()))
+    }
+
+    /// The deployment to which it is pinned, or else that of its last attempt.
+    pub fn deployment(&self) -> Option<DeploymentId> {
+        self.info.deployment.or(self.attempt.deployment)
+    }
 }
 
 /// Describes an invocation, with what its leader knows about its attempts.
@@ -179,7 +205,7 @@ fn last_failure(failure: &state::AttemptFailure) -> Option<(u16, String, Option<
 }
 
 /// The stored statuses behind a status.
-fn stored_statuses(status: InvocationStatus) -> Vec<Status> {
+pub(crate) fn stored_statuses(status: InvocationStatus) -> Vec<Status> {
     match status {
         InvocationStatus::Scheduled => vec![Status::Scheduled],
         // With a scope, its row says that it is invoked.

@@ -3,7 +3,8 @@
 //! [`PartitionClient`] looks up the leader in [`Leaders`] and retries a request until a leader
 //! answers it. Start there. [`api`], [`scan`], [`summary`] and [`concurrency`] define what callers
 //! use, [`protocol`] defines what a leader receives and returns. [`rows`] and `invocations` read
-//! rows without the leader's task. [`schedules`] and [`instances`] change and read schedules and
+//! rows without the leader's task; so do [`search`], [`inspect`] and [`explain`]. [`figures`] asks all nodes.
+//! [`schedules`] and [`instances`] change and read schedules and
 //! instances of services, and [`instance_directory`] follows the latter. [`source`] keeps the order
 //! of messages from other systems. The processor implements [`LocalPartitions`] for the partitions
 //! of its node.
@@ -14,7 +15,10 @@ pub mod api;
 mod client;
 mod codec;
 pub mod concurrency;
+pub mod explain;
 pub mod fake;
+pub mod figures;
+pub mod inspect;
 pub mod instance_directory;
 pub mod instances;
 mod invocations;
@@ -26,13 +30,14 @@ mod responder;
 pub mod rows;
 pub mod scan;
 pub mod schedules;
+pub mod search;
 pub mod source;
 mod summarize;
 pub mod summary;
 
-pub use abide_state_machine::mark_as_generated;
+pub use abide_state_machine::{MOVES_SINCE, mark_as_generated};
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};
-pub use invocations::describe_attempted;
+pub use invocations::{Stored, describe_attempted};
 pub use leaders::{Leader, Leaders};
 pub use responder::Responder;

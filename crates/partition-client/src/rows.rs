@@ -168,7 +168,7 @@ pub(crate) fn only_key(key: Bytes) -> Range<Bytes> {
     key..end.into()
 }
 
-fn decode_entry(partition: PartitionId, row: Bytes) -> Result<RawEntry, ScanError> {
+pub(crate) fn decode_entry(partition: PartitionId, row: Bytes) -> Result<RawEntry, ScanError> {
     let stored = state::JournalEntry::decode(row).map_err(|error| ScanError::Unreadable {
         partition,
         reason: format!("a journal entry is damaged: {error}"),

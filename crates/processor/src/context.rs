@@ -18,6 +18,7 @@ use abide_types::{NodeIncarnation, PartitionId, Timestamp};
 use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
+use crate::figures::Figures;
 use crate::handler_load::HandlerLoads;
 use crate::inbox::Inbox;
 use crate::limits::ProcessorOptions;
@@ -100,6 +101,7 @@ pub(crate) struct Context {
     pub(crate) fatal: Fatal,
     pub(crate) now: Clock,
     pub(crate) metrics: Metrics,
+    pub(crate) figures: Arc<Figures>,
     pub(crate) statuses: Statuses,
     /// A follower needs a permit to apply many records: see [`catch_up_permits`].
     pub(crate) catching_up: Semaphore,

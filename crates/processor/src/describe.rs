@@ -55,6 +55,11 @@ fn command(command: &Command) -> Value {
             "invocation": invocation(&operate.id),
             "operation": operation(operate.operation()),
         }),
+        Some(Kind::Move(moved)) => json!({
+            "kind": "move",
+            "invocation": invocation(&moved.id),
+            "journal_length": moved.journal_length,
+        }),
         Some(Kind::Delivery(delivery)) => json!({
             "kind": "delivery",
             "from_partition": delivery.from_partition,

@@ -18,8 +18,9 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::chain_store::Chains;
-use crate::context::{Context, DiskFull, Fatal, RunAttempts};
+use crate::context::{Context, DiskFull, Fatal, RunAttempts, catch_up_permits};
 use crate::event::queues;
+use crate::figures::Figures;
 use crate::inbox::Inbox;
 use crate::leader_watch::watch_leaders;
 use crate::leftovers::{Leftovers, is_elsewhere};
@@ -58,6 +59,7 @@ pub struct Dependencies {
 pub struct PartitionManager {
     context: Option<Arc<Context>>,
     router: PartitionClient,
+    figures: Arc<Figures>,
     stop: CancellationToken,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -73,6 +75,8 @@ impl PartitionManager {
         dependencies
             .fabric
             .register(Service::Partition, inbox.clone());
+        let figures = Arc::<Figures>::default();
+        (dependencies.fabric).register(Service::Figures, figures.clone());
         let router = PartitionClient::new(
             dependencies.fabric.clone(),
             watch_leaders(dependencies.metadata.watch()),
@@ -86,7 +90,6 @@ impl PartitionManager {
         if let Some((stores, invoker)) = worker {
             let chains = Chains::new(dependencies.metadata.clone());
             let shared = Arc::new(Context {
-                catching_up: crate::context::catch_up_permits(),
                 node: dependencies.node,
                 partitions: dependencies.partitions,
                 fabric: dependencies.fabric,
@@ -103,7 +106,9 @@ impl PartitionManager {
                 fatal: dependencies.fatal,
                 now: abide_clock::times,
                 metrics: Metrics::new(dependencies.partitions),
+                figures: figures.clone(),
                 statuses: Statuses::default(),
+                catching_up: catch_up_permits(),
             });
             let placement = Placement {
                 context: shared.clone(),
@@ -122,6 +127,7 @@ impl PartitionManager {
         Arc::new(Self {
             context,
             router,
+            figures,
             stop,
             task: Mutex::new(task),
         })
@@ -130,6 +136,11 @@ impl PartitionManager {
     /// A client for all partitions of the cluster.
     pub fn router(&self) -> PartitionClient {
         self.router.clone()
+    }
+
+    /// The figures of handlers that the leaders on this node have counted.
+    pub fn figures(&self) -> &Arc<Figures> {
+        &self.figures
     }
 
     /// The status of each partition on this node.

@@ -224,6 +224,7 @@ impl Metrics {
                 },
                 Effect::RunProposal { .. }
                 | Effect::Pinned(_)
+                | Effect::Awaiting(_)
                 | Effect::ReadState { .. }
                 | Effect::Unreachable(_) => {}
             }

@@ -15,10 +15,12 @@ pub enum Service {
     Partition = 2,
     /// Cluster management.
     Cluster = 3,
+    /// The figures of handlers.
+    Figures = 4,
 }
 
 /// The highest service number plus one.
-pub(crate) const SERVICES: usize = 4;
+pub(crate) const SERVICES: usize = 5;
 
 /// Processes the messages and calls for one service. Both methods run on the task that reads the
 /// connection (or on the sending task, if a node sends to itself), so they must not block.

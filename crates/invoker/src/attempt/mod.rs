@@ -1,12 +1,14 @@
 //! Runs one attempt at an endpoint.
 //!
 //! `plan` decides where and how it runs, and `slots` limits how many run. `run` starts it, `driver` does
-//! the I/O, and `session` validates the frames without I/O. Start at [`run()`].
+//! the I/O, and `session` validates the frames without I/O. Start at [`run()`]. [`replay()`] sends a journal
+//! without any effect.
 
 mod driver;
 pub(crate) mod head;
 pub(crate) mod idle_limits;
 mod plan;
+mod replay;
 mod run;
 mod session;
 pub(crate) mod shared;
@@ -14,4 +16,5 @@ pub(crate) mod slots;
 mod trace;
 pub(crate) mod unfinished;
 
+pub(crate) use replay::replay;
 pub(crate) use run::run;

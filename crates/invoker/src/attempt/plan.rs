@@ -63,8 +63,8 @@ pub(crate) fn plan<'s>(
             );
             (no_deployment(message), Some(pinned.deployment))
         })?,
-        None => schema
-            .latest_deployment_of(&target.service)
+        None => (schema.deployment_for(&attempt.invocation, target))
+            .and_then(|id| schema.deployment(id))
             .ok_or_else(|| {
                 let message = format!("no deployment has the service {}", target.service);
                 (no_deployment(message), None)

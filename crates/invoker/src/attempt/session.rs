@@ -142,7 +142,10 @@ impl Session {
                 ProposalResult::Effect(effect) => effect,
                 ProposalResult::Nothing => return Ok(()),
             },
-            Some(MessageType::AwaitingOn) => return self.on_awaiting(frame),
+            Some(MessageType::AwaitingOn) => match self.on_awaiting(frame)? {
+                Some(effect) => effect,
+                None => return Ok(()),
+            },
             Some(MessageType::GetStateEphemeral) => self.on_ephemeral_read(frame)?,
             Some(ty) if ty.class() == MessageClass::Command && ty != MessageType::Input => {
                 self.on_command(ty, frame)?
@@ -311,7 +314,7 @@ impl Session {
         self.check_scope(scope)?;
         let schema = self.schema.borrow();
         let resolved = schema
-            .resolve(service, handler)
+            .resolve_callee(service, handler)
             .map_err(|error| AttemptError::coded(ErrorCode::Rt0018, error.to_string()))?;
         if scope.is_some() && resolved.service_kind == ServiceKind::VirtualObject {
             return Err(AttemptError::coded(
@@ -412,16 +415,17 @@ impl Session {
         ))
     }
 
-    /// Validates a hint about awaited futures.
-    fn on_awaiting(&mut self, frame: Frame) -> Result<(), AttemptError> {
+    /// Validates a hint about awaited futures. The leader gets only those with awakeables: it finds all others in the journal.
+    fn on_awaiting(&mut self, frame: Frame) -> Result<Option<Effect>, AttemptError> {
         self.has_awaited = true;
         if !self.version.has_await_trees() {
             return Err(self.too_new(MessageType::AwaitingOn));
         }
         let awaiting: proto::AwaitingOn = decode(&frame)?;
-        Await::decode_within(awaiting.awaiting_on, self.limits.await_depth_max)
-            .map_err(|error| await_error("AwaitingOn", &error))
-            .map(|_| ())
+        let tree = Await::decode_within(awaiting.awaiting_on, self.limits.await_depth_max)
+            .map_err(|error| await_error("AwaitingOn", &error))?;
+        let has_awakeable = tree.leaves().any(|id| id.awakeable().is_some());
+        Ok(has_awakeable.then(|| Effect::Awaiting(tree.into_bytes())))
     }
 
     fn on_end(&self) -> Result<Effect, AttemptError> {

@@ -19,6 +19,17 @@ pub(crate) struct Outgoing {
     open: BytesMut,
 }
 
+impl From<Bytes> for Outgoing {
+    /// Frames that are encoded already.
+    fn from(frames: Bytes) -> Self {
+        Self {
+            sealed_length: frames.len(),
+            sealed: [frames].into(),
+            open: BytesMut::new(),
+        }
+    }
+}
+
 impl Outgoing {
     pub(crate) fn is_empty(&self) -> bool {
         self.sealed.is_empty() && self.open.is_empty()

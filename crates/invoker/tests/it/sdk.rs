@@ -92,6 +92,7 @@ async fn drive(leader: &mut Leader, handler: &str, input: &'static str) -> (Outc
                 let mut notifications = Vec::new();
                 match effect {
                     Effect::Pinned(now) => pinned = Some(now),
+                    Effect::Awaiting(_) => {}
                     Effect::Unreachable(_) => panic!("the endpoint is unreachable"),
                     Effect::Command { entry, .. } => {
                         match Command::decode(&entry).unwrap() {

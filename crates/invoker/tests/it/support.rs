@@ -463,6 +463,7 @@ pub fn describe(effect: &Effect) -> String {
             format!("suspended on {}", leaves.join(", "))
         }
         Effect::ReadState { completion, name } => format!("read {completion} {name:?}"),
+        Effect::Awaiting(_) => "awaiting".into(),
         Effect::Unreachable(_) => "unreachable".into(),
         Effect::End => "end".into(),
         Effect::Failed(failure) => {

@@ -4,6 +4,7 @@
 
 pub(crate) mod access;
 pub(crate) mod document_refresh;
+pub(crate) mod figures;
 pub(crate) mod hand_over;
 pub(crate) mod header_key;
 pub(crate) mod history;

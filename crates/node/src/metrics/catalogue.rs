@@ -14,6 +14,8 @@ pub enum Kind {
     Gauge,
     /// Quantiles 0.5, 0.9, 0.99 and 1 of the last minute, and the total sum and count.
     Summary,
+    /// The number of values up to each limit `le`, and their sum and count.
+    Histogram,
 }
 
 impl Kind {
@@ -23,6 +25,7 @@ impl Kind {
             Self::Counter => "counter",
             Self::Gauge => "gauge",
             Self::Summary => "summary",
+            Self::Histogram => "histogram",
         }
     }
 }
@@ -51,7 +54,7 @@ pub(crate) fn describe() {
         match kind {
             Kind::Counter => describe_counter!(name, help),
             Kind::Gauge => describe_gauge!(name, help),
-            Kind::Summary => describe_histogram!(name, help),
+            Kind::Summary | Kind::Histogram => describe_histogram!(name, help),
         }
     }
 }
@@ -88,6 +91,17 @@ const fn summary(
     }
 }
 
+const fn histogram(
+    name: &'static str,
+    labels: &'static [&'static str],
+    help: &'static str,
+) -> Family {
+    Family {
+        kind: Kind::Histogram,
+        ..counter(name, labels, help)
+    }
+}
+
 impl Family {
     const fn when(self, when: &'static str) -> Self {
         Self { when, ..self }
@@ -96,6 +110,7 @@ impl Family {
 
 const INGRESS: &str = "role http-ingress";
 const WORKER: &str = "role worker";
+const INVOKED: &str = "after an invocation";
 const LOG_SERVER: &str = "role log-server";
 const METADATA: &str = "role metadata-server";
 const KAFKA: &str = "while the node consumes a subscribed topic";
@@ -126,6 +141,9 @@ pub const FAMILIES: &[Family] = &[
     counter("abide_ingestion_repetitions_total", &[], "Records received again over gRPC and ignored.").when(INGRESS),
     counter("restate_invocation_client_requests_total", &["partition_id", "status"], "Requests from this node to partition leaders by result: success, not-leader, no-leader, overloaded, stopped. All except success are retried."),
     // Invoker.
+    counter("abide_handler_completions_total", &["service", "handler", "deployment", "outcome"], "Completed invocations by outcome: succeeded or failed.").when(INVOKED),
+    counter("abide_handler_failed_attempts_total", &["service", "handler", "deployment"], "Failed attempts.").when(INVOKED),
+    histogram("abide_handler_duration_seconds", &["service", "handler", "deployment"], "Time from when an invocation was due until it completed.").when(INVOKED),
     counter("restate_invoker_invocation_tasks_total", &["partition_id", "status", "transient"], "Attempts by status: started, completed, suspended, failed. `transient` is true if the attempt is retried.").when(WORKER),
     summary("restate_invoker_task_duration_seconds", &[], "Duration of attempts."),
     gauge("restate_invoker_concurrency_limit", &["invoker_id"], "Maximum number of concurrent attempts."),

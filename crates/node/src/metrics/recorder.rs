@@ -6,6 +6,7 @@ use std::time::Duration;
 use abide_admin::MetricsText;
 use abide_config::Config;
 use metrics::gauge;
+use metrics_exporter_prometheus::formatting::sanitize_label_value;
 use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -44,11 +45,19 @@ pub(crate) fn text(state: &Arc<NodeState>, prometheus: &PrometheusHandle) -> Met
     let (state, prometheus) = (Arc::downgrade(state), prometheus.clone());
     let gauges = Gauges::default();
     Arc::new(move || {
-        if let Some(state) = state.upgrade() {
-            gauges.update(&state);
-        }
-        prometheus.render()
+        let Some(state) = state.upgrade() else {
+            return prometheus.render();
+        };
+        gauges.update(&state);
+        prometheus.render() + &of_handlers(&state).unwrap_or_default()
     })
+}
+
+fn of_handlers(state: &NodeState) -> Option<String> {
+    let figures = state.member.get()?.processors.get()?.figures();
+    let [cluster, node] = [&state.config.cluster_name, &state.config.node_name]
+        .map(|name| sanitize_label_value(name));
+    Some(figures.to_prometheus(&format!("cluster_name=\"{cluster}\",node_name=\"{node}\"")))
 }
 
 /// Condenses samples at regular intervals. Without it they would pile up while no client reads the metrics.

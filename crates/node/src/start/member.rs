@@ -8,19 +8,20 @@ use abide_log::{LocalLog, LogClient, LogTransport};
 use abide_log_server::LogService;
 use abide_metadata::{Joined, Metadata};
 use abide_processor::{
-    Dependencies, PartitionManager, ProcessorOptions, RunAttempts, SnapshotRepository,
+    Dependencies, PartitionManager, ProcessorOptions, RunAttempts, SnapshotRepository, ramps,
 };
 use abide_rpc::{Fabric, Identity, Service};
 use abide_schema::Schema;
 use abide_sealing::{HeaderSealer, SecretHeaders};
 use abide_supervisor::guard;
+use futures::FutureExt as _;
 use tokio::sync::watch;
 
 use super::databases::Databases;
 use super::running::Running;
 use crate::background::document_refresh::DocumentRefresh;
 use crate::background::instances::RegisteredInstances;
-use crate::background::{header_key, schema_watch};
+use crate::background::{figures, header_key, schema_watch};
 use crate::options;
 use crate::services::peer::PeerService;
 use crate::state::Member;
@@ -102,12 +103,47 @@ impl<'a> MemberParts<'a> {
         let location = &self.running.state.config.location;
         let instances = RegisteredInstances::new(processors.router(), location);
         invoker.follow_instances(Arc::new(instances));
+        self.follow_releases(&processors, &schema);
         Engine {
             processors: Arc::clone(member.processors.get_or_init(|| processors)),
             invoker,
             schema,
             schema_refresh: Arc::new(schema_refresh),
             secret_headers,
+        }
+    }
+
+    /// Starts the tasks for the figures of handlers and for ramps.
+    fn follow_releases(
+        &self,
+        processors: &PartitionManager,
+        schema: &watch::Receiver<Arc<Schema>>,
+    ) {
+        let (state, stop) = (&self.running.state, &self.running.background);
+        // With the clients, because the node waits for their tasks before it exits.
+        let clients = &self.running.clients;
+        let kept = figures::keep(
+            Arc::clone(processors.figures()),
+            state.config.node_dir(),
+            clients.clone(),
+        );
+        (self.running.client_tasks).spawn(abide_supervisor::supervise(
+            "figures",
+            clients.clone(),
+            kept,
+        ));
+        if let Some(server) = state.server.get().cloned() {
+            let leads = move || server.is_leader();
+            let ramps = ramps::follow(
+                self.metadata.clone(),
+                processors.router(),
+                schema.clone(),
+                leads,
+            );
+            tokio::spawn(guard(
+                "ramps",
+                stop.clone().run_until_cancelled_owned(ramps).map(drop),
+            ));
         }
     }
 

@@ -3,6 +3,7 @@
 use abide_clock::probe::{self, Probe};
 use abide_invoker::api::ToAttempt;
 use abide_partition_client::api::Finished;
+use abide_partition_client::deployment_of;
 use abide_partition_client::protocol::Response;
 use abide_partition_client::summary::Listed;
 use abide_service_protocol::{MessageType, Notification, NotificationId, RawEntry};
@@ -11,6 +12,7 @@ use abide_state_machine::{Action, outcome_from_stored};
 use abide_types::{InvocationId, InvocationTarget};
 use bytes::Bytes;
 
+use super::attempts::counts::{self, Completion};
 use super::attempts::invoked::Started;
 use super::attempts::running::{Start, Urgency};
 use super::attempts::spans;
@@ -83,7 +85,21 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
             outcome,
             trace,
             purge_at,
+            deployment,
+            took,
         } => {
+            let completion = Completion {
+                target: &target,
+                pinned: deployment.and_then(|deployment| {
+                    deployment_of(&state::Pinned {
+                        deployment,
+                        protocol: 0,
+                    })
+                }),
+                outcome: &outcome,
+                took,
+            };
+            counts::completed(state.context, state.attempts.get(&id), &completion);
             state.expiring.add(purge_at);
             if let Some(trace) = trace {
                 let tracer = &state.context.options.tracer;

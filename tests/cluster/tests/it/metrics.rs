@@ -46,7 +46,7 @@ impl Exposition {
                 let (labels, _) = labels.rsplit_once('}').unwrap();
                 for label in labels.split("\",") {
                     let (label, _) = label.split_once('=').unwrap();
-                    let of_summary = label == "quantile";
+                    let of_summary = label == "quantile" || label == "le";
                     if !COMMON.contains(&label) && !of_summary {
                         let metric = exposition.metrics.get_mut(&family).unwrap();
                         metric.labels.insert(label.to_owned());
@@ -59,7 +59,7 @@ impl Exposition {
 
     /// The metric to which a sample belongs. Samples of a summary have a suffix.
     fn family(&self, name: &str) -> String {
-        let parts = ["_sum", "_count"];
+        let parts = ["_sum", "_count", "_bucket"];
         let whole = parts.iter().find_map(|part| name.strip_suffix(part));
         match whole.filter(|whole| self.metrics.contains_key(*whole)) {
             Some(whole) => whole.to_owned(),
@@ -111,7 +111,7 @@ impl Page {
             let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
             let [
                 name,
-                kind @ ("counter" | "gauge" | "summary"),
+                kind @ ("counter" | "gauge" | "summary" | "histogram"),
                 labels,
                 meaning,
             ] = cells[..]
@@ -230,7 +230,8 @@ fn tokens(expression: &str) -> Result<Vec<Token>, String> {
 }
 
 /// The functions that the expressions use.
-const FUNCTIONS: [&str; 7] = [
+const FUNCTIONS: [&str; 8] = [
+    "histogram_quantile",
     "rate",
     "increase",
     "predict_linear",
@@ -312,8 +313,9 @@ pub fn check(expression: &str, page: &Page) -> Vec<String> {
 
 fn labels_of(name: &str, page: &Page, problems: &mut Vec<String>) -> BTreeSet<String> {
     let mut labels: BTreeSet<String> = COMMON.map(str::to_owned).into();
-    match page.0.get(name) {
+    match page.0.get(name.strip_suffix("_bucket").unwrap_or(name)) {
         Some(metric) => {
+            labels.extend(name.ends_with("_bucket").then(|| "le".to_owned()));
             labels.extend(metric.labels.iter().cloned());
             if metric.kind == "summary" {
                 labels.insert("quantile".to_owned());

@@ -90,7 +90,13 @@ fn config_keys(list: &mut List, page: &str) {
 /// Each metric with its type and its labels.
 fn metrics(list: &mut List, page: &str) {
     for line in page.lines() {
-        if let [name, kind @ ("counter" | "gauge" | "summary"), labels, ..] = cells(line)[..] {
+        if let [
+            name,
+            kind @ ("counter" | "gauge" | "summary" | "histogram"),
+            labels,
+            ..,
+        ] = cells(line)[..]
+        {
             let name = name.trim_matches('`');
             list.add("metrics", format!("{name} {kind}"));
             for label in code(labels) {

@@ -15,6 +15,7 @@ use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, j
 use abide_types::{DeploymentId, InvocationId, Timestamp};
 use bytes::Bytes;
 
+use super::counts;
 use super::failures::{shorten_failure, stored_failure};
 use super::running::{Running, Start};
 use super::state_reads::{self, StateRead};
@@ -56,6 +57,7 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
             Err(NotStored::Failure(failed)) => failure = Some(failed),
             Err(NotStored::Read(read)) => reads.push(read),
             Err(NotStored::Demand(demand)) => running.demand = Some(demand),
+            Err(NotStored::Awaiting(tree)) => running.awaiting = tree,
         }
     }
     if stored {
@@ -168,6 +170,7 @@ fn on_failure(
     {
         return state.attempts.back_off(&id, delay, abide_clock::now());
     }
+    counts::attempt_failed(state.context, running, &target);
     let result = (next == Next::Fail).then(|| failure.failure.clone());
     shorten_failure(&mut failure);
     let stored = stored_failure(&failure);
@@ -261,6 +264,7 @@ enum NotStored {
     Failure(Box<AttemptFailure>),
     Read(StateRead),
     Demand(Demand),
+    Awaiting(Bytes),
 }
 
 /// The stored form of an effect, if it has one.
@@ -292,6 +296,7 @@ fn into_stored(effect: Effect) -> Result<state::AttemptEffect, NotStored> {
         Effect::End => Kind::End(state::Empty {}),
         Effect::Failed(failure) => return Err(NotStored::Failure(Box::new(failure))),
         Effect::Unreachable(demand) => return Err(NotStored::Demand(demand)),
+        Effect::Awaiting(tree) => return Err(NotStored::Awaiting(tree)),
         Effect::ReadState { completion, name } => {
             return Err(NotStored::Read(StateRead { completion, name }));
         }

@@ -10,6 +10,7 @@
 //! | [`pacing`] | the attempts that start while the partition is at its capacity |
 
 mod backlog;
+pub(super) mod counts;
 mod eager_state;
 pub(super) mod effects;
 mod failures;

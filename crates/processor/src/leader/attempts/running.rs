@@ -82,6 +82,8 @@ pub(crate) struct Running {
     pub(super) counts: bool,
     /// Set while its row is in the backlog as well.
     pub(super) stored: Option<Stored>,
+    /// The last tree with an awakeable that the running attempt has awaited.
+    pub(super) awaiting: Bytes,
     /// The span of the running attempt; 0 if it has none.
     pub(super) span: u64,
     /// The limits for the state of its object, as of the last attempt.
@@ -119,6 +121,11 @@ pub(super) enum Phase {
 }
 
 impl Running {
+    /// Whether an attempt has failed since the last entry was stored.
+    pub(crate) fn is_retried(&self) -> bool {
+        0 < self.streak
+    }
+
     /// An invocation without attempts that is in no line yet.
     pub(super) fn new(start: Start, handler: HandlerId, now: Instant) -> Self {
         Self {
@@ -137,6 +144,7 @@ impl Running {
             last_entry: now,
             unapplied: 0,
             last_failure: None,
+            awaiting: Bytes::new(),
             started: 0,
             last_start_at: None,
             deployment: None,

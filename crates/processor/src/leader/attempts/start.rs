@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::eager_state::{self, Preloaded};
 use super::invoked::Eligible;
-use super::spans;
+use super::{counts, spans};
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
 use crate::leader::state::LeaderState;
@@ -98,13 +98,8 @@ fn start_next(
         return Ok(true);
     }
     let pinned = row.pinned.as_ref().and_then(pinned_deployment);
-    let deployment = match &pinned {
-        Some(pinned) => Some(pinned.deployment),
-        None => (state.context.schema.borrow())
-            .resolve(&target.service, &target.handler)
-            .ok()
-            .map(|handler| handler.deployment),
-    };
+    let deployment = (pinned.map(|pinned| pinned.deployment))
+        .or_else(|| state.context.schema.borrow().deployment_for(&id, &target));
     if state.attempts.queues.has_subjects() {
         let subjects = subjects(
             state.attempts.queues.book(),
@@ -128,6 +123,8 @@ fn start_next(
     let Some(running) = state.attempts.get_mut(&id) else {
         return Ok(true);
     };
+    counts::attempt_started(state.context, running, &target, deployment);
+    running.awaiting = Bytes::new();
     running.state_limits = state_limits;
     running.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
     let attempt = Attempt {

@@ -15,11 +15,12 @@ use abide_types::{DeploymentId, InvocationId};
 use bytes::Bytes;
 
 use crate::context::Context;
+use crate::leader::attempts::running::Running;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
 use crate::leader::state::LeaderState;
 
-/// Resumes a suspended or paused invocation.
+/// Resumes an invocation that is suspended, paused or failing.
 pub(crate) fn resume(
     state: &mut LeaderState<'_>,
     id: InvocationId,
@@ -27,11 +28,19 @@ pub(crate) fn resume(
     responder: Responder,
 ) -> Result<(), StoreError> {
     let row = read_invocation(state.store, &id)?;
+    // An invocation that keeps failing is paused first, so that its deployment can change.
+    let is_failing = choice != DeploymentChoice::Keep
+        && row
+            .as_ref()
+            .is_some_and(|row| keeps_failing(state, &id, row));
     let deployment = match (&row, choice) {
         (_, DeploymentChoice::Keep) | (None, _) => Ok(None),
         (Some(row), _) => match row.status() {
             // An invocation without a deployment uses the latest one anyway.
             Status::Suspended | Status::Paused => {
+                pin(state.context, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
+            }
+            Status::Invoked if is_failing => {
                 pin(state.context, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
             }
             // The state machine rejects this: a running invocation cannot change its deployment.
@@ -46,6 +55,14 @@ pub(crate) fn resume(
             return Ok(());
         }
     };
+    if is_failing {
+        let pause = state::Operate {
+            id: Bytes::from(id),
+            operation: Operation::Pause as i32,
+            ..Default::default()
+        };
+        (state.proposals).propose(Kind::Operate(pause), Callback::None);
+    }
     let command = state::Operate {
         id: Bytes::from(id),
         operation: Operation::Resume as i32,
@@ -55,6 +72,14 @@ pub(crate) fn resume(
     };
     (state.proposals).propose(Kind::Operate(command), Callback::Reply(responder));
     Ok(())
+}
+
+/// Whether the last attempt has failed, and none has stored an entry since.
+fn keeps_failing(state: &LeaderState<'_>, id: &InvocationId, row: &state::Invocation) -> bool {
+    let attempt = (state.attempts).describe(id, row.deferred.as_deref(), state.context.now());
+    let is_retried = state.attempts.get(id).is_some_and(Running::is_retried);
+    row.status() == Status::Invoked
+        && (is_retried || attempt.is_some_and(|it| it.next_retry_at.is_some()))
 }
 
 /// Starts a new invocation with the input and a part of the journal of a completed one.

@@ -10,8 +10,9 @@ use abide_partition_client::Responder;
 use abide_partition_client::api::IngestOutcome;
 use abide_partition_client::protocol::{Request, Response};
 use abide_partition_client::scan::AttemptInfo;
+use abide_state_machine::keys::{self, TimerKind};
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_state_machine::{BACKLOG_SINCE, StoreError, keys};
+use abide_state_machine::{BACKLOG_SINCE, MOVES_SINCE, StoreError};
 use abide_types::{InvocationId, InvocationTarget};
 
 use super::queries::{self, Leadership};
@@ -141,6 +142,17 @@ fn prepare(state: &LeaderState<'_>, command: &mut Kind) -> bool {
             let limits = state_limits(&state.context.schema.borrow(), &change.service);
             change.expires = limits.is_some_and(|limits| limits.expires);
         }
+        Kind::Move(order) => {
+            let attempt =
+                InvocationId::from_bytes(&order.id).and_then(|id| attempts_of(state, &id));
+            order.runs = attempt.is_some_and(|attempt| attempt.in_flight);
+            // Replicas of an older version could not apply it.
+            return MOVES_SINCE <= state.version;
+        }
+        Kind::FireTimer(fire) => {
+            let timer = keys::parse_timer(&fire.key);
+            return timer.is_some_and(|it| matches!(it.kind, TimerKind::Sleep | TimerKind::Start));
+        }
         Kind::Signal(_) | Kind::PauseQueue(_) | Kind::ChangeSchedule(_) => {}
         _ => return false,
     }
@@ -152,9 +164,13 @@ fn backing_off_after(
     state: &LeaderState<'_>,
     id: &InvocationId,
 ) -> Option<Box<state::AttemptFailure>> {
-    let deferred = state.deferred(id);
-    let attempt = (state.attempts).describe(id, deferred.as_deref(), state.context.now())?;
+    let attempt = attempts_of(state, id)?;
     attempt.next_retry_at.and(attempt.failure).map(Box::new)
+}
+
+fn attempts_of(state: &LeaderState<'_>, id: &InvocationId) -> Option<AttemptInfo> {
+    let deferred = state.deferred(id);
+    (state.attempts).describe(id, deferred.as_deref(), state.context.now())
 }
 
 /// Proposes the messages of a producer in their order, so that the last one can answer for all of them.

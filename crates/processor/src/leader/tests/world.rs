@@ -185,6 +185,7 @@ impl World {
             ..ArchiveOptions::default()
         });
         let context = Arc::new(Context {
+            figures: Arc::default(),
             catching_up: tokio::sync::Semaphore::new(1),
             node: NODE,
             partitions: 2,

@@ -57,7 +57,7 @@ impl Attempts {
             waits_for_rule: queue.and_then(|queue| self.queues.blocking_rule(queue)),
             retries_limited: running.backs_off()
                 && !self.handlers[running.handler].limited.is_empty(),
-            ..AttemptInfo::default()
+            awaiting: running.awaiting.clone(),
         }
     }
 

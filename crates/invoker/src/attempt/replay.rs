@@ -1,0 +1,116 @@
+//! Sends the requests of a replay. Nothing of it reaches a leader. Start at [`replay`].
+
+use std::future::poll_fn;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use abide_clock::time_of_day;
+use abide_schema::Schema;
+use abide_service_protocol::replay::{HEADER, Probe, Recording, Verdict};
+use abide_types::DeploymentId;
+use http::HeaderValue;
+
+use crate::api::{Attempt, AttemptId, PinnedDeployment};
+use crate::attempt::head;
+use crate::attempt::plan::{plan, request};
+use crate::attempt::shared::Shared;
+use crate::transport::exchange::Exchange;
+use crate::transport::outgoing::Outgoing;
+
+/// Replays a journal against a deployment that has its handler and its protocol version. The error is why that has failed.
+pub(crate) async fn replay(
+    shared: &Shared,
+    deployment: DeploymentId,
+    mut recording: Recording,
+) -> Result<Verdict, String> {
+    let opened = shared.options.secret_headers.open(&mut recording.journal);
+    opened.map_err(|_| "a call in the journal has headers that another cluster has encrypted")?;
+    let schema = shared.schema.borrow().clone();
+    let attempt = attempt_of(&schema, deployment, &recording)?;
+    let (plan, deployment) =
+        plan(&schema, &attempt).map_err(|(error, _)| error.failure.message.clone())?;
+    for probe in recording.probes() {
+        let remote = shared.remote(&schema, deployment).await;
+        let remote = remote.map_err(|error| error.to_string())?;
+        let mut request = request(shared, &remote, &plan, &attempt);
+        (request.headers_mut()).insert(HEADER, HeaderValue::from_static("true"));
+        let exchange = Exchange::start(&remote, plan.http_version, request).await;
+        let exchange = exchange.map_err(|error| error.to_string())?;
+        match exchange_probe(exchange, probe, &recording).await? {
+            Verdict::Compatible => {}
+            verdict => return Ok(verdict),
+        }
+    }
+    Ok(Verdict::Compatible)
+}
+
+/// What the head of the request needs.
+fn attempt_of(
+    schema: &Schema,
+    deployment: DeploymentId,
+    recording: &Recording,
+) -> Result<Attempt, String> {
+    let handler = schema.resolve_at(deployment, &recording.service, &recording.handler);
+    let handler = handler.map_err(|error| error.to_string())?;
+    if handler.service_kind.is_keyed() != recording.key.is_some() {
+        return Err("the service has another type".to_owned());
+    }
+    Ok(Attempt {
+        invocation: recording.id,
+        attempt: AttemptId(0),
+        target: handler.target(recording.key.clone()),
+        idempotency_key: None,
+        pinned: Some(PinnedDeployment {
+            deployment,
+            protocol: recording.protocol.number(),
+        }),
+        journal: Vec::new(),
+        state: Vec::new(),
+        partial_state: true,
+        retry_count: 0,
+        since_last_entry: Duration::ZERO,
+        random_seed: recording.random_seed,
+        scope: None,
+        limit_key: None,
+        trace: None,
+        unanswered: None,
+    })
+}
+
+async fn exchange_probe(
+    mut exchange: Exchange,
+    mut probe: Probe<'_>,
+    recording: &Recording,
+) -> Result<Verdict, String> {
+    let mut outgoing = Outgoing::from(probe.body());
+    let (mut is_sent, mut has_head, mut verdict) = (false, false, None);
+    poll_fn(|cx| {
+        // An endpoint can answer before it has read everything, so only the response tells whether sending has failed.
+        is_sent = is_sent || exchange.poll_send(cx, &mut outgoing, true).is_ready();
+        if !has_head {
+            let head = ready!(exchange.poll_head(cx)).map_err(|error| error.to_string())?;
+            has_head = true;
+            head::check(
+                head.status(),
+                head.headers(),
+                recording.protocol,
+                time_of_day(),
+            )
+            .map_err(|error| error.failure.message.clone())?;
+        }
+        // Reads to the end, because servers close a connection on which many streams are reset.
+        loop {
+            let piece = ready!(exchange.poll_data(cx)).transpose();
+            let has_ended = !matches!(piece, Ok(Some(_)));
+            if verdict.is_none() {
+                verdict = probe.read(piece.map_err(|error| error.to_string())?);
+            }
+            if let Some(verdict) =
+                verdict.take_if(|it| has_ended || matches!(it, Verdict::Escaped(_)))
+            {
+                return Poll::Ready(Ok(verdict));
+            }
+        }
+    })
+    .await
+}

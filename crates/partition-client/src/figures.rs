@@ -1,0 +1,256 @@
+//! The figures of handlers, as nodes exchange and store them. Only add fields.
+//!
+//! Each node counts what its leaders see. Start at [`PartitionClient::figures`].
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use abide_rpc::Service;
+use abide_schema::{Comparison, Ramp, Tally};
+use abide_types::{DeploymentId, NodeId};
+use prost::Message;
+
+use crate::PartitionClient;
+
+/// The upper limits of the buckets of durations, in milliseconds. A last bucket has all longer ones.
+pub const BUCKETS_MS: [u64; 18] = [
+    1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000, 60_000, 300_000,
+    1_800_000, 21_600_000,
+];
+/// The time that a node has to answer.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Which figures to report. Those of ramps are always included.
+#[derive(Clone, PartialEq, Message)]
+pub struct Query {
+    /// The service whose series to report. Empty: none.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// The start of the first period.
+    #[prost(uint64, tag = "2")]
+    pub since: u64,
+    /// The length of the reported periods.
+    #[prost(uint64, tag = "3")]
+    pub period_ms: u64,
+}
+
+/// The figures of one node or of several.
+#[derive(Clone, PartialEq, Message)]
+pub struct Report {
+    /// Several can have the same names.
+    #[prost(message, repeated, tag = "1")]
+    pub series: Vec<Series>,
+    /// The counts of ramps.
+    #[prost(message, repeated, tag = "2")]
+    pub ramps: Vec<RampCount>,
+}
+
+/// The figures of a handler at a deployment.
+#[derive(Clone, PartialEq, Message)]
+pub struct Series {
+    /// The service.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// The handler.
+    #[prost(string, tag = "2")]
+    pub handler: String,
+    /// The id of the deployment. Empty for invocations that ended before an attempt.
+    #[prost(string, tag = "3")]
+    pub deployment: String,
+    /// The periods in which something happened, the oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub periods: Vec<Period>,
+}
+
+/// What happened in a period.
+#[derive(Clone, PartialEq, Message)]
+pub struct Period {
+    /// Its start.
+    #[prost(uint64, tag = "1")]
+    pub at: u64,
+    /// Invocations that completed with a value.
+    #[prost(uint64, tag = "2")]
+    pub succeeded: u64,
+    /// Invocations that completed with a failure.
+    #[prost(uint64, tag = "3")]
+    pub failed: u64,
+    /// Attempts that failed.
+    #[prost(uint64, tag = "4")]
+    pub failed_attempts: u64,
+    /// The sum of the durations of completed invocations.
+    #[prost(uint64, tag = "5")]
+    pub millis: u64,
+    /// Their number in each of [`BUCKETS_MS`]. Empty buckets at the end are left out.
+    #[prost(uint64, repeated, tag = "6")]
+    pub durations: Vec<u64>,
+}
+
+/// The invocations on one side of a ramp in one step.
+#[derive(Clone, PartialEq, Message)]
+pub struct RampCount {
+    /// The id of the candidate.
+    #[prost(string, tag = "1")]
+    pub candidate: String,
+    /// See [`Ramp::started_at`].
+    #[prost(uint64, tag = "2")]
+    pub started_at: u64,
+    /// The index of the step.
+    #[prost(uint64, tag = "3")]
+    pub step: u64,
+    /// Whether the candidate ran them. Otherwise a current deployment did.
+    #[prost(bool, tag = "4")]
+    pub at_candidate: bool,
+    /// See [`Tally`].
+    #[prost(uint64, tag = "5")]
+    pub attempted: u64,
+    /// See [`Tally`].
+    #[prost(uint64, tag = "6")]
+    pub failing: u64,
+}
+
+/// The figures of a cluster.
+#[derive(Debug, Default)]
+pub struct Figures {
+    /// Those of all nodes that answered.
+    pub report: Report,
+    /// Whether the leaders of all partitions are among these nodes.
+    pub has_all_leaders: bool,
+    /// Whether all nodes answered.
+    pub has_all_nodes: bool,
+}
+
+impl PartitionClient {
+    /// Asks all nodes for their figures.
+    pub async fn figures(&self, query: &Query) -> Figures {
+        let fabric = self.fabric();
+        let mut nodes: BTreeSet<NodeId> = fabric.peers().borrow().keys().copied().collect();
+        nodes.insert(fabric.identity().node);
+        let calls = nodes.iter().map(|node| async move {
+            let answer = fabric.call(
+                *node,
+                Service::Figures,
+                query.encode_to_vec().into(),
+                TIMEOUT,
+            );
+            Some((*node, Report::decode(answer.await.ok()?).ok()?))
+        });
+        let (mut all, mut answered) = (Report::default(), BTreeSet::new());
+        for (node, report) in futures::future::join_all(calls).await.into_iter().flatten() {
+            answered.insert(node);
+            all.series.extend(report.series);
+            all.ramps.extend(report.ramps);
+        }
+        let leaders = self.leaders().borrow().by_node();
+        let led = leaders.iter().filter(|(node, _)| answered.contains(node));
+        let led: usize = led.map(|(_, partitions)| partitions.len()).sum();
+        Figures {
+            report: all,
+            has_all_leaders: led == usize::from(self.partition_count()),
+            has_all_nodes: answered == nodes,
+        }
+    }
+}
+
+impl Report {
+    /// The counts of a whole ramp, and those of its current step.
+    pub fn of_ramp(&self, candidate: DeploymentId, ramp: &Ramp) -> (Comparison, Comparison) {
+        let (candidate, mut sums) = (candidate.to_string(), [Comparison::default(); 2]);
+        let is_of_ramp = |count: &&RampCount| {
+            count.candidate == candidate && count.started_at == ramp.started_at.0
+        };
+        for count in self.ramps.iter().filter(is_of_ramp) {
+            let is_current = count.step == ramp.step as u64;
+            for sum in &mut sums[..=usize::from(is_current)] {
+                let side = if count.at_candidate {
+                    &mut sum.candidate
+                } else {
+                    &mut sum.current
+                };
+                let (attempted, failing) = (count.attempted, count.failing);
+                *side = *side + Tally { attempted, failing };
+            }
+        }
+        sums.into()
+    }
+}
+
+impl Period {
+    /// Counts a completed invocation.
+    pub fn add_completion(&mut self, has_failed: bool, millis: u64) {
+        *(if has_failed {
+            &mut self.failed
+        } else {
+            &mut self.succeeded
+        }) += 1;
+        self.millis = self.millis.saturating_add(millis);
+        let bucket = BUCKETS_MS.partition_point(|limit| *limit < millis);
+        self.durations
+            .resize(self.durations.len().max(bucket + 1), 0);
+        self.durations[bucket] += 1;
+    }
+
+    /// Adds the counts of another period.
+    pub fn add(&mut self, other: &Self) {
+        self.durations
+            .resize(self.durations.len().max(other.durations.len()), 0);
+        let sums = [
+            &mut self.succeeded,
+            &mut self.failed,
+            &mut self.failed_attempts,
+            &mut self.millis,
+        ];
+        let terms = [
+            &other.succeeded,
+            &other.failed,
+            &other.failed_attempts,
+            &other.millis,
+        ];
+        for (sum, term) in
+            (sums.into_iter().zip(terms)).chain(self.durations.iter_mut().zip(&other.durations))
+        {
+            *sum = sum.saturating_add(*term);
+        }
+    }
+
+    /// The duration in milliseconds that a share of the invocations did not exceed, interpolated within its bucket.
+    pub fn quantile(&self, share: f64) -> Option<f64> {
+        let mut rank = share
+            * self
+                .durations
+                .iter()
+                .map(|count| *count as f64)
+                .sum::<f64>();
+        let mut lower = 0.0;
+        for (bucket, count) in self.durations.iter().map(|count| *count as f64).enumerate() {
+            let upper = BUCKETS_MS.get(bucket).map_or(lower, |limit| *limit as f64);
+            if 0.0 < count && rank <= count {
+                return Some(lower + (upper - lower) * rank / count);
+            }
+            (rank, lower) = (rank - count, upper);
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quantiles_lie_in_the_buckets_of_their_invocations() {
+        let (mut period, mut slow) = (Period::default(), Period::default());
+        assert_eq!(period.quantile(0.5), None);
+        (0..98).for_each(|_| period.add_completion(false, 7));
+        slow.add_completion(true, 400);
+        slow.add_completion(true, u64::MAX);
+        period.add(&slow);
+        assert_eq!((period.succeeded, period.failed), (98, 2));
+        assert!(
+            period
+                .quantile(0.5)
+                .is_some_and(|it| (5.0..=10.0).contains(&it))
+        );
+        assert_eq!(period.quantile(0.99), Some(500.0));
+        assert_eq!(period.quantile(1.0), Some(21_600_000.0));
+    }
+}

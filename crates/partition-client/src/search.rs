@@ -1,0 +1,337 @@
+//! Finds invocations by a name, a status, a handler or a deployment.
+//!
+//! A name is looked up in the indexes of each partition. Without one, all rows are read. Start at
+//! [`PartitionClient::search_newest`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{ControlFlow, Range};
+
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::Status;
+use abide_state_machine::{NAMES_COMPLETE, is_name};
+use abide_types::{DeploymentId, InvocationId, PartitionId, PartitionKey, Timestamp, partition_of};
+use bytes::Bytes;
+use futures::future::try_join_all;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use crate::api::{InvocationInfo, InvocationStatus, Outcome};
+use crate::invocations::stored_statuses;
+use crate::rows::{only_key, page_of};
+use crate::scan::{ScanError, ScanRequest, ScanRow};
+use crate::summary::Listed;
+use crate::{PartitionClient, Stored};
+
+/// The invocations of one name that are read from the index at a time.
+const NAMED_MAX: usize = 100;
+/// The invocations of one key that a quick search reads.
+const KEYED_MAX: usize = 2000;
+/// The partitions that are searched at a time.
+const PARTITIONS_MAX: usize = 8;
+
+/// What to find. All fields must match.
+#[derive(Debug, Clone, Default)]
+pub struct Search {
+    /// An id, a key, an idempotency key or the value of a label. Also `name=value`, `Service/key` and `Service/key/handler`.
+    pub name: Option<String>,
+    /// Of this service.
+    pub service: Option<String>,
+    /// Of this handler.
+    pub handler: Option<String>,
+    /// With such a status.
+    pub status: Option<StatusFilter>,
+    /// See [`Stored::deployment`].
+    pub deployment: Option<DeploymentId>,
+}
+
+/// A status, or a group of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StatusFilter {
+    /// This one.
+    Is(InvocationStatus),
+    /// Not completed.
+    Unfinished,
+    /// Completed with a value.
+    Succeeded,
+    /// Completed with a failure.
+    Failed,
+}
+
+/// The result of [`PartitionClient::search_newest`].
+#[derive(Debug, Default)]
+pub struct Newest {
+    /// The newest matches.
+    pub found: BTreeMap<Listed, Stored>,
+    /// The number of all matches that were seen.
+    pub count: u64,
+    /// Whether a quick search has left out invocations.
+    pub is_cut: bool,
+}
+
+/// Whether the client may read an invocation.
+pub type MayRead<'a> = &'a (dyn Fn(&InvocationInfo) -> bool + Sync);
+
+impl PartitionClient {
+    /// Counts the matches and returns the newest. A quick search reads only some of the invocations that share a name.
+    pub async fn search_newest(
+        &self,
+        search: &Search,
+        may_read: MayRead<'_>,
+        limit: usize,
+        is_quick: bool,
+    ) -> Result<Newest, ScanError> {
+        let of_partition = |partition| async move {
+            let mut newest = Newest::default();
+            let visit = |stored: Stored| {
+                if may_read(&stored.info) {
+                    newest.count += 1;
+                    newest.add(stored, limit);
+                }
+                ControlFlow::Continue(())
+            };
+            let is_whole = self
+                .visit_matches(search, PartitionId(partition), None, is_quick, visit)
+                .await?;
+            newest.is_cut = !is_whole;
+            Ok::<_, ScanError>(newest)
+        };
+        let parts = stream::iter(0..self.partition_count()).map(of_partition);
+        let mut parts = parts.buffer_unordered(PARTITIONS_MAX);
+        let mut all = Newest::default();
+        while let Some(part) = parts.try_next().await? {
+            (all.count, all.is_cut) = (all.count + part.count, all.is_cut || part.is_cut);
+            part.found
+                .into_values()
+                .for_each(|stored| all.add(stored, limit));
+        }
+        Ok(all)
+    }
+
+    /// The first `limit` matches whose ids follow `after`, in the order of their ids.
+    pub async fn search_page(
+        &self,
+        search: &Search,
+        may_read: MayRead<'_>,
+        after: Option<InvocationId>,
+        limit: usize,
+    ) -> Result<Vec<Stored>, ScanError> {
+        let mut page = Vec::new();
+        let first = after.map_or(0, |id| self.partition_of(&id).0);
+        for partition in (first..self.partition_count()).map(PartitionId) {
+            if limit <= page.len() {
+                break;
+            }
+            let visit = |stored: Stored| {
+                page.extend(Some(stored).filter(|stored| may_read(&stored.info)));
+                match page.len() < limit {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(()),
+                }
+            };
+            self.visit_matches(search, partition, after, false, visit)
+                .await?;
+        }
+        Ok(page)
+    }
+
+    /// Visits the matches of a partition in the order of their ids. Returns whether these were all.
+    async fn visit_matches(
+        &self,
+        search: &Search,
+        partition: PartitionId,
+        after: Option<InvocationId>,
+        is_quick: bool,
+        mut visit: impl FnMut(Stored) -> ControlFlow<()> + Send,
+    ) -> Result<bool, ScanError> {
+        let now = Timestamp::from_system(abide_clock::times().expiry);
+        let mut from = after;
+        loop {
+            let indexed = match &search.name {
+                Some(name) => self.candidates(partition, name, from).await?,
+                None => None,
+            };
+            let mut rows_left = if is_quick && indexed.is_some() {
+                KEYED_MAX
+            } else {
+                usize::MAX
+            };
+            let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
+            let (ranges, until) = indexed.unwrap_or_else(|| (vec![table], None));
+            let request = ScanRequest {
+                attempts: true,
+                services: search.service.iter().cloned().collect(),
+                statuses: search.status.map(StatusFilter::stored).unwrap_or_default(),
+                ..page_of(between(ranges, from, until))
+            };
+            let mut flow = ControlFlow::Continue(());
+            if !request.ranges.is_empty() {
+                self.for_each_row(partition, request, |row| {
+                    let stored = Stored::read(partition, row, now)?;
+                    if let Some(stored) = stored.filter(|stored| search.matches(stored)) {
+                        flow = visit(stored);
+                    }
+                    rows_left -= 1;
+                    if rows_left == 0 {
+                        flow = ControlFlow::Break(());
+                    }
+                    Ok(flow)
+                })
+                .await?;
+            }
+            if flow.is_break() || until.is_none() || is_quick {
+                return Ok(flow.is_continue() && until.is_none());
+            }
+            from = until;
+        }
+    }
+
+    /// The rows that may have a name, and the id up to which they are complete. `None` if only a scan can find them.
+    async fn candidates(
+        &self,
+        partition: PartitionId,
+        text: &str,
+        after: Option<InvocationId>,
+    ) -> Result<Option<(Vec<Range<Bytes>>, Option<InvocationId>)>, ScanError> {
+        let names = readings(text);
+        if !names.iter().all(|name| is_name(name)) {
+            return Ok(None);
+        }
+        let lookups = names.iter().map(|name| {
+            let prefix = keys::named(name);
+            let start = after.map_or(prefix.clone(), |id| only_key(keys::name(name, &id)).end);
+            let state = only_key(keys::table_start(Table::Name));
+            let request = ScanRequest {
+                rows_max: 1 + NAMED_MAX,
+                ..page_of(vec![state, start..keys::prefix_end(&prefix)])
+            };
+            self.scan(partition, request)
+        });
+        let (mut ids, mut until) = (BTreeSet::from_iter(text.parse().ok()), None);
+        for page in try_join_all(lookups).await? {
+            let has_all = |row: &&ScanRow| row.key.len() == 1 && row.value == NAMES_COMPLETE;
+            if page.rows.first().filter(has_all).is_none() {
+                return Ok(None);
+            }
+            let named: Vec<_> = page
+                .rows
+                .iter()
+                .filter_map(|row| keys::parse_name(&row.key))
+                .collect();
+            if page.next.is_some() {
+                let Some(last) = named.last() else {
+                    return Ok(None);
+                };
+                until = Some(until.map_or(*last, |until: InvocationId| until.min(*last)));
+            }
+            ids.extend(named);
+        }
+        let owned = |key: &PartitionKey| partition_of(*key, self.partition_count()) == partition;
+        let of_keys: BTreeSet<_> = names
+            .iter()
+            .map(|name| PartitionKey::of_key(name))
+            .filter(owned)
+            .collect();
+        ids.retain(|id: &InvocationId| {
+            owned(&id.partition_key()) && !of_keys.contains(&id.partition_key())
+        });
+        let prefixes = (of_keys
+            .iter()
+            .map(|key| keys::ids_of(Table::Invocation, *key)))
+        .chain(ids.iter().map(keys::invocation));
+        let prefixes: BTreeSet<_> = prefixes.collect();
+        let ranges = prefixes
+            .into_iter()
+            .map(|prefix| prefix.clone()..keys::prefix_end(&prefix));
+        Ok(Some((ranges.collect(), until)))
+    }
+}
+
+/// The text itself, and its parts that can be the value of a label or a key.
+fn readings(text: &str) -> BTreeSet<&str> {
+    let value = text.split_once('=').map(|(_, value)| value);
+    let key = text.split_once('/').map(|(_, key)| key);
+    let inner = key.and_then(|key| Some(key.rsplit_once('/')?.0));
+    [Some(text), value, key, inner]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Limits ranges of invocations to those after one id and up to another.
+fn between(
+    ranges: Vec<Range<Bytes>>,
+    after: Option<InvocationId>,
+    until: Option<InvocationId>,
+) -> Vec<Range<Bytes>> {
+    let behind = |id: InvocationId| only_key(keys::invocation(&id)).end;
+    let start = after.map_or(Bytes::new(), behind);
+    let end = until.map_or(keys::table_end(Table::Invocation), behind);
+    let ranges =
+        (ranges.into_iter()).map(|it| it.start.max(start.clone())..it.end.min(end.clone()));
+    ranges.filter(|range| range.start < range.end).collect()
+}
+
+impl Search {
+    fn matches(&self, stored: &Stored) -> bool {
+        let (info, target) = (&stored.info, &stored.info.target);
+        (self.service.as_ref()).is_none_or(|service| *service == target.service)
+            && (self.handler.as_ref()).is_none_or(|handler| *handler == target.handler)
+            && self.status.is_none_or(|status| status.matches(info))
+            && self
+                .deployment
+                .is_none_or(|it| stored.deployment() == Some(it))
+            && (self.name.as_deref()).is_none_or(|name| has_name(stored, name))
+    }
+}
+
+fn has_name(stored: &Stored, text: &str) -> bool {
+    let (info, target) = (&stored.info, &stored.info.target);
+    let is_label = |(name, value): (&str, &str)| {
+        value == text
+            || (text.split_once('='))
+                .is_some_and(|it| it.0.eq_ignore_ascii_case(name) && it.1 == value)
+    };
+    let is_key = |key: &str| {
+        let rest = text
+            .strip_prefix(&target.service)
+            .and_then(|it| it.strip_prefix('/')?.strip_prefix(key));
+        key == text
+            || rest.is_some_and(|rest| {
+                rest.is_empty() || rest.strip_prefix('/') == Some(&target.handler)
+            })
+    };
+    info.idempotency_key.as_deref() == Some(text)
+        || target.key.as_deref().is_some_and(is_key)
+        || stored.labels().any(is_label)
+        || text.parse::<InvocationId>().is_ok_and(|id| id == info.id)
+}
+
+impl StatusFilter {
+    fn stored(self) -> Vec<Status> {
+        use Status::{Inboxed, Invoked, Paused, Scheduled, Suspended};
+        match self {
+            Self::Is(status) => stored_statuses(status),
+            Self::Unfinished => vec![Scheduled, Inboxed, Invoked, Suspended, Paused],
+            Self::Succeeded | Self::Failed => vec![Status::Completed],
+        }
+    }
+
+    fn matches(self, info: &InvocationInfo) -> bool {
+        let is_completed = info.status == InvocationStatus::Completed;
+        let has_failed = matches!(info.outcome, Some(Outcome::Failure(_)));
+        match self {
+            Self::Is(status) => info.status == status,
+            Self::Unfinished => !is_completed,
+            Self::Succeeded => is_completed && !has_failed,
+            Self::Failed => is_completed && has_failed,
+        }
+    }
+}
+
+impl Newest {
+    fn add(&mut self, stored: Stored, limit: usize) {
+        self.found.insert(Listed::from(&stored.info), stored);
+        if limit < self.found.len() {
+            self.found.pop_first();
+        }
+    }
+}
