@@ -46,6 +46,7 @@ pub(crate) fn permission_for<'a>(method: &Method, path: &'a str) -> Option<Permi
     let changes = match (first, rest) {
         ("health" | "version", _) => return Some(Permission::Open),
         ("services", [_, Some("state"), _]) => Action::Operate,
+        ("api", [_, Some("deployments"), _]) if segments.next() != Some("moves") => Action::Deploy,
         ("deployments" | "services" | "subscriptions" | "kafka-clusters", _) => Action::Deploy,
         ("invocations" | "internal" | "limits" | "schedules" | "vqueues" | "api", _) => {
             Action::Operate
@@ -76,14 +77,14 @@ fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Su
         ("services", [Some(name), Some("handlers"), handler]) => service(name, handler),
         ("services", [Some(name), ..])
         | ("internal", [Some("services"), Some(name), _])
-        | ("api", [Some("v1"), Some("state"), Some(name)]) => service(name, None),
+        | ("api", [Some("v1"), Some("state" | "services"), Some(name)]) => service(name, None),
         ("invocations", [Some(id), ..]) => Subject::Invocation(id),
         ("query", _)
         | ("internal", [Some("invocations_batch_operations"), ..])
-        | ("api", [Some("v1"), Some("invocations"), Some("summary")]) => Subject::Each,
+        | ("api", [Some("v1"), Some("invocations"), None | Some("summary")]) => Subject::Each,
         ("api", [Some("v1"), Some("invocations"), Some(id)]) => Subject::Invocation(id),
         ("services" | "deployments" | "invocations" | "schedules", _)
-        | ("api", [Some("v1"), Some("watch"), _])
+        | ("api", [Some("v1"), Some("watch" | "traffic"), _])
             if action == Action::View =>
         {
             Subject::Each

@@ -60,6 +60,7 @@ pub(crate) struct Context {
     pub(crate) observer: Option<Arc<dyn Observer>>,
     pub(crate) operator: Option<Arc<dyn Operator>>,
     pub(crate) watches: Watches,
+    pub(crate) replays: ReplayLimits,
     /// One permit per concurrent request; `None` means no limit.
     pub(crate) request_permits: Option<Semaphore>,
     pub(crate) access: Arc<AccessControl>,
@@ -67,6 +68,24 @@ pub(crate) struct Context {
     pub(crate) budget: ByteBudget,
     /// Headers that are encrypted in schedules.
     pub(crate) secret_headers: SecretHeaders,
+}
+
+/// The number of replays that a node runs at once, and of the requests that can share them.
+pub(crate) const REPLAYS_MAX: usize = 8;
+
+/// The permits for replays.
+pub(crate) struct ReplayLimits {
+    pub(crate) requests: Semaphore,
+    pub(crate) running: Semaphore,
+}
+
+impl Default for ReplayLimits {
+    fn default() -> Self {
+        Self {
+            requests: Semaphore::new(REPLAYS_MAX),
+            running: Semaphore::new(REPLAYS_MAX),
+        }
+    }
 }
 
 /// Memory for the bodies of requests, if the node sets no other budget.
@@ -91,6 +110,7 @@ impl Context {
             observer: None,
             operator: None,
             watches: Watches::default(),
+            replays: ReplayLimits::default(),
             request_permits,
             access: Arc::new(AccessControl::new(Mode::Off)),
             budget: ByteBudget::new(BUDGET_BYTES),

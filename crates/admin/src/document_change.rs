@@ -7,11 +7,11 @@
 use std::time::Duration;
 
 use abide_metadata::keys;
-use abide_schema::Schema;
+use abide_schema::{Schema, TRAFFIC_FEATURE};
 
 use crate::context::Context;
 use crate::engine::{StoreError, WriteOutcome};
-use crate::error::AdminError;
+use crate::error::{AdminError, ReleaseError};
 
 /// Attempts before a change fails because of concurrent changes.
 const MAX_ATTEMPTS: u32 = 10;
@@ -68,6 +68,11 @@ impl Context {
     ) -> Result<T, AdminError> {
         let changed = self.change_document(keys::SCHEMA, |stored| {
             let SchemaChange { next, answer } = change(&self.parse_schema(stored)?)?;
+            if next.as_ref().is_some_and(Schema::needs_traffic_feature)
+                && !self.engine.has_feature(TRAFFIC_FEATURE)
+            {
+                return Err(ReleaseError::Unsupported.into());
+            }
             Ok((next.as_ref().map(Schema::to_json), (next, answer)))
         });
         let (written, answer) = changed.await?;

@@ -17,7 +17,8 @@ use abide_partition_client::rows::{JournalPayload, StateSummary};
 use abide_partition_client::scan::ScanError;
 use abide_partition_client::schedules::{Change, SCHEDULES_SINCE, Schedule};
 use abide_partition_client::summary::{Summary, SummaryFilter};
-use abide_types::{InvocationId, QueueId, Role};
+use abide_service_protocol::replay::{Recording, Verdict};
+use abide_types::{DeploymentId, InvocationId, QueueId, Role};
 use async_trait::async_trait;
 use bytes::Bytes;
 
@@ -60,6 +61,9 @@ pub(crate) trait Engine: Send + Sync {
     async fn discover(&self, request: DiscoverRequest)
     -> Result<DiscoveredEndpoint, DiscoverError>;
     async fn serdes(&self, request: SerdesRequest<'_>) -> Result<Bytes, SerdesError>;
+    async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict;
+    /// For searches, journals and figures.
+    fn partitions(&self) -> &Partitions;
     /// A document of the metadata plane and its version. An absent document is empty and has version 0.
     async fn read_document(&self, key: &'static str) -> Result<(u64, Bytes), StoreError>;
     /// Writes a document if it still has `version`.
@@ -144,6 +148,14 @@ impl Engine for ClusterEngine {
 
     async fn serdes(&self, request: SerdesRequest<'_>) -> Result<Bytes, SerdesError> {
         self.invoker.serdes(request).await
+    }
+
+    async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict {
+        self.invoker.replay(deployment, recording).await
+    }
+
+    fn partitions(&self) -> &Partitions {
+        &self.partitions
     }
 
     async fn pause_queue(&self, queue: QueueId, paused: bool) -> Result<(), RouteError> {

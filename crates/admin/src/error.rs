@@ -5,14 +5,15 @@
 use abide_access::Denied;
 use abide_invoker::{DiscoverError, SerdesError};
 use abide_partition_client::api::RouteError;
+use abide_partition_client::inspect::NoRecording;
 use abide_partition_client::scan::ScanError;
 use abide_schema::{
-    KafkaClusterError, PreconditionFailed, RegisterError, SubscriptionError, UpdateDeploymentError,
-    UpdateServiceError,
+    KafkaClusterError, PreconditionFailed, RegisterError, SubscriptionError, TrafficError,
+    UpdateDeploymentError, UpdateServiceError,
 };
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::manifest::ManifestError;
-use abide_types::{DeploymentId, IdError, InvocationId, SubscriptionId};
+use abide_types::{AwakeableId, DeploymentId, IdError, InvocationId, SubscriptionId};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
@@ -143,6 +144,10 @@ pub(crate) enum AdminError {
     StateLimitsUnsupported,
     #[error(transparent)]
     Schedule(#[from] ScheduleError),
+    #[error(transparent)]
+    Traffic(#[from] TrafficError),
+    #[error(transparent)]
+    Release(#[from] ReleaseError),
     #[error("Batch size {0} exceeds maximum allowed size of {BATCH_MAX}")]
     BatchTooLarge(usize),
     #[error("Error when routing the request internally. Reason: {0}")]
@@ -195,6 +200,52 @@ pub(crate) enum ScheduleError {
     Busy(String),
     #[error("schedules need a newer version on some nodes: upgrade all nodes of the cluster")]
     Unsupported,
+}
+
+/// Why a deployment was not checked or removed, or an invocation not repaired.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReleaseError {
+    #[error(
+        "standby, rollbacks, ramps and moves need a newer version on some nodes: upgrade all nodes of the cluster"
+    )]
+    Unsupported,
+    #[error("cannot delete deployment {0} during its ramp: promote it or roll it back first")]
+    IsCandidate(DeploymentId),
+    #[error(
+        "cannot delete deployment {0}: it receives the new invocations of service '{1}'; promote another one, or use `force`"
+    )]
+    HasTraffic(DeploymentId, String),
+    #[error(
+        "cannot delete deployment {0}: unfinished invocations need it ({1}); move them, wait for them, or use `force`"
+    )]
+    HasInvocations(DeploymentId, u64),
+    #[error(
+        "cannot replay journals at deployment {0}: its SDK '{1}' is not known to stop before a step; use at least {2}"
+    )]
+    UntestedSdk(DeploymentId, String, String),
+    #[error(
+        "the check was aborted: in the replay of {0}, the SDK sent {1}, so it may have executed a step"
+    )]
+    Escaped(InvocationId, &'static str),
+    #[error("too many checks run on this node. Retry later.")]
+    Busy,
+    #[error("cannot export invocation {0}: {1}")]
+    NoRecording(InvocationId, NoRecording),
+    #[error("cannot wake invocation {0}: it neither sleeps nor waits for its start")]
+    NotSleeping(InvocationId),
+    #[error("awakeable {0} is completed already")]
+    AwakeableCompleted(AwakeableId),
+}
+
+impl ReleaseError {
+    fn status(&self) -> StatusCode {
+        match self {
+            Self::Unsupported => StatusCode::NOT_IMPLEMENTED,
+            Self::Busy => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoRecording(_, NoRecording::Purged) => StatusCode::GONE,
+            _ => StatusCode::CONFLICT,
+        }
+    }
 }
 
 /// Maximum number of invocations or deployments in one batch.
@@ -256,6 +307,10 @@ impl AdminError {
             | Self::Subscription(SubscriptionError::NothingToRemove(_))
             | Self::UpdateDeployment(UpdateDeploymentError::NotFound(_))
             | Self::UpdateService(UpdateServiceError::NotFound(_)) => StatusCode::NOT_FOUND,
+            Self::Release(error) => error.status(),
+            Self::Traffic(TrafficError::NotFound(_)) => StatusCode::NOT_FOUND,
+            Self::Traffic(TrafficError::Steps) => StatusCode::BAD_REQUEST,
+            Self::Traffic(_) => StatusCode::CONFLICT,
             Self::BodyTooLong => StatusCode::PAYLOAD_TOO_LARGE,
             Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
             Self::Denied(Denied::MissingGrant { .. }) => StatusCode::FORBIDDEN,
@@ -285,7 +340,9 @@ impl AdminError {
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             Self::Register(error)
             | Self::UpdateDeployment(UpdateDeploymentError::Register(error)) => match error {
-                RegisterError::KindChanged(_) => StatusCode::CONFLICT,
+                RegisterError::KindChanged(_) | RegisterError::HasTraffic(_) => {
+                    StatusCode::CONFLICT
+                }
                 RegisterError::ContentType { .. } | RegisterError::JsonSchema { .. } => {
                     StatusCode::BAD_REQUEST
                 }

@@ -30,9 +30,9 @@ use crate::error::AdminError;
 use crate::ports::{MetricsText, Observer, Operator, Sql};
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
-    cluster, deployments, invocation_events, invocations, kafka_clusters, limits, object_state,
-    openapi, payloads, placement, query, schedules, services, subscriptions, summary, system,
-    web_ui,
+    cluster, deployments, figures, invocation_events, invocations, kafka_clusters, limits,
+    object_state, openapi, payloads, placement, query, repairs, replays, schedules, search,
+    services, subscriptions, summary, system, traffic, web_ui, why,
 };
 use crate::{authorize, browser, request};
 
@@ -220,6 +220,12 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(placement::router())
         .merge(query::router())
         .merge(deployments::router(version))
+        .merge(traffic::router())
+        .merge(replays::router())
+        .merge(figures::router())
+        .merge(search::router())
+        .merge(why::router())
+        .merge(repairs::router())
         .merge(services::router())
         .merge(object_state::router())
         .merge(invocations::router())

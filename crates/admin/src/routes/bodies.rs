@@ -18,6 +18,8 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::error::AdminError;
+
 /// A time in UTC with nine fractional digits.
 pub(super) fn time(at: Timestamp) -> String {
     let millis = i64::try_from(at.0).unwrap_or(i64::MAX);
@@ -98,6 +100,15 @@ fn notes(notes: Vec<Note>) -> Vec<NoteBody> {
             message: note.to_string(),
         })
         .collect()
+}
+
+/// Parses the id of a deployment in a path.
+pub(super) fn deployment_id(id: String) -> Result<DeploymentId, AdminError> {
+    id.parse().map_err(|source| AdminError::Path {
+        name: "deployment",
+        value: id,
+        source,
+    })
 }
 
 /// Whether the endpoint is an HTTP server or an AWS Lambda function.

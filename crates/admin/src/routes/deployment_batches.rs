@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::bodies::DeploymentIdText;
+use super::deployment_removal::check_traffic;
 use crate::context::Context;
 use crate::document_change::SchemaChange;
 use crate::error::{AdminError, BATCH_MAX};
-use crate::openapi::responses::{BadRequest, ServerError};
+use crate::openapi::responses::{BadRequest, Conflict, ServerError};
 use crate::request::Json;
 
 #[derive(Deserialize, ToSchema)]
@@ -21,7 +22,7 @@ use crate::request::Json;
 pub(super) struct DeleteBody {
     #[schema(max_items = 1000)]
     deployment_ids: Vec<DeploymentIdText>,
-    /// Required, as for one deployment.
+    /// Required.
     #[serde(default)]
     #[schema(default = false)]
     force: bool,
@@ -63,7 +64,7 @@ enum DeletionFailure {
     responses(
         (status = 200, description = "The deleted deployments, and those that do not exist.", body = DeletedBody),
         (status = 501, description = "`force` is not set.", body = crate::error::Body),
-        BadRequest, ServerError,
+        BadRequest, Conflict, ServerError,
     ),
 )]
 pub(super) async fn delete(
@@ -84,6 +85,8 @@ pub(super) async fn delete(
     let mut known = BTreeSet::new();
     context
         .change_schema(|schema| {
+            ids.iter()
+                .try_for_each(|id| check_traffic(schema, *id, true))?;
             // Later attempts find nothing if the first succeeded and its acknowledgement was lost.
             let found = ids.iter().filter(|id| schema.deployment(**id).is_some());
             let found: BTreeSet<_> = found.copied().collect();

@@ -7,7 +7,7 @@ use abide_access::Visible;
 use abide_invoker::DiscoverRequest;
 use abide_schema::{
     Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, Schema,
-    update_deployment,
+    keep_restrictions, register_standby, update_deployment,
 };
 use abide_types::{DeploymentId, Timestamp};
 use axum::extract::{Path, State};
@@ -16,11 +16,11 @@ use axum::routing::{get, post, put};
 use http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
-use utoipa::{IntoParams, OpenApi, ToSchema};
+use utoipa::{OpenApi, ToSchema};
 
-use super::bodies::{self, DeploymentBody, DeploymentSummary, RegisteredBody};
-use super::deployment_batches;
+use super::bodies::{self, DeploymentBody, DeploymentSummary, RegisteredBody, deployment_id};
 use super::table::{ApiVersion, RouteTable};
+use super::{deployment_batches, deployment_removal};
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::document_change::SchemaChange;
@@ -28,7 +28,7 @@ use crate::error::AdminError;
 use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, NotImplemented, ServerError,
 };
-use crate::request::{Json, Query};
+use crate::request::Json;
 
 #[derive(OpenApi)]
 #[openapi(paths(
@@ -37,7 +37,7 @@ use crate::request::{Json, Query};
     get_one,
     update,
     update_under_v2,
-    delete,
+    deployment_removal::delete,
     deployment_batches::delete
 ))]
 pub(super) struct Api;
@@ -56,7 +56,10 @@ pub(crate) fn router(version: ApiVersion) -> RouteTable {
         .route("/deployments/bulk-delete", post(deployment_batches::delete))
         .route(
             "/deployments/{deployment}",
-            put_one.get(get_one).patch(update).delete(delete),
+            put_one
+                .get(get_one)
+                .patch(update)
+                .delete(deployment_removal::delete),
         )
 }
 
@@ -70,6 +73,14 @@ struct RegisterBody {
     auth: Option<Auth>,
     breaking: bool,
     force: Option<bool>,
+    how: How,
+}
+
+/// How a registration is stored.
+#[derive(Clone, Copy)]
+struct How {
+    standby: bool,
+    keep_private: bool,
     dry_run: bool,
 }
 
@@ -135,6 +146,12 @@ struct RegisterFields {
     breaking: bool,
     /// Replace the deployment that is registered at the same address. Implies `breaking`.
     force: Option<bool>,
+    /// Give the deployment no invocations until it is promoted or ramped.
+    #[serde(default)]
+    standby: bool,
+    /// Keep services private that are private now. Otherwise the endpoint decides.
+    #[serde(default)]
+    keep_private: bool,
     /// Validate the request and return the response without storing anything.
     #[serde(default)]
     dry_run: bool,
@@ -153,7 +170,11 @@ impl TryFrom<RegisterFields> for RegisterBody {
             auth: fields.auth,
             breaking: fields.breaking,
             force: fields.force,
-            dry_run: fields.dry_run,
+            how: How {
+                standby: fields.standby,
+                keep_private: fields.keep_private,
+                dry_run: fields.dry_run,
+            },
         })
     }
 }
@@ -235,7 +256,7 @@ impl<'de> Deserialize<'de> for Headers {
             body = RegisteredBody,
             headers(("location" = String, description = "Path of the resource, relative to the API.")),
         ),
-        BadRequest, Conflict, InvalidJson, ServerError,
+        BadRequest, Conflict, InvalidJson, NotImplemented, ServerError,
     ),
 )]
 async fn register(
@@ -286,8 +307,8 @@ async fn register(
         breaking: body.breaking,
         routing_headers,
     };
-    let (schema, registered) = store(&context, &discovered, &options, body.dry_run).await?;
-    registration(version, &schema, registered, body.dry_run)
+    let (schema, registered) = store(&context, &discovered, &options, body.how).await?;
+    registration(version, &schema, registered, body.how.dry_run)
 }
 
 /// Adds the discovered services to the schema, but does not store them in a dry run.
@@ -295,17 +316,25 @@ async fn store(
     context: &Context,
     discovered: &Discovered,
     options: &RegisterOptions<'_>,
-    dry_run: bool,
+    how: How,
 ) -> Result<(Schema, Registered), AdminError> {
+    let register = if how.standby {
+        register_standby
+    } else {
+        abide_schema::register
+    };
     context
         .change_schema(|schema| {
-            let (next, registered) = abide_schema::register(schema, discovered.clone(), options)?;
+            let (mut next, registered) = register(schema, discovered.clone(), options)?;
+            if how.keep_private {
+                next = keep_restrictions(schema, &next);
+            }
             // An earlier attempt stored this id, but its acknowledgement was lost.
             let registered = match registered {
                 Registered::Unchanged(id) if id == options.id => Registered::Created(id),
                 registered => registered,
             };
-            let store = !dry_run && next != *schema;
+            let store = !how.dry_run && next != *schema;
             Ok(SchemaChange {
                 next: store.then(|| next.clone()),
                 answer: (next, registered),
@@ -400,7 +429,7 @@ async fn get_one(
     Readable(visible): Readable,
     Path(id): Path<String>,
 ) -> Result<Response, AdminError> {
-    let (schema, id) = (context.schema(), parse_id(id)?);
+    let (schema, id) = (context.schema(), deployment_id(id)?);
     let deployment = schema.deployment(id);
     let deployment = deployment.and_then(|deployment| visible_part(deployment, &visible));
     let deployment = deployment.ok_or(AdminError::DeploymentNotFound(id))?;
@@ -456,7 +485,7 @@ async fn update(
     Path(id): Path<String>,
     Json(body): Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
-    let id = parse_id(id)?;
+    let id = deployment_id(id)?;
     let schema = context.schema();
     let old = schema
         .deployment(id)
@@ -532,57 +561,6 @@ async fn update_under_v2(
     body: Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
     update(context, id, body).await
-}
-
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-struct DeleteQuery {
-    /// Must be true, because the server does not wait until the deployment is idle.
-    #[serde(default)]
-    force: bool,
-}
-
-/// Delete a deployment
-///
-/// Invocations that are pinned to the deployment cannot continue.
-#[utoipa::path(
-    delete, path = "/deployments/{deployment}", operation_id = "delete_deployment", tag = "deployment",
-    params(
-        ("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr"),
-        DeleteQuery,
-    ),
-    responses((status = 202, description = "Deleted."), BadRequest, NotFound, ServerError, NotImplemented),
-)]
-async fn delete(
-    State(context): State<Arc<Context>>,
-    Path(id): Path<String>,
-    Query(query): Query<DeleteQuery>,
-) -> Result<StatusCode, AdminError> {
-    let id = parse_id(id)?;
-    if !query.force {
-        return Ok(StatusCode::NOT_IMPLEMENTED);
-    }
-    let mut tried = false;
-    context
-        .change_schema(|schema| {
-            // Later attempts find nothing if the first succeeded and its acknowledgement was lost.
-            let next = schema.without_deployment(id);
-            match (next, std::mem::replace(&mut tried, true)) {
-                (None, false) => Err(AdminError::NoDeploymentToDelete(id)),
-                (next, _) => Ok(SchemaChange { next, answer: () }),
-            }
-        })
-        .await?;
-    tracing::info!(deployment = %id, "deployment deleted");
-    Ok(StatusCode::ACCEPTED)
-}
-
-fn parse_id(id: String) -> Result<DeploymentId, AdminError> {
-    id.parse().map_err(|source| AdminError::Path {
-        name: "deployment",
-        value: id,
-        source,
-    })
 }
 
 /// Checks that a URI is absolute. A URI without a path gets a slash.

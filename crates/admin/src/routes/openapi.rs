@@ -14,8 +14,9 @@ use utoipa::OpenApi;
 
 use super::table::RouteTable;
 use super::{
-    cluster, deployments, invocation_events, invocations, kafka_clusters, limits, object_state,
-    payloads, placement, query, schedules, services, subscriptions, summary, system,
+    cluster, deployments, figures, invocation_events, invocations, kafka_clusters, limits,
+    object_state, payloads, placement, query, repairs, replays, schedules, search, services,
+    subscriptions, summary, system, traffic, why,
 };
 use crate::openapi::responses;
 
@@ -76,6 +77,12 @@ pub(crate) fn document() -> Value {
     api.info.contact = None;
     for part in [
         deployments::Api::openapi,
+        traffic::Api::openapi,
+        replays::Api::openapi,
+        figures::Api::openapi,
+        search::Api::openapi,
+        why::Api::openapi,
+        repairs::Api::openapi,
         services::Api::openapi,
         object_state::Api::openapi,
         invocations::Api::openapi,

@@ -87,7 +87,7 @@ struct CountBody {
 
 #[derive(Serialize, ToSchema)]
 #[schema(as = SummarizedInvocation)]
-struct LatestBody {
+pub(super) struct LatestBody {
     id: String,
     target: String,
     service: String,

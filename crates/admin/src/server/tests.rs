@@ -16,15 +16,17 @@ use abide_partition_client::api::{
     OperateOutcome, Operation, Outcome, RestartOutcome, ResumeError, RouteError, ScheduleOutcome,
     StateChange, Unsuitable,
 };
+use abide_partition_client::fake::FakePartitions;
 use abide_partition_client::rows::{JournalPayload, StateSummary};
 use abide_partition_client::scan::ScanError;
 use abide_partition_client::schedules::{Change, Schedule};
 use abide_partition_client::summary::{Listed, StatusCount, Summary, SummaryFilter};
 use abide_schema::{Defaults, HttpVersion};
+use abide_service_protocol::replay::{Recording, Verdict};
 use abide_service_protocol::{Failure, manifest};
 use abide_types::{
-    HandlerKind, InvocationId, InvocationTarget, PartitionId, PartitionKey, QueueId, ServiceKind,
-    Timestamp,
+    DeploymentId, HandlerKind, InvocationId, InvocationTarget, PartitionId, PartitionKey, QueueId,
+    ServiceKind, Timestamp,
 };
 use async_trait::async_trait;
 use axum::body::Body;
@@ -74,6 +76,7 @@ struct FakeEngine {
     gate: Arc<Semaphore>,
     schedules: Mutex<BTreeMap<String, Schedule>>,
     state_machine: Arc<Mutex<u32>>,
+    partitions: Partitions,
 }
 
 #[async_trait]
@@ -115,6 +118,14 @@ impl Engine for FakeEngine {
                 body: "no".to_owned(),
             }),
         }
+    }
+
+    async fn replay(&self, _: DeploymentId, _: Recording) -> Verdict {
+        Verdict::Compatible
+    }
+
+    fn partitions(&self) -> &Partitions {
+        &self.partitions
     }
 
     async fn read_document(&self, key: &'static str) -> Result<(u64, Bytes), StoreError> {
@@ -406,6 +417,7 @@ fn with_all(options: AdminOptions, defaults: Defaults, ports: Ports) -> Api {
         asked: asked.clone(),
         gate: gate.clone(),
         schedules: Mutex::default(),
+        partitions: FakePartitions::new(1).client(),
         state_machine: state_machine.clone(),
     };
     let metrics: MetricsText = Arc::new(|| "up 1\n".to_owned());

@@ -205,10 +205,9 @@ async fn a_deployment_is_updated_and_deleted() {
     assert!(api.get(&path).await.1.contains("http://y:1/p"));
     assert_eq!(api.ask("PUT", &path, json!({})).await.0, 405);
 
-    assert_eq!(
-        api.ask("DELETE", &path, Value::Null).await,
-        (501, String::new())
-    );
+    let (status, refusal) = api.ask("DELETE", &path, Value::Null).await;
+    assert_eq!(status, 409);
+    assert!(refusal.contains("new invocations"), "{refusal}");
     let forced = format!("{path}?force=true");
     *api.write_outcomes.lock().unwrap() = vec![WriteOutcome::Unknown];
     assert_eq!(

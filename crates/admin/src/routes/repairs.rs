@@ -1,0 +1,136 @@
+//! Ends the wait of an invocation: its sleep, or an awakeable.
+
+use std::sync::Arc;
+
+use abide_partition_client::api::{InvocationStatus, Outcome};
+use abide_partition_client::explain::ENTRIES_MAX;
+use abide_partition_client::inspect::Inspected;
+use abide_service_protocol::{Failure, NotificationId};
+use abide_types::{AwakeableId, InvocationId};
+use axum::extract::{Path, State};
+use axum::routing::post;
+use bytes::Bytes;
+use http::StatusCode;
+use utoipa::OpenApi;
+
+use super::invocations::parse_id;
+use super::table::RouteTable;
+use crate::context::Context;
+use crate::error::{AdminError, ReleaseError};
+use crate::openapi::responses::{BadRequest, Conflict, NotFound, ServerError};
+
+#[derive(OpenApi)]
+#[openapi(paths(wake, resolve, reject))]
+pub(super) struct Api;
+
+pub(crate) fn router() -> RouteTable {
+    RouteTable::default()
+        .route("/api/v1/invocations/{invocation_id}/wake", post(wake))
+        .route(
+            "/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/resolve",
+            post(resolve),
+        )
+        .route(
+            "/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/reject",
+            post(reject),
+        )
+}
+
+/// End a sleep early
+///
+/// Ends the sleep that is due first, or starts a scheduled invocation.
+#[utoipa::path(
+    post, path = "/api/v1/invocations/{invocation_id}/wake", operation_id = "wake_invocation", tag = "invocation",
+    params(("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz")),
+    responses((status = 200, description = "The wait has ended."), BadRequest, NotFound, Conflict, ServerError),
+)]
+async fn wake(
+    State(context): State<Arc<Context>>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, AdminError> {
+    let id = parse_id(&id)?;
+    let inspected = unfinished(&context, id).await?;
+    match context.engine.partitions().wake(&inspected).await? {
+        true => Ok(StatusCode::OK),
+        false => Err(ReleaseError::NotSleeping(id).into()),
+    }
+}
+
+/// Resolve an awakeable
+#[utoipa::path(
+    post, path = "/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/resolve",
+    operation_id = "resolve_awakeable", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+        ("awakeable_id" = String, Path, description = "Id of one of its awakeables."),
+    ),
+    request_body(description = "The value, which the handler receives unchanged.", content(("application/octet-stream"))),
+    responses((status = 200, description = "The value is stored."), BadRequest, NotFound, Conflict, ServerError),
+)]
+async fn resolve(
+    State(context): State<Arc<Context>>,
+    Path(ids): Path<(String, String)>,
+    value: Bytes,
+) -> Result<StatusCode, AdminError> {
+    complete(&context, ids, Outcome::Value(value)).await
+}
+
+/// Reject an awakeable
+#[utoipa::path(
+    post, path = "/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/reject",
+    operation_id = "reject_awakeable", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+        ("awakeable_id" = String, Path, description = "Id of one of its awakeables."),
+    ),
+    request_body(description = "The message of the failure.", content((String = "text/plain"))),
+    responses((status = 200, description = "The failure is stored."), BadRequest, NotFound, Conflict, ServerError),
+)]
+async fn reject(
+    State(context): State<Arc<Context>>,
+    Path(ids): Path<(String, String)>,
+    reason: Bytes,
+) -> Result<StatusCode, AdminError> {
+    let failure = Failure::new(500, String::from_utf8_lossy(&reason));
+    complete(&context, ids, Outcome::Failure(failure)).await
+}
+
+async fn complete(
+    context: &Context,
+    (id, awakeable): (String, String),
+    outcome: Outcome,
+) -> Result<StatusCode, AdminError> {
+    let id = parse_id(&id)?;
+    // The grant covers only the invocation of the path, and other signals include its cancellation.
+    let is_own = |it: &AwakeableId| {
+        it.invocation == id && NotificationId::Signal(it.signal).awakeable().is_some()
+    };
+    let awakeable = awakeable
+        .parse()
+        .ok()
+        .filter(is_own)
+        .ok_or_else(|| AdminError::Field {
+            field: "awakeable_id",
+            reason: format!("use the id of an awakeable of {id}, which starts with sign_"),
+        })?;
+    let signal = NotificationId::Signal(awakeable.signal);
+    if unfinished(context, id).await?.has_result(&signal) {
+        return Err(ReleaseError::AwakeableCompleted(awakeable).into());
+    }
+    context
+        .engine
+        .partitions()
+        .signal(id, signal, outcome)
+        .await?;
+    Ok(StatusCode::OK)
+}
+
+async fn unfinished(context: &Context, id: InvocationId) -> Result<Inspected, AdminError> {
+    match context.engine.partitions().inspect(id, ENTRIES_MAX).await? {
+        None => Err(AdminError::InvocationNotFound(id)),
+        Some(it) if it.stored.info.status == InvocationStatus::Completed => {
+            Err(AdminError::AlreadyCompleted(id))
+        }
+        Some(inspected) => Ok(inspected),
+    }
+}

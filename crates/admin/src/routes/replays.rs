@@ -1,0 +1,393 @@
+//! Replays journals against a deployment, and moves the invocations that pass.
+//!
+//! A request has few invocations, and clients page through the others, so that the server stores no job.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_partition_client::api::{
+    DeploymentChoice, InvocationStatus, OperateOutcome, ResumeError,
+};
+use abide_partition_client::inspect::Inspected;
+use abide_partition_client::{MOVES_SINCE, Stored};
+use abide_schema::{Deployment, Schema};
+use abide_service_protocol::replay::{Difference, Recording, TESTED_SDKS, Verdict, is_tested};
+use abide_types::{DeploymentId, InvocationId};
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use http::header;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout};
+use utoipa::{OpenApi, ToSchema};
+
+use super::bodies::deployment_id;
+use super::invocations::parse_id;
+use super::table::RouteTable;
+use crate::context::{Context, REPLAYS_MAX};
+use crate::error::{AdminError, ReleaseError};
+use crate::openapi::responses::{
+    BadRequest, Conflict, Gone, InvalidJson, NotFound, NotImplemented, ServerError,
+};
+use crate::request::Json;
+
+/// The invocations of one request.
+const IDS_MAX: usize = 100;
+/// The time for one replay, and that after which a request starts no more of them.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const COMPLETED: &str = "it has completed";
+
+#[derive(OpenApi)]
+#[openapi(paths(replay, move_to, export))]
+pub(super) struct Api;
+
+pub(crate) fn router() -> RouteTable {
+    RouteTable::default()
+        .route("/api/v1/deployments/{deployment}/replays", post(replay))
+        .route("/api/v1/deployments/{deployment}/moves", post(move_to))
+        .route("/api/v1/invocations/{invocation_id}/export", get(export))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[schema(as = ReplayRequest)]
+struct ReplayBody {
+    #[schema(max_items = 100)]
+    invocation_ids: Vec<String>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[schema(as = MoveRequest)]
+struct MoveBody {
+    #[schema(max_items = 100)]
+    invocation_ids: Vec<String>,
+    /// Also move invocations that wait for an awakeable. A check cannot see whether its number has changed.
+    #[serde(default)]
+    force: bool,
+    /// Resume the paused ones after their move.
+    #[serde(default)]
+    resume: bool,
+    /// Only tell which would move.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = ReplayResults)]
+struct ResultsBody {
+    /// In the order of the request.
+    results: Vec<ResultBody>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = ReplayResult)]
+struct ResultBody {
+    invocation_id: String,
+    /// Null if the invocation does not exist.
+    #[schema(required = true)]
+    target: Option<String>,
+    #[schema(inline)]
+    verdict: VerdictName,
+    /// The index in the journal of the first command that differs.
+    #[schema(required = true)]
+    step: Option<u32>,
+    /// Why it is not compatible, or was not moved.
+    #[schema(required = true)]
+    reason: Option<String>,
+    /// The error of the SDK.
+    #[schema(required = true)]
+    message: Option<String>,
+    /// Only for moves. In a dry run: whether it would move.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    moved: Option<bool>,
+}
+
+/// `unknown` if the journal was not replayed, or the replay failed.
+#[derive(Serialize, PartialEq, Eq, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum VerdictName {
+    Compatible,
+    Incompatible,
+    Unknown,
+}
+
+/// Check a deployment against journals
+///
+/// Replays each journal and names the first step that differs. No step is executed and nothing is stored, but code outside
+/// of steps runs.
+#[utoipa::path(
+    post, path = "/api/v1/deployments/{deployment}/replays", operation_id = "replay_invocations", tag = "deployment",
+    params(("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr")),
+    request_body = ReplayBody,
+    responses(
+        (status = 200, description = "The verdicts.", body = ResultsBody),
+        BadRequest, NotFound, Conflict, InvalidJson, ServerError,
+    ),
+)]
+async fn replay(
+    State(context): State<Arc<Context>>,
+    Path(id): Path<String>,
+    Json(body): Json<ReplayBody>,
+) -> Result<Json<ResultsBody>, AdminError> {
+    run(&context, deployment_id(id)?, &body.invocation_ids, None).await
+}
+
+/// Move invocations to a deployment
+///
+/// Checks each invocation, and moves it if it is compatible, no attempt runs, and its journal is still the same.
+#[utoipa::path(
+    post, path = "/api/v1/deployments/{deployment}/moves", operation_id = "move_invocations", tag = "deployment",
+    params(("deployment" = String, Path, description = "Id of the deployment to move to.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr")),
+    request_body = MoveBody,
+    responses(
+        (status = 200, description = "What has moved, and why the others have not.", body = ResultsBody),
+        BadRequest, NotFound, Conflict, InvalidJson, NotImplemented, ServerError,
+    ),
+)]
+async fn move_to(
+    State(context): State<Arc<Context>>,
+    Path(id): Path<String>,
+    Json(body): Json<MoveBody>,
+) -> Result<Json<ResultsBody>, AdminError> {
+    if context.engine.state_machine() < MOVES_SINCE {
+        return Err(ReleaseError::Unsupported.into());
+    }
+    run(
+        &context,
+        deployment_id(id)?,
+        &body.invocation_ids,
+        Some(&body),
+    )
+    .await
+}
+
+/// Export an invocation
+///
+/// Its journal without secret headers, for `abide invocations replay`.
+#[utoipa::path(
+    get, path = "/api/v1/invocations/{invocation_id}/export", operation_id = "export_invocation", tag = "invocation",
+    params(("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz")),
+    responses((status = 200, description = "The file.", body = Object), BadRequest, NotFound, Conflict, Gone, ServerError),
+)]
+async fn export(
+    State(context): State<Arc<Context>>,
+    Path(id): Path<String>,
+) -> Result<Response, AdminError> {
+    let id = parse_id(&id)?;
+    let inspected = context.engine.partitions().inspect(id, u32::MAX).await?;
+    let recording = inspected
+        .ok_or(AdminError::InvocationNotFound(id))?
+        .recording();
+    let mut recording = recording.map_err(|reason| ReleaseError::NoRecording(id, reason))?;
+    context.secret_headers.remove(&mut recording.journal);
+    let headers = [
+        (header::CONTENT_TYPE, "application/json".to_owned()),
+        (
+            header::CONTENT_DISPOSITION,
+            format!("attachment; filename=\"{id}.json\""),
+        ),
+    ];
+    Ok((headers, recording.to_export()).into_response())
+}
+
+async fn run(
+    context: &Context,
+    id: DeploymentId,
+    ids: &[String],
+    moves: Option<&MoveBody>,
+) -> Result<Json<ResultsBody>, AdminError> {
+    if IDS_MAX < ids.len() {
+        let reason = format!("use at most {IDS_MAX} ids");
+        return Err(AdminError::Field {
+            field: "invocation_ids",
+            reason,
+        });
+    }
+    let ids: Vec<_> = ids
+        .iter()
+        .map(|id| parse_id(id))
+        .collect::<Result<_, _>>()?;
+    let schema = context.schema();
+    let deployment = schema
+        .deployment(id)
+        .ok_or(AdminError::DeploymentNotFound(id))?;
+    let sdk = deployment
+        .sdk_version
+        .clone()
+        .unwrap_or_else(|| "unknown".to_owned());
+    if !is_tested(&sdk) {
+        let tested = TESTED_SDKS.map(|(name, [a, b, c])| format!("{name}/{a}.{b}.{c}"));
+        return Err(ReleaseError::UntestedSdk(id, sdk, tested.join(", ")).into());
+    }
+    let _permit = (context.replays.requests.try_acquire()).map_err(|_| ReleaseError::Busy)?;
+    let check = &Check {
+        context,
+        schema: &schema,
+        deployment,
+        moves,
+        begun: Instant::now(),
+    };
+    // The first error drops the other replays.
+    let results = stream::iter(ids)
+        .map(|id| check.run(id))
+        .buffered(REPLAYS_MAX);
+    Ok(Json(ResultsBody {
+        results: results.try_collect().await?,
+    }))
+}
+
+/// The replays of one request.
+struct Check<'a> {
+    context: &'a Context,
+    schema: &'a Schema,
+    deployment: &'a Deployment,
+    moves: Option<&'a MoveBody>,
+    begun: Instant,
+}
+
+impl Check<'_> {
+    async fn run(&self, id: InvocationId) -> Result<ResultBody, AdminError> {
+        // Before the journal is read, so that it limits memory too. The semaphore is never closed.
+        let permit = self.context.replays.running.acquire().await;
+        let mut result = ResultBody {
+            invocation_id: id.to_string(),
+            target: None,
+            verdict: VerdictName::Unknown,
+            step: None,
+            reason: None,
+            message: None,
+            moved: self.moves.map(|_| false),
+        };
+        let Some(inspected) = self
+            .context
+            .engine
+            .partitions()
+            .inspect(id, u32::MAX)
+            .await?
+        else {
+            result.reason = Some("it does not exist".to_owned());
+            return Ok(result);
+        };
+        result.target = Some(inspected.stored.info.target.to_string());
+        match self.verdict(&inspected).await {
+            Verdict::Compatible => result.verdict = VerdictName::Compatible,
+            Verdict::Incompatible(difference) => {
+                result.verdict = VerdictName::Incompatible;
+                result.step = Some(difference.step);
+                result.reason = Some(difference.to_string());
+                result.message = Some(difference.message).filter(|it| !it.is_empty());
+            }
+            Verdict::Unknown(reason) => result.reason = Some(reason),
+            Verdict::Escaped(message) => return Err(ReleaseError::Escaped(id, message).into()),
+        }
+        drop(permit);
+        if let Some(options) = self
+            .moves
+            .filter(|_| result.verdict == VerdictName::Compatible)
+        {
+            let obstacle = self.move_one(inspected, options).await?;
+            (result.moved, result.reason) = (Some(obstacle.is_none()), obstacle.map(str::to_owned));
+        }
+        Ok(result)
+    }
+
+    async fn verdict(&self, inspected: &Inspected) -> Verdict {
+        if self.moves.is_some() && inspected.stored.info.status == InvocationStatus::Completed {
+            return Verdict::Unknown(COMPLETED.to_owned());
+        }
+        let recording = match inspected.recording() {
+            Ok(recording) => recording,
+            Err(reason) => return Verdict::Unknown(reason.to_string()),
+        };
+        if let Some(reason) = self.unsuitable(&inspected.stored, &recording) {
+            return Verdict::Incompatible(Difference {
+                step: 0,
+                recorded: "Input".to_owned(),
+                reason,
+                message: String::new(),
+            });
+        }
+        // Without a recorded step, there is nothing to compare.
+        if recording.probes().is_empty() {
+            return Verdict::Compatible;
+        }
+        if TIMEOUT < self.begun.elapsed() {
+            return Verdict::Unknown("earlier replays took too long".to_owned());
+        }
+        let replayed = timeout(
+            TIMEOUT,
+            self.context.engine.replay(self.deployment.id, recording),
+        )
+        .await;
+        replayed.unwrap_or_else(|_| {
+            Verdict::Unknown("the replay timed out after 30 seconds".to_owned())
+        })
+    }
+
+    fn unsuitable(&self, stored: &Stored, recording: &Recording) -> Option<String> {
+        let (deployment, target) = (self.deployment, &stored.info.target);
+        let protocol = u32::from(recording.protocol.number());
+        let protocols = deployment.min_protocol_version..=deployment.max_protocol_version;
+        match self
+            .schema
+            .resolve_at(deployment.id, &target.service, &target.handler)
+        {
+            Err(_) => Some(format!(
+                "the deployment lacks the handler {}/{}",
+                target.service, target.handler
+            )),
+            Ok(it)
+                if (it.service_kind, it.handler_kind)
+                    != (target.service_kind, target.handler_kind) =>
+            {
+                Some("the handler has another type".to_owned())
+            }
+            Ok(_) if stored.info.deployment.is_some() && !protocols.contains(&protocol) => Some(
+                format!("the deployment does not support its protocol version {protocol}"),
+            ),
+            Ok(_) => None,
+        }
+    }
+
+    /// Returns why a compatible invocation has not moved.
+    async fn move_one(
+        &self,
+        inspected: Inspected,
+        options: &MoveBody,
+    ) -> Result<Option<&'static str>, AdminError> {
+        let (engine, has_awakeable) = (&self.context.engine, inspected.may_await_awakeable());
+        let (stored, to) = (inspected.into_stored(), self.deployment.id);
+        let outcome = match (stored.info.deployment, stored.info.status) {
+            (None, _) => {
+                return Ok(Some(
+                    "it has no step yet, so its next attempt uses the current deployment",
+                ));
+            }
+            (Some(from), _) if from == to => OperateOutcome::Done,
+            (_, InvocationStatus::Running) => OperateOutcome::CannotMove,
+            _ if has_awakeable && !options.force => {
+                return Ok(Some(
+                    "it may wait for an awakeable, whose number the check cannot compare; force the move if the code creates the same awakeables",
+                ));
+            }
+            _ if options.dry_run => OperateOutcome::Done,
+            _ => engine.partitions().move_to(&stored, to).await?,
+        };
+        let is_paused = stored.info.status == InvocationStatus::Paused;
+        if outcome == OperateOutcome::Done && is_paused && options.resume && !options.dry_run {
+            let resumed = engine.resume(stored.info.id, DeploymentChoice::Keep).await;
+            if let Err(ResumeError::Route(error)) = resumed {
+                return Err(error.into());
+            }
+        }
+        Ok(match outcome {
+            OperateOutcome::Done => None,
+            OperateOutcome::CannotMove => {
+                Some("an attempt is running; try again when it has suspended, or pause it")
+            }
+            OperateOutcome::AlreadyCompleted | OperateOutcome::NotFound => Some(COMPLETED),
+            _ => Some("its journal has changed since the check; try again"),
+        })
+    }
+}

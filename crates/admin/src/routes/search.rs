@@ -1,0 +1,195 @@
+//! Finds and counts invocations by a name that users know, a status, a handler or a deployment.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use abide_partition_client::Stored;
+use abide_partition_client::api::InvocationInfo;
+use abide_partition_client::search::{Search, StatusFilter};
+use abide_types::IdError;
+use axum::extract::State;
+use axum::routing::get;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, OpenApi, ToSchema};
+
+use super::invocations::parse_status;
+use super::summary::LatestBody;
+use super::table::RouteTable;
+use crate::authorize::Readable;
+use crate::context::Context;
+use crate::error::AdminError;
+use crate::openapi::responses::{BadRequest, ServerError};
+use crate::request::{Json, Query};
+
+const LIMIT_DEFAULT: usize = 50;
+const LIMIT_MAX: usize = 1000;
+
+#[derive(OpenApi)]
+#[openapi(paths(search))]
+pub(super) struct Api;
+
+pub(crate) fn router() -> RouteTable {
+    RouteTable::default().route("/api/v1/invocations", get(search))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct SearchQuery {
+    /// An id, a key, an idempotency key or the value of a label. Also `name=value` and `Service/key`.
+    q: Option<String>,
+    /// Only of this service.
+    service: Option<String>,
+    /// Only of this handler.
+    handler: Option<String>,
+    /// A status, or `unfinished`, `succeeded` or `failed`.
+    status: Option<String>,
+    /// Only those that are pinned to this deployment or, before their first step, had their last attempt there.
+    deployment: Option<String>,
+    /// `newest` also counts all matches. `id` returns pages.
+    #[serde(default)]
+    #[param(inline)]
+    order: Order,
+    /// With the order `id`: `next` of the last response.
+    after: Option<String>,
+    /// With the order `newest`: read all invocations with the name `q`, however many there are.
+    #[serde(default)]
+    exact: bool,
+    /// Maximum number of listed invocations.
+    #[param(maximum = 1000, default = 50)]
+    limit: Option<usize>,
+}
+
+#[derive(Deserialize, Default, PartialEq, Eq, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(default = "newest")]
+enum Order {
+    #[default]
+    Newest,
+    Id,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = InvocationSearch)]
+struct SearchBody {
+    invocations: Vec<FoundBody>,
+    /// The number of all matches. Null with the order `id`.
+    #[schema(required = true)]
+    count: Option<u64>,
+    /// False if so many invocations have the name that only some were read.
+    complete: bool,
+    /// The parameter `after` of the next page; null if there is none.
+    #[schema(required = true)]
+    next: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = FoundInvocation)]
+struct FoundBody {
+    #[serde(flatten)]
+    #[schema(inline)]
+    invocation: LatestBody,
+    #[schema(required = true)]
+    idempotency_key: Option<String>,
+    labels: BTreeMap<String, String>,
+    /// 0 if the journal is no longer retained.
+    journal_size: u32,
+}
+
+/// Search invocations
+///
+/// `q` uses indexes. Without it, a search reads all stored invocations.
+#[utoipa::path(
+    get, path = "/api/v1/invocations", operation_id = "search_invocations", tag = "invocation",
+    params(SearchQuery),
+    responses((status = 200, description = "The matches.", body = SearchBody), BadRequest, ServerError),
+)]
+async fn search(
+    State(context): State<Arc<Context>>,
+    Readable(visible): Readable,
+    Query(query): Query<SearchQuery>,
+) -> Result<Json<SearchBody>, AdminError> {
+    // An empty filter is not dropped: a script with an unset variable must not act on all invocations.
+    let search = Search {
+        name: query.q,
+        service: query.service,
+        handler: query.handler,
+        status: query.status.as_deref().map(status).transpose()?,
+        deployment: id("deployment", query.deployment)?,
+    };
+    let (after, limit) = (
+        id("after", query.after)?,
+        query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX),
+    );
+    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
+    let partitions = context.engine.partitions();
+    if query.order == Order::Id || after.is_some() {
+        let page = partitions
+            .search_page(&search, &may_read, after, limit)
+            .await?;
+        return Ok(Json(SearchBody {
+            next: (page.last().filter(|_| page.len() == limit))
+                .map(|last| last.info.id.to_string()),
+            invocations: page.into_iter().map(FoundBody::from).collect(),
+            count: None,
+            complete: true,
+        }));
+    }
+    let newest = partitions
+        .search_newest(&search, &may_read, limit, !query.exact)
+        .await?;
+    Ok(Json(SearchBody {
+        invocations: newest
+            .found
+            .into_values()
+            .rev()
+            .map(FoundBody::from)
+            .collect(),
+        count: Some(newest.count),
+        complete: !newest.is_cut,
+        next: None,
+    }))
+}
+
+fn status(text: &str) -> Result<StatusFilter, AdminError> {
+    let text = text.trim().to_ascii_lowercase().replace('_', "-");
+    match text.as_str() {
+        "unfinished" => Ok(StatusFilter::Unfinished),
+        "succeeded" => Ok(StatusFilter::Succeeded),
+        "failed" => Ok(StatusFilter::Failed),
+        _ => parse_status(&text)
+            .map(StatusFilter::Is)
+            .map_err(|error| match error {
+                AdminError::Parameter { parameter, reason } => AdminError::Parameter {
+                    parameter,
+                    reason: format!("{reason}, unfinished, succeeded, failed"),
+                },
+                other => other,
+            }),
+    }
+}
+
+fn id<T: FromStr<Err = IdError>>(
+    parameter: &'static str,
+    text: Option<String>,
+) -> Result<Option<T>, AdminError> {
+    let parsed = text.map(|text| text.trim().parse::<T>()).transpose();
+    parsed.map_err(|error| AdminError::Parameter {
+        parameter,
+        reason: error.to_string(),
+    })
+}
+
+impl From<Stored> for FoundBody {
+    fn from(stored: Stored) -> Self {
+        let labels = stored
+            .labels()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
+        Self {
+            labels: labels.collect(),
+            idempotency_key: stored.info.idempotency_key.clone(),
+            journal_size: stored.info.journal_length,
+            invocation: stored.info.into(),
+        }
+    }
+}
