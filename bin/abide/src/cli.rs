@@ -1,5 +1,6 @@
 //! The command line: commands, options and their help. Start at [`Cli`] and [`Command`].
 
+mod deployments;
 mod dev;
 mod examples;
 mod invocations;
@@ -14,8 +15,11 @@ use std::path::PathBuf;
 use abide_terminal::Style;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
+pub(crate) use self::deployments::{Check, Deployments, DeploymentsCommand, Move, Ramp};
 pub(crate) use self::dev::{Dev, Init, Language};
-pub(crate) use self::invocations::{Invocations, InvocationsCommand, List, Restart};
+pub(crate) use self::invocations::{
+    Complete, Filter, Invocations, InvocationsCommand, List, Replay, Restart, Selection,
+};
 pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit};
 pub(crate) use self::run::Run;
 pub(crate) use self::schedules::{Apply, Schedules, SchedulesCommand, SetSchedule};
@@ -110,6 +114,9 @@ pub(crate) enum Command {
     /// List and register services
     #[command(after_help = examples::SERVICES)]
     Services(Services),
+    /// Check, promote, ramp, roll back and remove deployments
+    #[command(after_help = examples::DEPLOYMENTS)]
+    Deployments(Deployments),
     /// Call a handler
     #[command(after_help = examples::CALL)]
     Call(Call),

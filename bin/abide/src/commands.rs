@@ -3,7 +3,7 @@
 use crate::cli::{self, Cli, Command};
 use crate::failure::Failure;
 use crate::server::Server;
-use crate::{call, init, invocations, limits, schedules, services, sql, state};
+use crate::{call, deployments, init, invocations, limits, schedules, services, sql, state};
 
 /// Runs a command that ends by itself. Returns the text for stdout.
 pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure> {
@@ -13,6 +13,7 @@ pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure
         Command::Completions { shell } => Ok(completions(*shell)),
         Command::Init(options) => init::run(options, cli.json),
         Command::Services(options) => services::run(server, options, cli.json).await,
+        Command::Deployments(options) => deployments::run(server, options, cli).await,
         Command::Call(options) => call::run(server, options, cli.json).await,
         Command::Invocations(options) => invocations::run(server, options, cli).await,
         Command::Schedules(options) => schedules::run(server, options, cli).await,

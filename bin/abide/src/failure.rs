@@ -33,6 +33,12 @@ pub(crate) enum Failure {
         failed: usize,
         total: usize,
     },
+    /// The command has worked, and its answer is no.
+    #[error("{message}")]
+    Negative {
+        message: String,
+        hint: Option<String>,
+    },
     #[error("a handler has changed the state of {object} at the same time")]
     Conflict { object: String },
     #[error("aborted: not confirmed")]
@@ -130,6 +136,7 @@ impl Failure {
                 }
                 _ => return None,
             },
+            Self::Negative { hint, .. } => return hint.clone(),
             Self::Conflict { .. } => {
                 "run `abide state get` to see the current state, then try again".to_owned()
             }

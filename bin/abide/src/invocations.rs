@@ -1,23 +1,27 @@
 //! `abide invocations`: lists, explains and controls invocations.
 //!
-//! Start at [`run`]. [`waiting`] finds out what an invocation waits for, [`journal`] turns journals into steps.
+//! Start at [`run`]. [`search`] finds them, [`waiting`] asks what an invocation waits for, [`journal`] turns journals into steps.
 
 mod change;
 mod details;
 mod journal;
 mod latest;
 mod list;
+mod repair;
+mod replay;
 mod restart;
+mod search;
 mod sentence;
 mod show;
 mod waiting;
 
 use abide_terminal::{json_lines, note};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(crate) use self::details::first_line;
 pub(crate) use self::latest::{Filter, Latest, by_ids, latest};
-use self::waiting::Link;
+pub(crate) use self::search::Pages;
+use self::search::{Purpose, resolve};
 use crate::cli::{Cli, Invocations, InvocationsCommand as Command, List};
 use crate::failure::Failure;
 use crate::server::Server;
@@ -30,29 +34,45 @@ pub(crate) async fn run(
 ) -> Result<String, Failure> {
     use change::{Action, change};
     let Some(command) = &options.command else {
-        return list::list(server, &List::default(), cli.json).await;
+        return list::list(server, &options.list, cli.json).await;
     };
-    let (ids, action) = match command {
+    if options.list != List::default() {
+        return Err(Failure::Usage {
+            message: "a condition precedes the command".to_owned(),
+            hint: "write it behind the command, as in `abide invocations resume --status paused`"
+                .to_owned(),
+        });
+    }
+    let read = async |name| resolve(server, name, Purpose::Read).await;
+    let (selection, action) = match command {
         Command::List(filter) => return list::list(server, filter, cli.json).await,
-        Command::Show { id } => return show::show(server, id, cli.json).await,
-        Command::Why { id } => return why(server, id, cli.json).await,
+        Command::Show { id } => return show::show(server, &read(id).await?, cli.json).await,
+        Command::Why { id } => return why(server, &read(id).await?, cli.json).await,
+        Command::Export { id } => return replay::export(server, &read(id).await?).await,
+        Command::Replay(options) => return replay::replay(options, cli.json).await,
+        Command::Wake { id } => return repair::wake(server, id, cli.json).await,
+        Command::Complete(options) => return repair::complete(server, options, cli.json).await,
         Command::Restart(options) => return restart::restart(server, options, cli.json).await,
-        Command::Cancel(ids) => (ids, Action::Cancel),
-        Command::Kill(ids) => (ids, Action::Kill),
-        Command::Pause(ids) => (ids, Action::Pause),
-        Command::Purge(ids) => (ids, Action::Purge),
-        Command::Resume { ids, deployment } => {
-            (ids, Action::Resume(deployment.deployment.as_deref()))
-        }
+        Command::Cancel(selection) => (selection, Action::Cancel),
+        Command::Kill(selection) => (selection, Action::Kill),
+        Command::Pause(selection) => (selection, Action::Pause),
+        Command::Purge(selection) => (selection, Action::Purge),
+        Command::Resume {
+            selection,
+            deployment,
+        } => (selection, Action::Resume(deployment.deployment.as_deref())),
     };
-    change(server, &ids.ids, action, cli).await
+    change(server, selection, action, cli).await
 }
 
 async fn why(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     let chain = waiting::explain(server, id).await?;
     let advice = sentence::advice(&chain);
     if json {
-        let mut links: Vec<Value> = chain.links.iter().map(Link::to_json).collect();
+        let mut links: Vec<Value> = chain.links.iter().map(|link| json!(link)).collect();
+        for fields in links.iter_mut().filter_map(Value::as_object_mut) {
+            fields.retain(|_, value| !value.is_null());
+        }
         if let (Some(last), Some(advice)) = (links.last_mut(), advice) {
             last["hint"] = Value::String(advice);
         }
@@ -61,5 +81,8 @@ async fn why(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     if let Some(advice) = advice {
         note!("hint: {advice}");
     }
-    Ok(format!("{}\n", sentence::sentence(&chain)))
+    Ok(format!(
+        "{}\n",
+        sentence::sentence(&chain, jiff::Timestamp::now())
+    ))
 }

@@ -9,12 +9,14 @@
 mod call;
 mod cli;
 mod commands;
+mod deployments;
 mod dev;
 mod failure;
 mod init;
 mod invocations;
 mod limits;
 mod mcp;
+mod progress;
 mod run;
 mod schedules;
 mod server;
@@ -26,7 +28,7 @@ use std::process::ExitCode;
 
 use clap::FromArgMatches as _;
 
-use crate::cli::{Cli, Command, State};
+use crate::cli::{Cli, Command, Invocations, InvocationsCommand, State};
 use crate::failure::Failure;
 use crate::server::Server;
 
@@ -63,9 +65,12 @@ async fn run(cli: &Cli) -> Result<u8, Failure> {
         Err(_) => "",
     };
     let print = match &cli.command {
-        Command::Call(_) | Command::State(State::Get { name: Some(_), .. }) => {
-            abide_terminal::payload
-        }
+        Command::Call(_)
+        | Command::State(State::Get { name: Some(_), .. })
+        | Command::Invocations(Invocations {
+            command: Some(InvocationsCommand::Export { .. }),
+            ..
+        }) => abide_terminal::payload,
         _ => abide_terminal::piece,
     };
     // A closed pipe, as with `head`, is not an error.

@@ -19,7 +19,9 @@ use crate::failure::{Api, Failure, Rejection};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of requests to the admin API. A handler can take any time.
-const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(90);
+/// How often long work repeats a request while a leader is missing, a second apart.
+const RETRIES_MAX: u32 = 15;
 /// Characters of a path that need no encoding.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
@@ -122,6 +124,29 @@ impl Server {
             request = request.json(body);
         }
         self.send(Api::Admin, request).await
+    }
+
+    /// Posts bytes to the admin API.
+    pub(crate) async fn post_bytes(&self, path: &str, body: String) -> Result<Response, Failure> {
+        let request = self.http.post(format!("{}{path}", self.admin)).body(body);
+        self.send(Api::Admin, request.timeout(ADMIN_TIMEOUT)).await
+    }
+
+    /// A request of long work, which survives a failover. It must be safe to repeat.
+    pub(crate) async fn persistently<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, Failure> {
+        let mut retries = 0;
+        loop {
+            match self.admin(method.clone(), path, body).await {
+                Err(failure) if failure.has_status(503) && retries < RETRIES_MAX => retries += 1,
+                response => return decode(response?).await,
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
     }
 
     /// Gets JSON from the admin API.

@@ -1,13 +1,13 @@
 //! `abide services`: lists, shows and registers services.
 
-use abide_terminal::{json_lines, note, or_dash, table};
+use abide_terminal::{json_lines, note, or_dash, short_duration, table};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cli::{Register, Services, ServicesCommand};
 use crate::failure::Failure;
-use crate::server::{Server, decode, route};
+use crate::server::{Server, decode, parameters, route};
 
 /// Runs `abide services`.
 pub(crate) async fn run(
@@ -18,6 +18,9 @@ pub(crate) async fn run(
     match &options.command {
         None | Some(ServicesCommand::List) => list(server, json).await,
         Some(ServicesCommand::Show { service }) => show(server, service, json).await,
+        Some(ServicesCommand::Figures { service, last }) => {
+            figures(server, service, last, json).await
+        }
         Some(ServicesCommand::Register(options)) => register(server, options, json).await,
     }
 }
@@ -84,7 +87,21 @@ async fn show(server: &Server, name: &str, json: bool) -> Result<String, Failure
 }
 
 async fn register(server: &Server, options: &Register, json: bool) -> Result<String, Failure> {
-    let body = json!({ "uri": options.url, "force": options.force });
+    let mut body = json!({ "uri": options.url, "force": options.force });
+    // Only if they are set, because servers of an earlier version warn about them.
+    for (field, is_set) in [
+        ("standby", options.standby),
+        ("keep_private", options.force),
+    ] {
+        if is_set {
+            body[field] = true.into();
+        }
+    }
+    if options.standby {
+        // Such a server would give it all traffic.
+        server.get::<Value>("/api/v1/traffic").await?;
+    }
+    let Listed { services: before } = server.get("/services").await?;
     let response = server
         .admin(Method::POST, "/deployments", Some(&body))
         .await
@@ -97,11 +114,86 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     if is_known {
         note!("the URL is registered already; use `--force` to discover its services again");
     }
-    if json {
-        return Ok(json_lines([registered]));
+    let services = registered["services"]
+        .as_array()
+        .map_or(&[][..], Vec::as_slice);
+    let id = text(&registered["id"]);
+    let former = |service: &Value| before.iter().find(|it| it["name"] == service["name"]);
+    if is_known
+        && services
+            .iter()
+            .any(|it| former(it).is_none_or(|it| it["deployment_id"] != id))
+    {
+        note!(
+            "the traffic has not changed; run `abide deployments promote {id}` to send new invocations there"
+        );
+    } else if options.standby && !is_known {
+        note!("it is on standby; run `abide deployments check {id}`, and then `promote` or `ramp`");
+    } else if !is_known {
+        let was_private = services
+            .iter()
+            .filter(|it| former(it).is_some_and(|it| it["public"] == false));
+        for service in was_private {
+            let name = text(&service["name"]);
+            match service["public"] == true {
+                true => note!(
+                    "warning: {name} was private, and is public now; with `--standby` and `promote` it stays private"
+                ),
+                false => note!("{name} stays private"),
+            }
+        }
     }
-    let services = registered["services"].as_array();
-    Ok(overview(services.map_or(&[], Vec::as_slice)))
+    Ok(match json {
+        true => json_lines([registered]),
+        false => overview(services),
+    })
+}
+
+async fn figures(
+    server: &Server,
+    service: &str,
+    last: &str,
+    json: bool,
+) -> Result<String, Failure> {
+    #[derive(Deserialize)]
+    struct Figures {
+        complete: bool,
+        totals: Vec<Value>,
+    }
+    let path = route(&["api", "v1", "services", service, "figures"])
+        + &parameters(&[("last", Some(last))]);
+    let Figures { complete, totals } = server.get(&path).await?;
+    if !complete {
+        note!("the figures are incomplete: a node has not answered");
+    }
+    if json {
+        return Ok(json_lines(totals));
+    }
+    let rows = totals.iter().map(|total| {
+        let names = ["handler", "deployment"].map(|field| text(&total[field]));
+        let counts =
+            ["succeeded", "failed", "failed_attempts"].map(|field| or_dash(total[field].as_u64()));
+        let times = ["p50_ms", "p99_ms"].map(|field| {
+            or_dash(
+                total[field]
+                    .as_f64()
+                    .map(|it| short_duration(it.ceil() as u64)),
+            )
+        });
+        [&names[..], &counts, &times].concat()
+    });
+    Ok(table(
+        &[
+            "HANDLER",
+            "DEPLOYMENT",
+            "SUCCEEDED",
+            "FAILED",
+            "FAILED ATTEMPTS",
+            "MEDIAN",
+            "P99",
+        ],
+        rows,
+    ))
 }
 
 /// The names of the handlers of a service, in one line.

@@ -36,6 +36,17 @@ Examples:
   abide services show Greeter
   abide services register http://localhost:9080";
 
+pub(super) const DEPLOYMENTS: &str = "\
+A deployment is named by its id or its URL.
+
+Examples:
+  abide services register http://localhost:9081 --standby
+  abide deployments check http://localhost:9081
+  abide deployments ramp http://localhost:9081 --steps 5,25,100 --every 10m
+  abide deployments rollback
+  abide deployments move http://localhost:9080 --to http://localhost:9081
+  abide deployments remove http://localhost:9080";
+
 pub(super) const CALL: &str = "\
 Examples:
   abide call Greeter/greet '\"Ada\"'
@@ -43,8 +54,12 @@ Examples:
   abide call Greeter/steps '\"order-1\"' --send";
 
 pub(super) const INVOCATIONS: &str = "\
+In place of an id, use a key, an idempotency key, the value of a label, `label=value` or `Service/key`.
+
 Examples:
   abide invocations list --status backing-off
+  abide invocations A-1042
+  abide invocations resume --service Order --status paused --deployment latest
   abide invocations why inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz
   abide invocations restart inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz --from charge";
 

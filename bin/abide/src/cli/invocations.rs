@@ -1,5 +1,7 @@
 //! `abide invocations`.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 
 /// Invocations and what to do with them.
@@ -7,6 +9,8 @@ use clap::{Args, Subcommand};
 pub(crate) struct Invocations {
     #[command(subcommand)]
     pub(crate) command: Option<InvocationsCommand>,
+    #[command(flatten)]
+    pub(crate) list: List,
 }
 
 #[derive(Debug, Subcommand)]
@@ -24,42 +28,99 @@ pub(crate) enum InvocationsCommand {
         id: String,
     },
     /// Cancel invocations; their handlers can clean up
-    Cancel(Ids),
+    Cancel(Selection),
     /// End invocations and their callees at once, without cleaning up
-    Kill(Ids),
+    Kill(Selection),
     /// Stop the attempts of invocations until they are resumed
-    Pause(Ids),
+    Pause(Selection),
     /// Continue paused invocations, and retry failing ones now
     Resume {
         #[command(flatten)]
-        ids: Ids,
+        selection: Selection,
         #[command(flatten)]
         deployment: Deployment,
     },
     /// Start a completed invocation again, from the beginning or from a step
     Restart(Restart),
     /// Delete completed invocations
-    Purge(Ids),
+    Purge(Selection),
+    /// End the next sleep of an invocation, or start a scheduled one now
+    Wake {
+        /// Id of the invocation
+        id: String,
+    },
+    /// Resolve or reject an awakeable
+    Complete(Complete),
+    /// Print the journal of an invocation without secret headers, for `replay`
+    Export {
+        /// Id of the invocation
+        id: String,
+    },
+    /// Replay an export against a local service, for example in a debugger; needs no server
+    Replay(Replay),
 }
 
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 pub(crate) struct List {
-    /// List only invocations of this service
-    #[arg(long)]
-    pub(crate) service: Option<String>,
-    /// List only invocations with this status, such as `running`, `backing-off` or `completed`
-    #[arg(long)]
-    pub(crate) status: Option<String>,
+    /// Key, idempotency key, value of a label, `label=value` or `Service/key`
+    pub(crate) name: Option<String>,
+    #[command(flatten)]
+    pub(crate) filter: Filter,
     /// List at most this number of invocations [default: 50]
     #[arg(long, value_name = "COUNT")]
     pub(crate) limit: Option<usize>,
 }
 
+/// Conditions for invocations.
+#[derive(Debug, Clone, Default, PartialEq, Args)]
+pub(crate) struct Filter {
+    /// Select invocations of this service
+    #[arg(long)]
+    pub(crate) service: Option<String>,
+    /// Select invocations of this handler
+    #[arg(long)]
+    pub(crate) handler: Option<String>,
+    /// Select invocations with this status, such as `backing-off`, `paused`, `unfinished`, `succeeded` or `failed`
+    #[arg(long)]
+    pub(crate) status: Option<String>,
+    /// Select invocations on the deployment with this id
+    #[arg(long, value_name = "DEPLOYMENT")]
+    pub(crate) on: Option<String>,
+    /// Select invocations with this key, idempotency key or label
+    #[arg(long, value_name = "NAME")]
+    pub(crate) search: Option<String>,
+}
+
+/// Invocations by their ids, or by conditions.
 #[derive(Debug, Args)]
-pub(crate) struct Ids {
+pub(crate) struct Selection {
     /// Ids of invocations
-    #[arg(value_name = "ID", required = true)]
+    #[arg(value_name = "ID", required_unless_present_any = CONDITIONS, conflicts_with_all = CONDITIONS)]
     pub(crate) ids: Vec<String>,
+    #[command(flatten)]
+    pub(crate) filter: Filter,
+}
+
+const CONDITIONS: [&str; 5] = ["service", "handler", "status", "on", "search"];
+
+#[derive(Debug, Args)]
+pub(crate) struct Complete {
+    /// Id of the awakeable, or of an invocation that waits for only one
+    pub(crate) id: String,
+    /// Value in JSON; `-` reads it from stdin [default: no value]
+    pub(crate) value: Option<String>,
+    /// Let it fail with this message
+    #[arg(long, value_name = "REASON", conflicts_with = "value")]
+    pub(crate) reject: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Replay {
+    /// File from `abide invocations export`
+    pub(crate) file: PathBuf,
+    /// Send it to the service at this URL
+    #[arg(long, value_name = "URL", default_value = "http://localhost:9080")]
+    pub(crate) at: String,
 }
 
 #[derive(Debug, Args)]

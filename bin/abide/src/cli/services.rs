@@ -18,6 +18,14 @@ pub(crate) enum ServicesCommand {
         /// Name of the service
         service: String,
     },
+    /// Show completions, failures and latency by handler and deployment
+    Figures {
+        /// Name of the service
+        service: String,
+        /// Look back for this time, up to a day
+        #[arg(long, value_name = "DURATION", default_value = "1d")]
+        last: String,
+    },
     /// Register the services at a URL
     Register(Register),
 }
@@ -29,4 +37,7 @@ pub(crate) struct Register {
     /// Discover the services again if the URL is registered already
     #[arg(long)]
     pub(crate) force: bool,
+    /// Give it no invocations until it is promoted or ramped
+    #[arg(long)]
+    pub(crate) standby: bool,
 }

@@ -1,13 +1,16 @@
 //! Cancels, kills, pauses, resumes and deletes invocations. Start at [`change`].
 
-use abide_terminal::{Answer, confirm, report};
+use abide_terminal::{Answer, confirm, count, json_lines, note, report};
 use reqwest::{Method, StatusCode};
+use serde::Deserialize;
 use serde_json::json;
 
 use super::details::{Invocation, missing};
-use crate::cli::Cli;
+use super::search::{Pages, Purpose, resolve};
+use crate::cli::{Cli, Filter, Selection};
 use crate::failure::Failure;
-use crate::server::{Server, parameters, route};
+use crate::progress::Progress;
+use crate::server::{Server, decode, parameters, route};
 
 /// What happens to the invocations.
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +48,15 @@ impl Action<'_> {
         }
     }
 
+    /// The status that a filter selects by default.
+    fn usual_status(self) -> &'static str {
+        match self {
+            Self::Cancel | Self::Kill | Self::Pause => "unfinished",
+            Self::Resume(_) => "paused",
+            Self::Purge => "completed",
+        }
+    }
+
     /// What the user has to confirm. `None` if the action can be undone.
     fn plan(self) -> Option<&'static str> {
         match self {
@@ -60,10 +72,10 @@ impl Action<'_> {
             Self::Purge => failure.advise(409, || {
                 format!("run `abide invocations cancel {id}` first, and wait until it has ended")
             }),
-            Self::Pause => failure.advise(409, || {
+            Self::Pause | Self::Resume(_) => failure.advise(409, || {
                 format!("run `abide invocations why {id}` to see what it does")
             }),
-            Self::Cancel | Self::Kill | Self::Resume(_) => failure.advise(409, || {
+            Self::Cancel | Self::Kill => failure.advise(409, || {
                 format!("run `abide invocations restart {id}` to run it again")
             }),
         };
@@ -79,6 +91,95 @@ impl Action<'_> {
 
 /// Applies an action to each invocation. Returns what has happened to them.
 pub(super) async fn change(
+    server: &Server,
+    selection: &Selection,
+    action: Action<'_>,
+    cli: &Cli,
+) -> Result<String, Failure> {
+    if selection.ids.is_empty() {
+        return change_matches(server, selection.filter.clone(), action, cli).await;
+    }
+    let mut ids = Vec::new();
+    for name in &selection.ids {
+        ids.push(resolve(server, name, Purpose::Change).await?);
+    }
+    change_each(server, &ids, action, cli).await
+}
+
+/// The response to a batch.
+#[derive(Deserialize)]
+struct Batch {
+    succeeded: Vec<String>,
+    failed: Vec<Refused>,
+}
+
+#[derive(Deserialize)]
+struct Refused {
+    error: String,
+}
+
+/// Shows the number of matches, asks, and then changes them.
+async fn change_matches(
+    server: &Server,
+    mut filter: Filter,
+    action: Action<'_>,
+    cli: &Cli,
+) -> Result<String, Failure> {
+    let status = filter
+        .status
+        .get_or_insert_with(|| action.usual_status().to_owned())
+        .clone();
+    let mut pages = Pages::count(server, filter).await?;
+    if pages.count == 0 {
+        note!("no invocation with the status {status} matches");
+        return Ok(String::new());
+    }
+    let matches = count(pages.count as usize, "invocation");
+    let plan = format!(
+        "{matches} with the status {status} will be {}",
+        action.done(true)
+    );
+    if !confirm(&[plan], &Answer::Yes, cli.yes) {
+        return Err(Failure::NotConfirmed);
+    }
+    let (mut progress, mut failed) = (Progress::of(pages.count), 0);
+    let path = route(&["internal", "invocations_batch_operations", action.name()]);
+    while let Some(page) = pages.next(server).await? {
+        let ids: Vec<_> = page.iter().map(|it| &it.id).collect();
+        let mut body = json!({ "invocation_ids": ids });
+        if let Action::Resume(deployment) = action {
+            body["deployment"] = deployment.into();
+        }
+        let batch: Batch = decode(server.admin(Method::POST, &path, Some(&body)).await?).await?;
+        for refused in &batch.failed {
+            report(&refused.error, None);
+        }
+        failed += batch.failed.len();
+        let lines = batch.succeeded.iter().filter(|_| cli.json);
+        let lines = lines.map(|id| json!({ "id": id, "action": action.name() }));
+        progress.add(ids.len(), &json_lines(lines))?;
+    }
+    let total = progress.done as usize;
+    let done = match cli.json {
+        true => String::new(),
+        false => format!(
+            "{} {}\n",
+            count(total - failed, "invocation"),
+            action.done(true)
+        ),
+    };
+    match failed {
+        0 => Ok(done),
+        _ => Err(Failure::Partial {
+            done,
+            what: "invocations",
+            failed,
+            total,
+        }),
+    }
+}
+
+async fn change_each(
     server: &Server,
     ids: &[String],
     action: Action<'_>,

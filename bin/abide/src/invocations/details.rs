@@ -11,14 +11,9 @@ use crate::server::{Server, quote};
 pub(super) struct Invocation {
     pub(super) id: String,
     pub(super) target: String,
-    pub(super) target_service_name: String,
-    pub(super) target_service_key: Option<String>,
     pub(super) status: String,
-    pub(super) scope: Option<String>,
     pub(super) created_at: Timestamp,
     pub(super) completed_at: Option<Timestamp>,
-    pub(super) scheduled_start_at: Option<Timestamp>,
-    pub(super) next_retry_at: Option<Timestamp>,
     pub(super) retry_count: Option<u64>,
     pub(super) last_failure: Option<String>,
     pub(super) pinned_deployment_id: Option<String>,
@@ -27,20 +22,17 @@ pub(super) struct Invocation {
     pub(super) completion_failure: Option<String>,
     pub(super) invoked_by_id: Option<String>,
     pub(super) restarted_from: Option<String>,
-    pub(super) suspended_waiting_future_json: Option<String>,
-    pub(super) waits_for_rule: Option<String>,
-    pub(super) retries_limited: Option<bool>,
+    /// An object in JSON.
+    pub(super) labels: Option<String>,
 }
 
 /// The columns of [`Invocation`].
-const COLUMNS: &str = "id, target, target_service_name, target_service_key, status, scope, created_at, completed_at, \
-    scheduled_start_at, next_retry_at, retry_count, last_failure, pinned_deployment_id, last_attempt_deployment_id, \
-    completion_result, completion_failure, invoked_by_id, restarted_from, \
-    suspended_waiting_future_json, waits_for_rule, retries_limited";
+const COLUMNS: &str = "id, target, status, created_at, completed_at, retry_count, last_failure, pinned_deployment_id, \
+    last_attempt_deployment_id, completion_result, completion_failure, invoked_by_id, restarted_from, labels";
 
 impl Invocation {
     /// Looks up an invocation. `None` if it does not exist, or is no longer stored.
-    pub(super) async fn find(server: &Server, id: &str) -> Result<Option<Self>, Failure> {
+    async fn find(server: &Server, id: &str) -> Result<Option<Self>, Failure> {
         let query = format!(
             "select {COLUMNS} from sys_invocation where id = {}",
             quote(id)

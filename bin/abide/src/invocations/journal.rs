@@ -40,12 +40,6 @@ pub(super) struct Step {
     pub(super) outcome: Outcome,
     /// The id under which the result arrives.
     pub(super) completion: Option<u64>,
-    /// When a sleep ends, in milliseconds since 1970.
-    pub(super) wake_up: Option<i64>,
-    /// The called invocation, if the entry has its id.
-    pub(super) callee: Option<String>,
-    /// The index of the entry with the id of the called invocation.
-    pub(super) callee_index: Option<u32>,
 }
 
 /// The result of a step.
@@ -64,26 +58,14 @@ pub(super) struct Journal {
     pub(super) is_cut: bool,
 }
 
-/// Which part of a long journal to read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
-    First,
-    Last,
-}
-
-/// Reads up to [`MAX_ENTRIES`] entries and returns their steps.
-pub(super) async fn load(server: &Server, id: &str, end: End) -> Result<Journal, Failure> {
-    let order = match end {
-        End::First => "asc",
-        End::Last => "desc",
-    };
+/// Reads the first [`MAX_ENTRIES`] entries and returns their steps.
+pub(super) async fn load(server: &Server, id: &str) -> Result<Journal, Failure> {
     let query = format!(
         "select index, entry_type, name, invoked_target, appended_at, entry_lite_json from sys_journal \
-         where id = {} order by index {order} limit {MAX_ENTRIES}",
+         where id = {} order by index limit {MAX_ENTRIES}",
         quote(id)
     );
-    let mut entries: Vec<Entry> = server.rows(&query).await?;
-    entries.sort_by_key(|entry| entry.index);
+    let entries: Vec<Entry> = server.rows(&query).await?;
     Ok(Journal {
         steps: steps(&entries),
         is_cut: entries.len() == MAX_ENTRIES,
@@ -95,7 +77,6 @@ fn steps(entries: &[Entry]) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     // The positions of steps by the completion id that they wait for.
     let mut results: HashMap<u64, usize> = HashMap::new();
-    let mut callees: HashMap<u64, usize> = HashMap::new();
     for entry in entries {
         let lite = entry.entry_lite_json.as_deref().unwrap_or("null");
         // An entry that cannot be read has only its name.
@@ -106,9 +87,6 @@ fn steps(entries: &[Entry]) -> Vec<Step> {
             if let Some(completion) = step.completion {
                 results.insert(completion, steps.len());
             }
-            if let Some(completion) = body["invocation_id_completion_id"].as_u64() {
-                callees.insert(completion, steps.len());
-            }
             steps.push(step);
             continue;
         }
@@ -116,9 +94,7 @@ fn steps(entries: &[Entry]) -> Vec<Step> {
         let Some(completion) = notification["id"]["CompletionId"].as_u64() else {
             continue;
         };
-        if let Some(position) = callees.get(&completion) {
-            steps[*position].callee_index = Some(entry.index);
-        } else if let Some(position) = results.get(&completion) {
+        if let Some(position) = results.get(&completion) {
             steps[*position].outcome = match notification["result"].as_str() {
                 Some("Failure") => Outcome::Failed(entry.appended_at),
                 _ => Outcome::Succeeded(entry.appended_at),
@@ -145,42 +121,7 @@ fn step(entry: &Entry, kind: &str, body: &Value) -> Step {
             (None, _) => Outcome::Succeeded(entry.appended_at),
         },
         completion,
-        wake_up: body["wake_up_time"].as_u64().map(|at| {
-            let latest = Timestamp::MAX.as_second() * 1000;
-            i64::try_from(at).map_or(latest, |at| at.min(latest))
-        }),
-        callee: (text("invocation_id").or_else(|| text("target_invocation_id")))
-            .or_else(|| body["target"]["InvocationId"].as_str().map(str::to_owned)),
-        callee_index: None,
     }
-}
-
-/// The id of the invocation that a step has called. The entry of the call does not always have it.
-pub(super) async fn callee(
-    server: &Server,
-    id: &str,
-    step: &Step,
-) -> Result<Option<String>, Failure> {
-    #[derive(Deserialize)]
-    struct Row {
-        entry_json: Option<String>,
-    }
-    let (None, Some(index)) = (&step.callee, step.callee_index) else {
-        return Ok(step.callee.clone());
-    };
-    let query = format!(
-        "select entry_json from sys_journal where id = {} and index = {index}",
-        quote(id)
-    );
-    let rows: Vec<Row> = server.rows(&query).await?;
-    let json = rows.into_iter().next().and_then(|row| row.entry_json);
-    Ok(json.and_then(|json| invocation_in(&json)))
-}
-
-fn invocation_in(json: &str) -> Option<String> {
-    let (_, rest) = json.split_once("\"inv_")?;
-    let (id, _) = rest.split_once('"')?;
-    Some(format!("inv_{id}"))
 }
 
 #[cfg(test)]
@@ -197,14 +138,6 @@ mod tests {
             appended_at: Timestamp::from_millisecond(i64::from(index)).ok(),
             entry_lite_json: Some(lite.to_owned()),
         }
-    }
-
-    #[test]
-    fn a_sleep_beyond_the_calendar_ends_on_its_last_day() {
-        let json = r#"{"Command":{"Sleep":{"wake_up_time":18446744073709551615}}}"#;
-        let at = steps(&[entry(1, "Command: Sleep", json)])[0].wake_up;
-        let at = Timestamp::from_millisecond(at.unwrap()).unwrap();
-        assert_eq!(at.to_string(), "9999-12-30T22:00:00Z");
     }
 
     #[test]
@@ -228,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_id_of_a_callee_arrives_in_its_own_entry() {
+    fn the_id_of_a_callee_does_not_complete_its_call() {
         let call = entry(
             1,
             "Command: Call",
@@ -240,9 +173,6 @@ mod tests {
             r#"{"Notification":{"id":{"CompletionId":1},"result":"Success"}}"#,
         );
         let steps = steps(&[call, told]);
-        assert_eq!(steps[0].callee_index, Some(2));
         assert_eq!(steps[0].outcome, Outcome::Open);
-        let json = r#"{"x":{"invocation_id":"inv_1a"}}"#;
-        assert_eq!(invocation_in(json).as_deref(), Some("inv_1a"));
     }
 }

@@ -37,14 +37,21 @@ struct Page {
     latest: Vec<Latest>,
     complete: bool,
     next: Option<String>,
+    counts: Vec<Count>,
 }
 
-/// Up to `limit` invocations, the newest first, and whether all leaders have counted theirs.
+#[derive(Deserialize)]
+struct Count {
+    status: String,
+    count: u64,
+}
+
+/// Up to `limit` invocations, the newest first, and the number of all. That is `None` unless all leaders have counted theirs.
 pub(crate) async fn latest(
     server: &Server,
     filter: &Filter<'_>,
     limit: usize,
-) -> Result<(Vec<Latest>, bool), Failure> {
+) -> Result<(Vec<Latest>, Option<u64>), Failure> {
     let mut found: Vec<Latest> = Vec::new();
     let mut next = None;
     loop {
@@ -60,7 +67,14 @@ pub(crate) async fn latest(
         found.extend(page.latest);
         next = page.next;
         if found.len() >= limit || next.is_none() {
-            return Ok((found, page.complete));
+            let counts = page
+                .counts
+                .iter()
+                .filter(|it| filter.status.is_none_or(|status| status == it.status));
+            return Ok((
+                found,
+                page.complete.then(|| counts.map(|it| it.count).sum()),
+            ));
         }
     }
 }

@@ -5,23 +5,35 @@ use jiff::Timestamp;
 
 use super::details::first_line;
 use super::latest::{Filter, Latest, latest, shown_status};
-use crate::cli::List;
+use super::search;
+use crate::cli::{self, List};
 use crate::failure::Failure;
 use crate::server::Server;
 
 const LIMIT: usize = 50;
+/// The statuses for which the leaders remember the latest invocations. Others need a search.
+const COUNTED: [&str; 8] = [
+    "scheduled",
+    "pending",
+    "ready",
+    "running",
+    "backing-off",
+    "suspended",
+    "paused",
+    "completed",
+];
 
 /// The latest invocations as a table or as JSON lines.
 pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<String, Failure> {
-    let filter = Filter {
-        service: options.service.as_deref(),
-        status: options.status.as_deref(),
-    };
-    let limit = options.limit.unwrap_or(LIMIT);
-    let (found, complete) = latest(server, &filter, limit).await?;
-    if !complete {
-        note!("the list is incomplete: the server has just started, or a partition is down");
+    let mut filter = options.filter.clone();
+    if options.name.is_some() && filter.search.is_some() {
+        return Err(Failure::Usage {
+            message: "there are two names".to_owned(),
+            hint: "leave out `--search`".to_owned(),
+        });
     }
+    filter.search = filter.search.or(options.name.clone());
+    let found = find(server, &filter, options.limit.unwrap_or(LIMIT)).await?;
     if json {
         let rows = found
             .iter()
@@ -29,7 +41,10 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
         return Ok(json_lines(rows));
     }
     if found.is_empty() {
-        note!("there are no invocations; call a handler with `abide call`");
+        match filter == cli::Filter::default() {
+            true => note!("there are no invocations; call a handler with `abide call`"),
+            false => note!("no invocation matches"),
+        }
         return Ok(String::new());
     }
     let rows = found.iter().map(|row| {
@@ -42,6 +57,36 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
         ]
     });
     Ok(table(&["ID", "TARGET", "STATUS", "AGE", "FAILURE"], rows))
+}
+
+/// Notes if there are more than `limit`.
+async fn find(server: &Server, filter: &cli::Filter, limit: usize) -> Result<Vec<Latest>, Failure> {
+    let is_counted = |status: &str| COUNTED.contains(&status);
+    let is_remembered = [&filter.search, &filter.handler, &filter.on]
+        .iter()
+        .all(|it| it.is_none());
+    let (found, count) = if is_remembered && filter.status.as_deref().is_none_or(is_counted) {
+        let filter = Filter {
+            service: filter.service.as_deref(),
+            status: filter.status.as_deref(),
+        };
+        let (found, count) = latest(server, &filter, limit).await?;
+        if count.is_none() {
+            note!("the list is incomplete: the server has just started, or a partition is down");
+        }
+        (found, count)
+    } else {
+        let found = search::newest(server, filter, limit.min(search::PAGE)).await?;
+        if !found.complete {
+            note!("very many invocations have this name, so only some were read");
+        }
+        (found.invocations, found.count.filter(|_| found.complete))
+    };
+    let shown = found.len();
+    if let Some(count) = count.filter(|count| 0 < shown && (shown as u64) < *count) {
+        note!("showing {shown} of {count} invocations; use `--limit` or more conditions");
+    }
+    Ok(found)
 }
 
 fn status(row: &Latest) -> &str {

@@ -5,7 +5,8 @@ use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
 use super::details::Invocation;
-use super::journal::{self, End, Step};
+use super::journal::{self, Step};
+use super::search::{Purpose, resolve};
 use crate::cli::Restart;
 use crate::failure::Failure;
 use crate::server::{Server, decode, parameters, route};
@@ -21,11 +22,11 @@ pub(super) async fn restart(
     options: &Restart,
     json: bool,
 ) -> Result<String, Failure> {
-    let id = &options.id;
+    let id = &resolve(server, &options.id, Purpose::Change).await?;
     Invocation::load(server, id).await?;
     let from = match &options.from {
         Some(wanted) => {
-            let journal = journal::load(server, id, End::First).await?;
+            let journal = journal::load(server, id).await?;
             Some(last_kept(id, &journal.steps, wanted)?.to_string())
         }
         None => None,
@@ -91,9 +92,6 @@ mod tests {
             begin: None,
             outcome: Outcome::Succeeded(None),
             completion: None,
-            wake_up: None,
-            callee: None,
-            callee_index: None,
         }
     }
 

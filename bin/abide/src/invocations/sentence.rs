@@ -3,14 +3,10 @@
 use abide_terminal::{count, duration};
 use jiff::Timestamp;
 
-use super::waiting::{Cause, Chain, ChainEnd, Link};
+use super::waiting::{Chain, Link};
 
 /// One sentence, such as `Shop/order waits for the result of Payment/charge (inv_…), which is paused.`
-pub(super) fn sentence(chain: &Chain) -> String {
-    at(chain, Timestamp::now())
-}
-
-fn at(chain: &Chain, now: Timestamp) -> String {
+pub(super) fn sentence(chain: &Chain, now: Timestamp) -> String {
     let mut text = String::new();
     for (index, link) in chain.links.iter().enumerate() {
         if index == 0 {
@@ -19,25 +15,19 @@ fn at(chain: &Chain, now: Timestamp) -> String {
             text.push_str(", which");
         }
         text.push(' ');
-        text.push_str(&clause(&link.cause, now));
-        if let Some(next) = link.cause.next() {
+        text.push_str(&clause(link, now));
+        if let Some(next) = &link.next {
             text.push_str(&named(chain, next));
         }
     }
-    match chain.end {
-        ChainEnd::Cause => {
-            // The message of a failure ends as its author wrote it.
-            if let Some(failure) = chain.links.last().and_then(|link| link.cause.failure()) {
-                text.push_str(". Last failure: ");
-                text.push_str(failure);
-                return text;
-            }
-        }
-        ChainEnd::Deadlock => text.push_str(": a deadlock"),
-        ChainEnd::Cut => text.push_str(", which waits for further invocations"),
+    let failure = chain.links.last().and_then(|link| link.failure.as_ref());
+    match (&*chain.end, failure) {
+        ("deadlock", _) => text + ": a deadlock.",
+        ("cut", _) => text + ", which waits for further invocations.",
+        // The message of a failure ends as its author wrote it.
+        (_, Some(failure)) => format!("{text}. Last failure: {failure}"),
+        (_, None) => text + ".",
     }
-    text.push('.');
-    text
 }
 
 /// The invocation with its target, if the chain has it.
@@ -49,36 +39,38 @@ fn named(chain: &Chain, id: &str) -> String {
 }
 
 /// The part of the sentence after its subject. The name of the next invocation follows.
-fn clause(cause: &Cause, now: Timestamp) -> String {
-    match cause {
-        Cause::Holder { key, .. } => format!("waits for the key '{key}', held by "),
-        Cause::Queue { key, ahead: 0 } => format!("is next in the queue of the key '{key}'"),
-        Cause::Queue { key, ahead } => format!(
-            "waits behind {} of the key '{key}'",
-            count(*ahead, "other invocation")
-        ),
-        Cause::Limit {
-            pattern: Some(pattern),
-        } => format!("waits for the limits of '{pattern}'"),
-        Cause::Limit { pattern: None } => "waits for a free slot".to_owned(),
-        Cause::Callee { .. } => "waits for the result of ".to_owned(),
-        Cause::Sleep { until } => format!("sleeps and continues {}", when(*until, now)),
-        Cause::Scheduled { until } => format!("is scheduled to start {}", when(*until, now)),
-        Cause::Promise { name } => format!("waits for the promise '{name}'"),
-        Cause::Signal => "waits for an awakeable or a signal from another program".to_owned(),
-        Cause::Step { name } => format!("waits for the result of '{name}'"),
-        Cause::Working { name } => format!("runs the step '{name}'"),
-        Cause::Retry { is_limited: true, .. } => {
+fn clause(link: &Link, now: Timestamp) -> String {
+    let [key, name] = [&link.key, &link.name].map(|text| text.as_deref().unwrap_or_default());
+    let when = when(link.until, now);
+    match &*link.waits_for {
+        "key" => format!("waits for the key '{key}', held by "),
+        "queue" => match link.ahead.unwrap_or_default() {
+            0 => format!("is next in the queue of the key '{key}'"),
+            ahead => format!("waits behind {} of the key '{key}'", count(ahead, "other invocation")),
+        },
+        "limit" => match &link.rule {
+            Some(pattern) => format!("waits for the limits of '{pattern}'"),
+            None => "waits for a free slot".to_owned(),
+        },
+        "call" => "waits for the result of ".to_owned(),
+        "sleep" => format!("sleeps and continues {when}"),
+        "schedule" => format!("is scheduled to start {when}"),
+        "promise" => format!("waits for the promise '{name}'"),
+        "signal" if link.awakeables.is_empty() => "waits for a signal from another program".to_owned(),
+        "signal" => format!("waits for the awakeable {}", link.awakeables.join(" or ")),
+        "step" => format!("waits for the result of '{name}'"),
+        "run" => format!("runs the step '{name}'"),
+        "retry" if link.retries_limited == Some(true) => {
             "keeps failing and waits for its turn: many invocations of this handler fail, so it gets a limited share of attempts"
                 .to_owned()
         }
-        Cause::Retry { until, .. } => {
-            format!("keeps failing and tries again {}", when(*until, now))
-        }
-        Cause::Paused { .. } => "is paused".to_owned(),
-        Cause::Running => "is running".to_owned(),
-        Cause::Ready => "is about to start".to_owned(),
-        Cause::Completed => "has completed".to_owned(),
+        "retry" => format!("keeps failing and tries again {when}"),
+        "paused" => "is paused".to_owned(),
+        "running" => "is running".to_owned(),
+        "ready" => "is about to start".to_owned(),
+        "completed" => "has completed".to_owned(),
+        // Of a later version.
+        other => format!("waits for: {other}"),
     }
 }
 
@@ -92,84 +84,91 @@ fn when(until: Option<Timestamp>, now: Timestamp) -> String {
 
 /// What the user can do about the end of the chain.
 pub(super) fn advice(chain: &Chain) -> Option<String> {
-    let Link { id, cause, .. } = chain.links.last()?;
-    if chain.end == ChainEnd::Deadlock {
-        return Some(format!("run `abide invocations cancel {id}` to end it"));
-    }
-    if chain.end == ChainEnd::Cut {
-        return Some(format!("run `abide invocations why {id}` to continue"));
-    }
-    match cause {
-        Cause::Paused { .. } => Some(format!(
-            "run `abide invocations resume {id}` to continue it"
-        )),
-        Cause::Limit { pattern: Some(_) } => {
-            Some("run `abide limits` to see all rules and what waits for them".to_owned())
+    let link = chain.links.last()?;
+    let run = |command: &str| format!("run `abide invocations {command} {}`", link.id);
+    let on_latest = format!(
+        "run `abide invocations resume {} --deployment latest`",
+        link.id
+    );
+    Some(match chain.advice.as_deref() {
+        Some("cancel") => format!("{} to end it", run("cancel")),
+        Some("resume") => format!("{} to continue it", run("resume")),
+        Some("resume-on-latest") => format!(
+            "it is pinned to a deployment that is no longer current; run `abide deployments move {} --to {} --resume` to move all that pass the check, or {on_latest} without a check",
+            link.deployment.as_ref()?,
+            link.latest_deployment.as_ref()?,
+        ),
+        Some("release") => format!(
+            "if the code is at fault, register a fix or run `abide deployments rollback`, and then {on_latest}; otherwise remove the cause and {}",
+            run("resume")
+        ),
+        Some("start-service") => format!(
+            "check that its deployment runs, then {} to try again now",
+            run("resume")
+        ),
+        Some("wake") => format!("{} to continue it now", run("wake")),
+        Some("complete-awakeable") => {
+            format!(
+                "run `abide invocations complete {} VALUE` to resolve it",
+                link.awakeables.first()?
+            )
         }
-        Cause::Retry { .. } => Some(format!(
-            "fix the service, then run `abide invocations resume {id}` to try again now"
-        )),
-        Cause::Completed => Some(format!(
-            "run `abide invocations show {id}` to see its steps"
-        )),
-        _ => None,
-    }
+        Some("change-rule") => {
+            "run `abide limits` to see all rules and what waits for them".to_owned()
+        }
+        _ if chain.end == "cut" => format!("{} to continue", run("why")),
+        _ if link.waits_for == "completed" => format!("{} to see its steps", run("show")),
+        _ => return None,
+    })
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use super::*;
     use expect_test::{Expect, expect};
+    use serde_json::{Value, json};
+
+    use super::*;
 
     /// Compares the sentence and the advice. The invocations are named `inv_0`, `inv_1` and so on.
-    fn check(causes: Vec<Cause>, end: ChainEnd, expected: Expect) {
-        let links = causes.into_iter().enumerate().map(|(index, cause)| Link {
-            id: format!("inv_{index}"),
-            target: format!("Service{index}/run"),
-            cause,
-        });
-        let chain = Chain {
-            links: links.collect(),
-            end,
-        };
+    fn check(mut links: Value, end: &str, advised: &str, expected: Expect) {
+        for (index, link) in links.as_array_mut().unwrap().iter_mut().enumerate() {
+            link["id"] = format!("inv_{index}").into();
+            link["target"] = format!("Service{index}/run").into();
+        }
+        let chain =
+            serde_json::from_value(json!({"links": links, "end": end, "advice": advised})).unwrap();
         let now = Timestamp::from_second(100).unwrap();
-        let advice = advice(&chain).unwrap_or_default();
-        expected.assert_eq(&format!("{}\n{advice}\n", at(&chain, now)));
+        expected.assert_eq(&format!(
+            "{}\n{}\n",
+            sentence(&chain, now),
+            advice(&chain).unwrap()
+        ));
     }
 
     #[test]
     fn a_chain_ends_with_what_has_to_happen_first() {
-        let holder = Cause::Holder {
-            key: "a".to_owned(),
-            next: "inv_1".to_owned(),
-        };
-        let callee = Cause::Callee {
-            next: "inv_2".to_owned(),
-        };
-        let retry = Cause::Retry {
-            until: Timestamp::from_second(105).ok(),
-            failure: "[500] no money".to_owned(),
-            is_limited: false,
-        };
         check(
-            vec![holder, callee, retry],
-            ChainEnd::Cause,
+            json!([
+                {"waits_for": "key", "key": "a", "next": "inv_1"},
+                {"waits_for": "call", "next": "inv_2"},
+                {"waits_for": "retry", "until": "1970-01-01T00:01:45Z", "failure": "[500] refused"},
+            ]),
+            "cause",
+            "start-service",
             expect![[r#"
-                Service0/run waits for the key 'a', held by Service1/run (inv_1), which waits for the result of Service2/run (inv_2), which keeps failing and tries again in 5s. Last failure: [500] no money
-                fix the service, then run `abide invocations resume inv_2` to try again now
+                Service0/run waits for the key 'a', held by Service1/run (inv_1), which waits for the result of Service2/run (inv_2), which keeps failing and tries again in 5s. Last failure: [500] refused
+                check that its deployment runs, then run `abide invocations resume inv_2` to try again now
             "#]],
         );
     }
 
     #[test]
     fn invocations_that_wait_for_each_other_are_a_deadlock() {
-        let wait = |next: &str| Cause::Callee {
-            next: next.to_owned(),
-        };
         check(
-            vec![wait("inv_1"), wait("inv_0")],
-            ChainEnd::Deadlock,
+            json!([{"waits_for": "call", "next": "inv_1"}, {"waits_for": "call", "next": "inv_0"}]),
+            "deadlock",
+            "cancel",
             expect![[r#"
                 Service0/run waits for the result of Service1/run (inv_1), which waits for the result of Service0/run (inv_0): a deadlock.
                 run `abide invocations cancel inv_1` to end it
@@ -179,13 +178,13 @@ mod tests {
 
     #[test]
     fn a_sleep_shows_its_end() {
-        let until = Timestamp::from_second(3700).ok();
         check(
-            vec![Cause::Sleep { until }],
-            ChainEnd::Cause,
+            json!([{"waits_for": "sleep", "until": "1970-01-01T01:01:40Z"}]),
+            "cause",
+            "wake",
             expect![[r#"
                 Service0/run sleeps and continues in 1h 0m.
-
+                run `abide invocations wake inv_0` to continue it now
             "#]],
         );
     }

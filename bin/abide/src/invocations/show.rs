@@ -1,11 +1,13 @@
 //! `abide invocations show`: an invocation and its steps.
 
+use std::collections::BTreeMap;
+
 use abide_terminal::{json_lines, note, or_dash, short_duration, since, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::details::Invocation;
-use super::journal::{self, End, Journal, MAX_ENTRIES, Outcome, Step};
+use super::journal::{self, Journal, MAX_ENTRIES, Outcome, Step};
 use super::latest::shown_status;
 use super::list::elapsed;
 use crate::failure::Failure;
@@ -14,7 +16,7 @@ use crate::server::Server;
 /// The invocation as text, or the steps as JSON lines after the invocation.
 pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     let invocation = Invocation::load(server, id).await?;
-    let Journal { steps, is_cut } = journal::load(server, id, End::First).await?;
+    let Journal { steps, is_cut } = journal::load(server, id).await?;
     if is_cut {
         note!("only the steps in the first {MAX_ENTRIES} journal entries are shown");
     }
@@ -29,6 +31,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
             "deployment": invocation.deployment(),
             "attempts": invocation.retry_count,
             "failure": failure(&invocation),
+            "labels": labels(&invocation),
             "steps": steps,
         });
         return Ok(json_lines([shown]));
@@ -55,6 +58,15 @@ fn summary(invocation: &Invocation) -> String {
             (invocation.completed_at).map(|end| took(invocation.created_at, end)),
         ),
         ("deployment", invocation.deployment().map(str::to_owned)),
+        (
+            "labels",
+            invocation.labels.is_some().then(|| {
+                let labels = labels(invocation)
+                    .into_iter()
+                    .map(|(name, value)| format!("{name}={value}"));
+                labels.collect::<Vec<_>>().join(", ")
+            }),
+        ),
         ("called by", invocation.invoked_by_id.clone()),
         ("restarted from", invocation.restarted_from.clone()),
         (
@@ -71,6 +83,11 @@ fn summary(invocation: &Invocation) -> String {
         }
     }
     text
+}
+
+fn labels(invocation: &Invocation) -> BTreeMap<String, String> {
+    let labels = invocation.labels.as_deref().map(serde_json::from_str);
+    labels.and_then(Result::ok).unwrap_or_default()
 }
 
 fn status(invocation: &Invocation) -> &str {

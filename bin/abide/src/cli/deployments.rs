@@ -1,0 +1,95 @@
+//! `abide deployments`.
+
+use clap::{Args, Subcommand};
+
+/// Deployments and their traffic.
+#[derive(Debug, Args)]
+pub(crate) struct Deployments {
+    #[command(subcommand)]
+    pub(crate) command: Option<DeploymentsCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum DeploymentsCommand {
+    /// List deployments with their shares of new invocations [default]
+    List,
+    /// Replay journals against a deployment, and name the first step that differs
+    ///
+    /// No step is executed, but code outside of steps runs. Exits with 1 unless all journals are compatible.
+    Check(Check),
+    /// Give a deployment all new invocations of its services
+    Promote {
+        /// Deployment
+        deployment: String,
+    },
+    /// Shift new invocations to a deployment in steps, and roll back if it fails more often
+    Ramp(Ramp),
+    /// End a ramp, or return new invocations to the earlier deployment
+    Rollback {
+        /// Deployment, or the name of one of its services [default: the only one that can be rolled back]
+        deployment: Option<String>,
+    },
+    /// Move the unfinished invocations that pass the check to another deployment
+    Move(Move),
+    /// Remove a deployment that has no traffic and no unfinished invocations
+    Remove {
+        /// Deployment
+        deployment: String,
+        /// Remove it anyway; invocations that are pinned to it cannot continue
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Check {
+    /// Deployment to check
+    pub(crate) deployment: String,
+    /// Replay only completed invocations, so that code outside of steps cannot disturb running ones
+    #[arg(long, conflicts_with = "unfinished_only")]
+    pub(crate) completed_only: bool,
+    /// Replay only invocations that have not completed
+    #[arg(long)]
+    pub(crate) unfinished_only: bool,
+    /// Replay only invocations of this deployment [default: all of its services]
+    #[arg(long, value_name = "DEPLOYMENT")]
+    pub(crate) from: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Ramp {
+    /// Deployment that gets the traffic
+    pub(crate) deployment: String,
+    /// Use these ascending percentages; 100 is the promotion
+    #[arg(long, value_name = "PERCENT,…", value_delimiter = ',', default_value = "5,25,100", value_parser = percent)]
+    pub(crate) steps: Vec<i64>,
+    /// Stay in each step for this time
+    #[arg(long, value_name = "DURATION", default_value = "10m")]
+    pub(crate) every: String,
+    /// Show the progress until the last step, and exit with 1 after a rollback
+    #[arg(long)]
+    pub(crate) wait: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Move {
+    /// Deployment that has the invocations
+    pub(crate) from: String,
+    /// Move them to this deployment
+    #[arg(long, value_name = "DEPLOYMENT")]
+    pub(crate) to: String,
+    /// Only tell which would move
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Also move those that wait for an awakeable; a check cannot see whether the new code creates others before it
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Resume the paused ones after their move
+    #[arg(long)]
+    pub(crate) resume: bool,
+}
+
+fn percent(text: &str) -> Result<i64, &'static str> {
+    let number = text.trim().trim_end_matches('%').trim_end().parse();
+    number.map_err(|_| "use a whole number from 1 to 100")
+}

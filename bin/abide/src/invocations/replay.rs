@@ -1,0 +1,125 @@
+//! `abide invocations export` and `replay`: bring an invocation to a local debugger.
+
+use std::io;
+
+use abide_input::{address, text};
+use abide_service_protocol::replay::{HEADER, Probe, Recording, Verdict};
+use abide_terminal::{json_lines, root_cause};
+use reqwest::{Client, Method, Response, header};
+use serde_json::json;
+
+use crate::cli::Replay;
+use crate::failure::Failure;
+use crate::server::{Server, route};
+
+pub(super) async fn export(server: &Server, id: &str) -> Result<String, Failure> {
+    let path = route(&["api", "v1", "invocations", id, "export"]);
+    let response = server.admin(Method::GET, &path, None).await?;
+    let export = response.text().await.map_err(|error| Failure::Response {
+        url: path,
+        detail: root_cause(&error),
+    })?;
+    Ok(export + "\n")
+}
+
+/// Has no timeout, because the service may stand at a breakpoint.
+pub(super) async fn replay(options: &Replay, json: bool) -> Result<String, Failure> {
+    let unreadable = |source| Failure::Io {
+        what: format!("read the export {}", options.file.display()),
+        source,
+    };
+    let content = std::fs::read(&options.file).and_then(|bytes| text::decode(&bytes));
+    let recording = Recording::from_export(&content.map_err(unreadable)?);
+    let recording = recording.map_err(|error| unreadable(io::Error::other(error)))?;
+    let base = address::url(&options.at).map_err(|error| Failure::Usage {
+        message: format!("invalid URL '{}': {error}", options.at),
+        hint: "use a URL such as http://localhost:9080".to_owned(),
+    })?;
+    let base = base.to_string().trim_end_matches('/').to_owned();
+    let mut verdict = Verdict::Compatible;
+    for probe in recording.probes() {
+        verdict = send(&base, &recording, probe)
+            .await
+            .unwrap_or_else(|error| Verdict::Unknown(root_cause(&error)));
+        if verdict != Verdict::Compatible {
+            break;
+        }
+    }
+    report(&recording, verdict, json)
+}
+
+async fn send(base: &str, recording: &Recording, mut probe: Probe<'_>) -> reqwest::Result<Verdict> {
+    let client = connect(base).await?;
+    let url = format!(
+        "{base}{}",
+        route(&["invoke", &recording.service, &recording.handler])
+    );
+    let content_type = recording.protocol.content_type();
+    let request = (client.post(url).body(probe.body()))
+        .header(header::CONTENT_TYPE, content_type)
+        .header(header::ACCEPT, content_type)
+        .header("x-restate-invocation-id", recording.id.to_string())
+        .header(HEADER, "true");
+    let mut response = request.send().await.and_then(Response::error_for_status)?;
+    loop {
+        if let Some(verdict) = probe.read(response.chunk().await?) {
+            return Ok(verdict);
+        }
+    }
+}
+
+/// A client for HTTP/2 if the service has it. A harmless request finds that out, so that the handler runs only once.
+async fn connect(base: &str) -> reqwest::Result<Client> {
+    let client = Client::builder()
+        .no_proxy()
+        .http2_prior_knowledge()
+        .build()?;
+    match client.get(format!("{base}/health")).send().await {
+        Ok(_) => Ok(client),
+        Err(_) => Client::builder().no_proxy().http1_only().build(),
+    }
+}
+
+fn report(recording: &Recording, verdict: Verdict, json: bool) -> Result<String, Failure> {
+    let (name, step, reason, hint) = match verdict {
+        Verdict::Compatible if recording.probes().is_empty() => (
+            "compatible",
+            None,
+            "the journal has no step, so nothing was sent".to_owned(),
+            None,
+        ),
+        Verdict::Compatible => (
+            "compatible",
+            None,
+            "the handler has repeated all recorded steps".to_owned(),
+            None,
+        ),
+        Verdict::Incompatible(it) => (
+            "incompatible",
+            Some(it.step),
+            it.to_string(),
+            Some(it.message).filter(|it| !it.is_empty()),
+        ),
+        Verdict::Unknown(reason) => ("unknown", None, reason, None),
+        Verdict::Escaped(message) => (
+            "unknown",
+            None,
+            format!("the SDK sent {message}, so it may have executed a step"),
+            None,
+        ),
+    };
+    let line = match json {
+        true => json_lines([
+            json!({"invocation_id": recording.id.to_string(), "verdict": name, "step": step, "reason": reason}),
+        ]),
+        false => format!("{name}: {reason}\n"),
+    };
+    if name == "compatible" {
+        return Ok(line);
+    }
+    abide_terminal::piece(&line).map_err(Failure::Output)?;
+    Err(Failure::Negative {
+        message: "the journal has not passed".to_owned(),
+        hint: hint.map(|message| format!("the SDK says: {message}")),
+    })
+}
