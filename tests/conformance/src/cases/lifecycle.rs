@@ -195,7 +195,10 @@ async fn purge_journal(world: &World) {
 }
 
 /// Registers the services as version 2, and as version 1 again after the case.
-async fn with_new_version<F: Future<Output = ()>>(world: &World, case: impl FnOnce(String) -> F) {
+pub(super) async fn with_new_version<F: Future<Output = ()>>(
+    world: &World,
+    case: impl FnOnce(String) -> F,
+) {
     let variant = Variant {
         version: Some("2".to_owned()),
         ..Variant::default()
@@ -208,7 +211,7 @@ async fn with_new_version<F: Future<Output = ()>>(world: &World, case: impl FnOn
     wait_for_version(world, "1").await;
 }
 
-async fn wait_for_version(world: &World, version: &str) {
+pub(super) async fn wait_for_version(world: &World, version: &str) {
     world
         .eventually("the version is in use", || async {
             let mut all = true;

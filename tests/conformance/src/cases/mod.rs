@@ -13,6 +13,7 @@ mod faults;
 mod fuzz;
 mod ingress;
 mod lifecycle;
+mod replays;
 mod signals;
 mod state;
 mod timers;
@@ -101,6 +102,7 @@ pub fn all() -> Vec<Case> {
         ingress::cases(),
         clients::cases(),
         lifecycle::cases(),
+        replays::cases(),
         fuzz::cases(),
         faults::cases(),
     ]

@@ -3,11 +3,12 @@
 use abide_conformance::{Language, Selection, Setting, run};
 
 /// One case for each part of the protocol, for SDKs whose complete run takes too long.
-const DECISIVE: [&str; 8] = [
+const DECISIVE: [&str; 9] = [
     "awakeables: resolved by a handler",
     "calls: a service calls a service",
     "cancel: a sleep, by a handler",
     "failures: a failed attempt is retried until it succeeds",
+    "replays: ",
     "runs: each step runs once",
     "signals: resolved",
     "state: one writer per key",
