@@ -18,6 +18,8 @@ pub enum Language {
     Ingress,
     /// The services of `tests/it/lifecycle.rs`, in TypeScript.
     Lifecycle,
+    /// The services of `tests/it/releases.rs`, in TypeScript.
+    Orders,
 }
 
 impl Language {
@@ -25,17 +27,18 @@ impl Language {
     pub fn prefix(self) -> &'static str {
         match self {
             Language::Rust => "Rust",
-            Language::Ingress | Language::Lifecycle => "",
+            _ => "",
         }
     }
 
     fn command(self) -> Command {
         match self {
             Language::Rust => Command::new(rust_services()),
-            Language::Ingress | Language::Lifecycle => {
+            _ => {
                 let mut command = Command::new(node());
                 command.arg(package_folder("services/typescript").join(match self {
                     Language::Lifecycle => "lifecycle.js",
+                    Language::Orders => "orders.js",
                     _ => "ingress.js",
                 }));
                 command

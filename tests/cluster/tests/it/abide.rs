@@ -19,19 +19,19 @@ const WITHIN: Duration = Duration::from_secs(60);
 const SLOW: &str = r#"{"amount": 1, "ms": 3600000}"#;
 
 /// The command line for one server.
-struct Abide {
-    admin: String,
-    ingress: String,
+pub(crate) struct Abide {
+    pub(crate) admin: String,
+    pub(crate) ingress: String,
 }
 
-struct Output {
-    code: Option<i32>,
-    stdout: String,
-    stderr: String,
+pub(crate) struct Output {
+    pub(crate) code: Option<i32>,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
 }
 
 impl Abide {
-    fn run(&self, arguments: &[&str]) -> Output {
+    pub(crate) fn run(&self, arguments: &[&str]) -> Output {
         let output = Command::new(beside_the_test("abide"))
             .args(arguments)
             .env("ABIDE_ADMIN_URL", &self.admin)
@@ -49,7 +49,7 @@ impl Abide {
 
     /// The output of a command that succeeds, without the end of its last line.
     #[track_caller]
-    fn prints(&self, arguments: &[&str]) -> String {
+    pub(crate) fn prints(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments);
         assert_eq!(output.code, Some(0), "{arguments:?}: {}", output.stderr);
         output.stdout.trim_end().to_owned()
@@ -57,7 +57,7 @@ impl Abide {
 
     /// The objects that a command prints with `--json`.
     #[track_caller]
-    fn json(&self, arguments: &[&str]) -> Vec<Value> {
+    pub(crate) fn json(&self, arguments: &[&str]) -> Vec<Value> {
         let arguments = [arguments, &["--json"]].concat();
         let text = self.prints(&arguments);
         text.lines()
@@ -67,7 +67,7 @@ impl Abide {
 
     /// Checks the exit code and the error of a command, which contains `words` and a hint.
     #[track_caller]
-    fn rejects(&self, arguments: &[&str], code: i32, words: &str) {
+    pub(crate) fn rejects(&self, arguments: &[&str], code: i32, words: &str) {
         let Output {
             code: actual,
             stdout,

@@ -29,6 +29,7 @@ mod rates;
 mod recovery;
 mod registration;
 mod registry;
+mod releases;
 mod schedules;
 mod shortages;
 mod snapshots;

@@ -7,6 +7,7 @@ use abide_simulation::partitions::lasting::{Lasting, survive};
 use abide_simulation::partitions::operators::backups::restore_backup;
 use abide_simulation::partitions::operators::commands::recover_outdated_metadata;
 use abide_simulation::partitions::operators::recover_logs::lose_first_records;
+use abide_simulation::partitions::operators::releases::release;
 use abide_simulation::partitions::scenario::{run_settled, stall_takeovers};
 use abide_simulation::partitions::settings::Settings;
 use abide_simulation::runner::Scenario;
@@ -46,6 +47,20 @@ fn a_restored_backup_contains_all_earlier_results() {
         let outcome = run_settled(Settings::sized(seed, 3, partitions), restore_backup);
         assert_eq!(outcome, Ok(()), "seed {seed}");
     }
+}
+
+#[test]
+fn ramps_end_and_invocations_move_under_faults() {
+    let mut runs = Vec::new();
+    for seed in 0..6 {
+        let outcome = run_settled(Settings::sized(seed, 3, 2), |cluster, parts| {
+            release(cluster, parts).map(|released| runs.push(released))
+        });
+        assert_eq!(outcome, Ok(()), "seed {seed}");
+    }
+    let promoted = runs.iter().filter(|run| run.is_promoted).count();
+    let moves: usize = runs.iter().map(|run| run.moves).sum();
+    assert!(4 <= promoted && 50 <= moves, "{runs:?}");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use abide_log_server::LogServer;
+use abide_metadata::{View, keys};
 use abide_partition_store::{PartitionStores, Simulation};
 use abide_processor::{PartitionManager, PartitionStatus};
 use abide_schema::Schema;
@@ -34,6 +35,15 @@ pub(crate) struct Surroundings {
 }
 
 impl Surroundings {
+    /// The schema that an operator has stored, or else the first one.
+    pub(crate) fn schema_in(&self, view: &View) -> Arc<Schema> {
+        let Some(stored) = view.raw(keys::SCHEMA) else {
+            return Arc::clone(&self.schema);
+        };
+        let schema = Schema::from_json(&stored.value, self.schema.defaults().clone());
+        Arc::new(schema.expect("this version has written it"))
+    }
+
     /// The URL of a directory that all nodes share.
     pub(crate) fn url(&self, name: &str) -> String {
         format!("file://{}", self.directory.join(name).display())

@@ -10,12 +10,13 @@ use abide_controller::{Controller, ControllerParts};
 use abide_invoker::{Instance, InstanceSource, Invoker, InvokerOptions};
 use abide_log::{BoxFuture, LocalLog, LogClient, LogTransport};
 use abide_log_server::{LogServer, LogService};
-use abide_metadata::{Joined, Metadata, MetadataServer};
+use abide_metadata::{Joined, Metadata, MetadataServer, keys};
 use abide_partition_client::instance_directory::InstanceDirectory;
-use abide_processor::{ArchiveOptions, Dependencies, PartitionManager, SnapshotRepository};
+use abide_processor::{ArchiveOptions, Dependencies, PartitionManager, SnapshotRepository, ramps};
 use abide_rpc::{
     CallError, Fabric, FabricOptions, Handler, Identity, PREFACE, Peer, Reply, SendError, Service,
 };
+use abide_schema::Schema;
 use abide_types::{NodeId, NodeIncarnation, error_chain};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -105,7 +106,10 @@ impl Member {
             server: self.server.clone(),
             member: Some(member),
         });
-        let partitions = self.start_partitions(&fabric, log, log_server.clone(), fail);
+        let view = Arc::clone(&self.metadata.watch().borrow());
+        let schema = watch::Sender::new(surroundings.schema_in(&view));
+        let partitions =
+            self.start_partitions(&fabric, log, log_server.clone(), schema.subscribe(), fail);
         self.machine.running.lock().partitions = Some(partitions.clone());
         let reports = Reports {
             own: self.own(),
@@ -126,6 +130,7 @@ impl Member {
             tokio::join!(
                 biased;
                 self.accept(&fabric),
+                self.follow_releases(&schema, &partitions),
                 reports.support(version),
                 reports.replicas(&partitions, &log_server),
                 surroundings.ingress.serve(host, partitions.router()),
@@ -177,6 +182,7 @@ impl Member {
         fabric: &Arc<Fabric>,
         log: Arc<LogClient>,
         log_server: Arc<LogServer>,
+        schema: watch::Receiver<Arc<Schema>>,
         fail: OnCrash,
     ) -> Arc<PartitionManager> {
         let surroundings = &self.machine.surroundings;
@@ -188,7 +194,6 @@ impl Member {
                 .then(|| surroundings.url("snapshots")),
             ..settings.archive.clone()
         };
-        let schema = watch::channel(Arc::clone(&surroundings.schema)).1;
         let options = InvokerOptions {
             dialer: Some(surroundings.streams.dialer(self.machine.host)),
             ..settings.invoker.clone()
@@ -217,6 +222,30 @@ impl Member {
         let directory = InstanceDirectory::new(partitions.router());
         invoker.follow_instances(Arc::new(Instances(directory)));
         partitions
+    }
+
+    /// Publishes the stored schema, and looks after its ramps.
+    async fn follow_releases(
+        &self,
+        schema: &watch::Sender<Arc<Schema>>,
+        partitions: &PartitionManager,
+    ) {
+        let publish = async {
+            let (mut views, mut known) = (self.metadata.watch(), None);
+            loop {
+                let view = Arc::clone(&views.borrow_and_update());
+                let version = view.raw(keys::SCHEMA).map(|stored| stored.version);
+                if std::mem::replace(&mut known, version) != version {
+                    schema.send_replace(self.machine.surroundings.schema_in(&view));
+                }
+                if views.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        let (metadata, leads) = (self.metadata.clone(), || self.server.is_leader());
+        let ramps = ramps::follow(metadata, partitions.router(), schema.subscribe(), leads);
+        tokio::join!(biased; publish, ramps);
     }
 
     /// Accepts the connections of other nodes.

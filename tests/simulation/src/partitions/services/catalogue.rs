@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use abide_schema::{
     Defaults, Discovered, HttpVersion, Limits, Precondition, RegisterOptions, RetryPolicy,
-    RuleBook, RuleChange, Schema, ServiceChanges, register, update_service,
+    RuleBook, RuleChange, Schema, ServiceChanges, register, register_standby, update_service,
 };
 use abide_service_protocol::manifest::{self, Response};
 use abide_types::{DeploymentId, Timestamp};
@@ -16,6 +16,10 @@ use crate::partitions::settings::Settings;
 
 /// Where the endpoint listens.
 pub(crate) const ADDRESS: (&str, u16) = ("192.0.2.1", 9080);
+/// The deployment of all services but `Limited`.
+pub(crate) const FIRST: DeploymentId = DeploymentId(1);
+/// Under this path, the endpoint fails all attempts.
+pub(crate) const BROKEN: &str = "/broken/";
 /// The name under which instances of the endpoint register. `Limited` is called through it.
 pub(crate) const REGISTERED_AS: &str = "limited";
 /// How long results of `Receipt` and the state of `Session` are retained.
@@ -57,6 +61,18 @@ pub(crate) fn schema(settings: &Settings) -> Schema {
         ..ServiceChanges::default()
     };
     update_service(&schema, "Session", &changes).expect("it is a virtual object")
+}
+
+/// Adds a deployment with the services of the first one, at a path of the endpoint.
+pub(crate) fn with_standby(
+    schema: &Schema,
+    settings: &Settings,
+    path: &str,
+) -> (Schema, DeploymentId) {
+    let options = options(schema);
+    let uri = format!("http://{}:{}/{}{path}", ADDRESS.0, ADDRESS.1, options.id);
+    let registered = register_standby(schema, discovered(settings, uri, services()), &options);
+    (registered.expect("the address is new").0, options.id)
 }
 
 /// The rules of `Scoped` and, if all nodes support such rules, of `Limited`.
@@ -116,6 +132,15 @@ fn services() -> Value {
 }
 
 fn with_deployment(schema: &Schema, settings: &Settings, uri: String, services: Value) -> Schema {
+    let registered = register(
+        schema,
+        discovered(settings, uri, services),
+        &options(schema),
+    );
+    registered.expect("the services are new").0
+}
+
+fn discovered(settings: &Settings, uri: String, services: Value) -> Discovered {
     let mode = if settings.is_bidirectional {
         "BIDI_STREAM"
     } else {
@@ -132,7 +157,7 @@ fn with_deployment(schema: &Schema, settings: &Settings, uri: String, services: 
         server: None,
         body: manifest.to_string().as_bytes(),
     });
-    let discovered = Discovered {
+    Discovered {
         uri,
         role: None,
         id_token: None,
@@ -141,14 +166,15 @@ fn with_deployment(schema: &Schema, settings: &Settings, uri: String, services: 
         http_version: HttpVersion::Http2,
         sdk_version: None,
         manifest: manifest.expect("the manifest is constant"),
-    };
-    let options = RegisterOptions {
+    }
+}
+
+fn options(schema: &Schema) -> RegisterOptions<'static> {
+    RegisterOptions {
         id: DeploymentId(schema.deployments().count() as u128 + 1),
         at: Timestamp(0),
         force: false,
         breaking: false,
         routing_headers: &[],
-    };
-    let registered = register(schema, discovered, &options);
-    registered.expect("the services are new").0
+    }
 }

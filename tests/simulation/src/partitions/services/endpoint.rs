@@ -56,6 +56,9 @@ impl Endpoint {
 
     async fn serve_attempt(self, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) {
         let random = &self.random;
+        if request.uri().path().contains(super::catalogue::BROKEN) {
+            return;
+        }
         let fault = random.chance(self.broken_attempts);
         match fault.then(|| random.index(10)) {
             None => self.run(request, respond).await,
@@ -75,7 +78,7 @@ impl Endpoint {
         let path = request.uri().path().to_owned();
         let context = Context::open(request, respond, self.ledger.clone(), self.random.clone());
         if let Some(mut context) = context.await {
-            let handler = path.trim_start_matches("/invoke/");
+            let handler = path.split_once("/invoke/").unwrap_or_default().1;
             let result = handlers::run(handler, &mut context).await;
             context.end(result).await;
         }

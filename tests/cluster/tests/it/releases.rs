@@ -1,0 +1,331 @@
+//! Releases versions of a workflow with `abide` while orders are in flight: an incompatible one, a buggy one, a good one.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::{Cluster, Language, Options, Services};
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::abide::Abide;
+
+const WITHIN: Duration = Duration::from_secs(60);
+const WAITING: usize = 12;
+
+/// A cluster with the first version.
+struct Shop {
+    cluster: Cluster,
+    services: Services,
+    abide: Abide,
+    /// The node that gets the requests.
+    node: usize,
+}
+
+impl Shop {
+    async fn open(nodes: usize) -> Shop {
+        let services = Services::start(Language::Orders).await;
+        let cluster = Cluster::start(nodes, Options::small()).await;
+        // The test kills the leader.
+        let node = (cluster.metadata_leader().await + 1) % nodes;
+        let abide = Abide {
+            admin: cluster.admin(node),
+            ingress: cluster.ingress(node),
+        };
+        let shop = Shop {
+            cluster,
+            services,
+            abide,
+            node,
+        };
+        shop.abide
+            .prints(&["services", "register", &shop.url("first")]);
+        shop
+    }
+
+    fn url(&self, version: &str) -> String {
+        format!("{}/{version}", self.services.uri())
+    }
+
+    fn standby(&self, version: &str) -> String {
+        let url = self.url(version);
+        self.abide
+            .prints(&["services", "register", &url, "--standby"]);
+        assert_eq!(self.deployment(&url)["state"], "standby");
+        url
+    }
+
+    fn deployment(&self, url: &str) -> Value {
+        let mut all = self.abide.json(&["deployments"]).into_iter();
+        all.find(|it| it["address"].as_str().unwrap().starts_with(url))
+            .unwrap()
+    }
+
+    async fn order(&self, key: &str, waits_for: &str) -> String {
+        let target = format!("Order/{key}/run");
+        self.cluster
+            .send(self.node, &target, &json!(waits_for))
+            .await
+    }
+
+    /// The version that completes an order.
+    async fn result(&self, id: &str) -> Value {
+        self.cluster.attach(self.node, id).await.expect_success()
+    }
+
+    fn count(&self, status: &str) -> usize {
+        let list = [
+            "invocations",
+            "--handler",
+            "run",
+            "--status",
+            status,
+            "--limit",
+            "1000",
+        ];
+        self.abide.json(&list).len()
+    }
+
+    async fn until(&self, what: &str, holds: impl Fn() -> bool) {
+        let deadline = Instant::now() + WITHIN;
+        while !holds() {
+            assert!(Instant::now() < deadline, "timed out until {what}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    fn steps(&self) -> Vec<String> {
+        let output = self.services.output();
+        let steps = output.lines().filter_map(|line| line.strip_prefix("ran "));
+        steps.map(str::to_owned).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_releases_are_seen_undone_and_repaired() {
+    let mut shop = Shop::open(3).await;
+    let mut waiting = Vec::new();
+    for number in 0..WAITING {
+        waiting.push(shop.order(&format!("w{number}"), "approval").await);
+    }
+    shop.until("all wait", || shop.count("suspended") == WAITING)
+        .await;
+
+    the_incompatible_one_gets_nothing(&shop);
+    the_buggy_one_is_rolled_back(&mut shop).await;
+    the_good_one_takes_over(&shop).await;
+
+    for (number, id) in waiting.iter().enumerate() {
+        shop.abide
+            .prints(&["call", &format!("Order/w{number}/approve")]);
+        assert_eq!(shop.result(id).await, "good");
+    }
+    shop.until("all have completed", || shop.count("unfinished") == 0)
+        .await;
+    assert_eq!(shop.count("failed"), 0);
+    let steps = shop.steps();
+    assert_eq!(steps.len(), 2 * shop.count("succeeded"));
+    assert_eq!(steps.len(), BTreeSet::from_iter(&steps).len(), "{steps:?}");
+    assert_eq!(shop.abide.json(&["deployments"]).len(), 1);
+}
+
+fn the_incompatible_one_gets_nothing(shop: &Shop) {
+    let (abide, url) = (&shop.abide, shop.standby("incompatible"));
+    let check = abide.run(&["deployments", "check", &url]);
+    assert_eq!(check.code, Some(1), "{}", check.stderr);
+    let difference = "step 1 is Run 'reserve', but the handler has Run 'validate' here";
+    assert_eq!(
+        check.stdout.matches(difference).count(),
+        WAITING,
+        "{}",
+        check.stdout
+    );
+    let first = shop.url("first");
+    abide.rejects(
+        &["deployments", "move", &first, "--to", &url],
+        1,
+        "0 of 12 moved",
+    );
+    abide.rejects(&["deployments", "remove", &first], 1, "new invocations");
+    abide.prints(&["deployments", "remove", &url]);
+    assert_eq!(shop.steps().len(), WAITING);
+}
+
+async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
+    let url = shop.standby("buggy");
+    // The bug is behind the recorded steps.
+    let check = shop.abide.prints(&["deployments", "check", &url]);
+    assert_eq!(check, "12 compatible, 0 incompatible, 0 unknown");
+    let ramp = [
+        "deployments",
+        "ramp",
+        &url,
+        "--steps",
+        "50,100",
+        "--every",
+        "1h",
+    ];
+    shop.abide.prints(&ramp);
+    let leader = shop.cluster.metadata_leader().await;
+    shop.cluster.kill(leader);
+    shop.cluster.start_node(leader);
+    shop.cluster.wait_until_serving().await;
+    assert_eq!(shop.deployment(&url)["state"], "candidate");
+
+    for number in 0..120 {
+        shop.order(&format!("r{number}"), "nothing").await;
+    }
+    shop.until("it rolls back", || {
+        shop.deployment(&url)["state"] == "standby"
+    })
+    .await;
+    let id = shop.order("after", "nothing").await;
+    assert_eq!(shop.result(&id).await, "first");
+    shop.until("the failing ones have paused", || {
+        shop.count("unfinished") == WAITING + shop.count("paused")
+    })
+    .await;
+    let paused = shop.abide.json(&["invocations", "--status", "paused"]);
+    let why = shop
+        .abide
+        .run(&["invocations", "why", paused[0]["id"].as_str().unwrap()]);
+    let why = why.stdout + &why.stderr;
+    assert!(why.contains("cannot read the amount"), "{why}");
+    assert!(why.contains("deployments move"), "{why}");
+    shop.abide
+        .rejects(&["deployments", "remove", &url], 1, "unfinished");
+}
+
+async fn the_good_one_takes_over(shop: &Shop) {
+    let (abide, good) = (&shop.abide, shop.standby("good"));
+    abide.prints(&[
+        "deployments",
+        "ramp",
+        &good,
+        "--steps",
+        "5,25,100",
+        "--every",
+        "1s",
+        "--wait",
+    ]);
+    abide.prints(&["deployments", "rollback"]);
+    assert_eq!(shop.deployment(&shop.url("first"))["state"], "current");
+    abide.prints(&["deployments", "promote", &good]);
+    for old in ["buggy", "first"].map(|version| shop.url(version)) {
+        let command = ["deployments", "move", &old, "--to", &good, "--resume"];
+        let planned = abide.json(&[&command[..], &["--dry-run"]].concat());
+        assert!(WAITING <= planned.len(), "{planned:?}");
+        assert_eq!(abide.json(&command).len(), planned.len());
+        abide.prints(&["deployments", "remove", &old]);
+    }
+    shop.until("the moved ones have ended", || {
+        shop.count("unfinished") == WAITING
+    })
+    .await;
+    let figures = abide.json(&["services", "figures", "Order"]);
+    let sum = |field: &str| {
+        figures
+            .iter()
+            .map(|it| it[field].as_u64().unwrap())
+            .sum::<u64>()
+    };
+    assert!(
+        20 <= sum("failed_attempts") && 100 <= sum("succeeded"),
+        "{figures:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invocations_are_found_by_name_and_repaired() {
+    let mut shop = Shop::open(1).await;
+    let abide = &shop.abide;
+    let label = ["-H", "x-abide-label-customer: o'brien %"];
+    let send = ["call", "Order/A-1042/run", "\"sleep\"", "--send"];
+    let sleeping = abide.prints(&[&send[..], &label].concat());
+    let awaiting = shop.order("A-1043", "awakeable").await;
+    shop.until("both wait", || shop.count("suspended") == 2)
+        .await;
+    for name in ["A-1042", "Order/A-1042", "o'brien %", "customer=o'brien %"] {
+        let found = abide.json(&["invocations", name]);
+        assert_eq!(
+            found.iter().map(|it| &it["id"]).collect::<Vec<_>>(),
+            [&sleeping],
+            "{name}"
+        );
+    }
+    assert_eq!(abide.json(&["invocations", "A-104"]).len(), 0);
+    labels_are_limited(&shop).await;
+    an_export_replays(&shop, &sleeping);
+
+    let (first, good) = (shop.url("first"), shop.standby("good"));
+    let command = ["deployments", "move", &first, "--to", &good];
+    abide.rejects(&command, 1, "1 of 2 moved");
+    abide.prints(&[&command[..], &["--force", "--yes"]].concat());
+
+    abide.rejects(&["invocations", "wake", &awaiting], 1, "sleep");
+    abide.prints(&["invocations", "wake", "Order/A-1042"]);
+    assert_eq!(shop.result(&sleeping).await, "good");
+    let why = abide.prints(&["invocations", "why", "Order/A-1043"]);
+    assert!(why.contains("sign_"), "{why}");
+    abide.prints(&["invocations", "complete", &awaiting, "\"yes\""]);
+    assert_eq!(shop.result(&awaiting).await, "good");
+
+    shop.order("B-1", "approval").await;
+    shop.order("B-2", "approval").await;
+    let kill = ["invocations", "kill", "--service", "Order"];
+    let asked = abide.run(&kill);
+    assert!(asked.stderr.contains("2 invocations"), "{}", asked.stderr);
+    assert_eq!(shop.count("unfinished"), 2);
+    abide.prints(&[&kill[..], &["--yes"]].concat());
+    assert_eq!(shop.count("failed"), 2);
+    shop.cluster.assert_healthy();
+}
+
+async fn labels_are_limited(shop: &Shop) {
+    let url = format!("{}/Order/labelled/run/send", shop.cluster.ingress(0));
+    let names: Vec<_> = (0..9).map(|it| format!("x-abide-label-n{it}")).collect();
+    let (many, long) = (
+        names.iter().map(|name| (name.as_str(), "v")),
+        "v".repeat(129),
+    );
+    for mut headers in [many.collect(), vec![("x-abide-label-n", long.as_str())]] {
+        headers.push(("content-type", "application/json"));
+        let answer = shop
+            .cluster
+            .api()
+            .request(Method::POST, &url, &headers, "\"nothing\"");
+        assert!(
+            answer
+                .await
+                .unwrap()
+                .expect_status(400)
+                .text()
+                .contains("label")
+        );
+    }
+}
+
+fn an_export_replays(shop: &Shop, id: &str) {
+    let (abide, file) = (&shop.abide, shop.cluster.folder().join("export.json"));
+    let export = abide.prints(&["invocations", "export", id]);
+    std::fs::write(&file, &export).unwrap();
+    let replay = |version: &str| {
+        abide.run(&[
+            "invocations",
+            "replay",
+            file.to_str().unwrap(),
+            "--at",
+            &shop.url(version),
+        ])
+    };
+    let (good, bad) = (replay("good"), replay("incompatible"));
+    assert_eq!((good.code, bad.code), (Some(0), Some(1)), "{}", good.stderr);
+    assert!(
+        bad.stdout.starts_with("incompatible: step 1"),
+        "{}",
+        bad.stdout
+    );
+    std::fs::write(&file, &export[..export.len() / 2]).unwrap();
+    let damaged = replay("good");
+    assert_eq!((damaged.code, damaged.stdout.as_str()), (Some(1), ""));
+    assert_eq!(shop.steps().len(), 2);
+}
