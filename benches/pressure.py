@@ -1,5 +1,6 @@
-"""The cases of benches/compare that put a cluster under pressure: a large backlog, overload, and a long history."""
+"""The cases of benches/compare that put a cluster under pressure: a large backlog, overload, a long history, and a release."""
 
+import json
 import statistics
 import time
 from collections.abc import Callable
@@ -12,6 +13,7 @@ Line = dict[str, float]
 BACKLOGS = {"retrying": "flaky", "sleeping": "wake", "delayed": "finish", "queued": "queued", "held": "finish"}
 # Long enough to include compactions.
 DRAIN_SECONDS = 60
+JOURNALS = 10_000
 HELD = "service:Bench/finish"
 IN_FLIGHT = ["--in-flight", "256"]
 HEALTHY = ["--rate", "50"]
@@ -40,7 +42,7 @@ class Bench(Protocol):
     def disk_mib(self) -> float:
         """The size of the data of all nodes."""
 
-    def admin(self, method: str, path: str, body: object) -> None:
+    def admin(self, method: str, path: str, body: object) -> bytes:
         """Sends a request to the admin API."""
 
     def epochs(self) -> int | None:
@@ -80,7 +82,7 @@ class Backlog:
         self.note("drain / normal rate", "", self.drain_rate() / normal_rate)
         self.note("memory", "MiB", self.bench.peak_mib())
 
-    def fill(self, workload: str) -> Callable[[], None]:
+    def fill(self, workload: str) -> Callable[[], object]:
         """Creates the backlog, and returns what ends its wait."""
         if self.kind == "held":
             self.bench.admin("PATCH", "/limits/rules", [{"pattern": HELD, "paused": True}])
@@ -146,18 +148,47 @@ def measure_overload(bench: Bench, seconds: float) -> None:
         bench.note("overload: moved leaders", "", after - epochs)
 
 
+def median_ms(bench: Bench, method: str, path: str, body: object) -> float:
+    times = []
+    for _ in range(5):
+        start = time.monotonic()
+        bench.admin(method, path, body)
+        times.append(time.monotonic() - start)
+    return statistics.median(times) * 1000
+
+
+def measure_release(bench: Bench, stored: int) -> None:
+    """Checks journals with three steps, in pages as `abide` does, and searches among many invocations."""
+    bench.load("steps", [*IN_FLIGHT, "--count", str(JOURNALS)], 24 * 3600, 0)
+    deployment = json.loads(bench.admin("GET", "/services/Bench", None))["deployment_id"]
+    path, after, compatible = "/api/v1/invocations?handler=steps&order=id&limit=100", "", 0
+    start = time.monotonic()
+    while True:
+        page = json.loads(bench.admin("GET", path + after, None))
+        body = {"invocation_ids": [found["id"] for found in page["invocations"]]}
+        results = json.loads(bench.admin("POST", f"/api/v1/deployments/{deployment}/replays", body))["results"]
+        compatible += sum(result["verdict"] == "compatible" for result in results)
+        if not page["next"]:
+            break
+        after = f"&after={page['next']}"
+    bench.note("release: checked journals", "per s", compatible / (time.monotonic() - start))
+    bench.note("release: compatible / all journals", "", compatible / JOURNALS)
+    bench.call("echo", 1, key="needle")
+    bench.load("counter", [*IN_FLIGHT, "--count", str(stored)], 24 * 3600, 0)
+    for what, name in {"an idempotency key": "needle", "one of 1,000 object keys": "key-7"}.items():
+        path = f"/api/v1/invocations?q={name}"
+        if not json.loads(bench.admin("GET", path, None))["invocations"]:
+            raise SystemExit(f"release: the search for {what} found nothing")
+        bench.note(f"release: search for {what}", "ms", median_ms(bench, "GET", path, None))
+
+
 def measure_history(bench: Bench, stored: int, seconds: float) -> None:
     """Compares an empty cluster with one that stores many invocations, and deletes others as fast as they arrive."""
     empty = bench.load("steps", IN_FLIGHT, seconds, 2)["rate"]
     bench.call("echo", 1, key="needle")
     bench.load("echo", [*IN_FLIGHT, "--count", str(stored)], 24 * 3600, 0)
     for what, (method, path, body) in QUERIES.items():
-        times = []
-        for _ in range(5):
-            start = time.monotonic()
-            bench.admin(method, path, body)
-            times.append(time.monotonic() - start)
-        bench.note(f"history: {what}", "ms", statistics.median(times) * 1000)
+        bench.note(f"history: {what}", "ms", median_ms(bench, method, path, body))
     bench.admin("PATCH", "/services/Bench", {"idempotency_retention": "1s", "journal_retention": "1s"})
     # Results are kept for at least a minute, and deleted when they are an eighth of all.
     bench.load("steps", IN_FLIGHT, 60 + stored / 7 / empty, 0)
