@@ -235,6 +235,38 @@ async fn the_good_one_takes_over(shop: &Shop) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_ramp_counts_each_of_its_invocations_once() {
+    let shop = Shop::open(1).await;
+    let mut ids = vec![shop.order("earlier", "sleep").await];
+    shop.until("it sleeps", || shop.count("suspended") == 1)
+        .await;
+    let url = shop.standby("buggy");
+    shop.abide
+        .prints(&["deployments", "ramp", &url, "--steps", "50"]);
+    for number in 0..WAITING {
+        ids.push(shop.order(&format!("s{number}"), "sleep").await);
+    }
+    shop.until("all sleep", || shop.count("suspended") == ids.len())
+        .await;
+    for id in &ids {
+        shop.abide.prints(&["invocations", "wake", id]);
+    }
+    shop.until("none runs", || {
+        shop.count("succeeded") + shop.count("paused") == ids.len()
+    })
+    .await;
+    let (ramp, paused) = (&shop.deployment(&url)["ramp"], shop.count("paused"));
+    assert_eq!(
+        ramp["candidate"],
+        json!({"attempted": paused, "failing": paused})
+    );
+    assert_eq!(
+        ramp["current"],
+        json!({"attempted": WAITING - paused, "failing": 0})
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn invocations_are_found_by_name_and_repaired() {
     let mut shop = Shop::open(1).await;
     let abide = &shop.abide;

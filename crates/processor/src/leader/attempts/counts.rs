@@ -1,6 +1,7 @@
 //! Reports attempts and completions to the figures of the node.
 //!
-//! For a ramp, each start of an invocation counts once as attempted, and at most once as failing.
+//! A ramp compares only the invocations that it has distributed. Each counts as attempted at its first start, and as failing
+//! at most once between two suspensions.
 
 use std::time::Duration;
 
@@ -26,14 +27,20 @@ const FAILING: Tally = Tally {
 /// Before the attempt is noted in `running`.
 pub(super) fn attempt_started(
     context: &Context,
-    running: &Running,
+    running: &mut Running,
+    row: &state::Invocation,
     target: &InvocationTarget,
     deployment: Option<DeploymentId>,
 ) {
-    if running.started == 0 {
-        let subject = subject(target, deployment);
-        (context.figures).count_for_ramp(&context.schema.borrow(), subject, ATTEMPTED);
+    let schema = context.schema.borrow();
+    let Some((_, ramp)) = schema.candidate_of(&target.service) else {
+        return;
+    };
+    let is_first = running.started == 0 && row.pinned.is_none();
+    if is_first {
+        (context.figures).count_for_ramp(&schema, subject(target, deployment), ATTEMPTED);
     }
+    running.is_in_ramp |= is_first || ramp.started_at.0 <= row.created_at;
 }
 
 /// Before the failure is noted in `running`.
@@ -44,7 +51,7 @@ pub(super) fn attempt_failed(context: &Context, running: &Running, target: &stat
         deployment: running.deployment,
     };
     context.figures.attempt_failed(subject, context.now());
-    if running.last_failure.is_none() {
+    if is_unblamed(running) {
         (context.figures).count_for_ramp(&context.schema.borrow(), subject, FAILING);
     }
 }
@@ -65,11 +72,14 @@ pub(crate) fn completed(context: &Context, running: Option<&Running>, completion
         _ => None,
     };
     (context.figures).completed(subject, failure.is_some(), completion.took, context.now());
-    if failure.is_some_and(|code| code != ABORTED)
-        && running.is_some_and(|it| it.last_failure.is_none())
-    {
+    if failure.is_some_and(|code| code != ABORTED) && running.is_some_and(is_unblamed) {
         (context.figures).count_for_ramp(&context.schema.borrow(), subject, FAILING);
     }
+}
+
+/// Whether a failure of the invocation would be new to a ramp.
+fn is_unblamed(running: &Running) -> bool {
+    running.is_in_ramp && running.last_failure.is_none()
 }
 
 fn subject(target: &InvocationTarget, deployment: Option<DeploymentId>) -> Subject<'_> {

@@ -82,6 +82,8 @@ pub(crate) struct Running {
     pub(super) counts: bool,
     /// Set while its row is in the backlog as well.
     pub(super) stored: Option<Stored>,
+    /// Whether a ramp has chosen its deployment.
+    pub(super) is_in_ramp: bool,
     /// The last tree with an awakeable that the running attempt has awaited.
     pub(super) awaiting: Bytes,
     /// The span of the running attempt; 0 if it has none.
@@ -144,6 +146,7 @@ impl Running {
             last_entry: now,
             unapplied: 0,
             last_failure: None,
+            is_in_ramp: false,
             awaiting: Bytes::new(),
             started: 0,
             last_start_at: None,

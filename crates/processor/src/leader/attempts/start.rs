@@ -123,7 +123,7 @@ fn start_next(
     let Some(running) = state.attempts.get_mut(&id) else {
         return Ok(true);
     };
-    counts::attempt_started(state.context, running, &target, deployment);
+    counts::attempt_started(state.context, running, &row, &target, deployment);
     running.awaiting = Bytes::new();
     running.state_limits = state_limits;
     running.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
