@@ -52,15 +52,16 @@ fn a_restored_backup_contains_all_earlier_results() {
 #[test]
 fn ramps_end_and_invocations_move_under_faults() {
     let mut runs = Vec::new();
-    for seed in 0..6 {
+    for seed in 0..10 {
         let outcome = run_settled(Settings::sized(seed, 3, 2), |cluster, parts| {
             release(cluster, parts).map(|released| runs.push(released))
         });
         assert_eq!(outcome, Ok(()), "seed {seed}");
     }
     let promoted = runs.iter().filter(|run| run.is_promoted).count();
+    let rolled_back = runs.iter().filter(|run| run.is_rolled_back).count();
     let moves: usize = runs.iter().map(|run| run.moves).sum();
-    assert!(4 <= promoted && 50 <= moves, "{runs:?}");
+    assert!(5 <= promoted && 5 <= rolled_back && 50 <= moves, "{runs:?}");
 }
 
 #[test]

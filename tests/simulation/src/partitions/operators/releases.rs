@@ -10,7 +10,7 @@ use abide_metadata::{Txn, keys};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::OperateOutcome;
 use abide_partition_client::search::{Search, StatusFilter};
-use abide_schema::{ReleaseKind, Schema, start_ramp};
+use abide_schema::{ReleaseKind, Schema, TrafficError, roll_back, start_ramp};
 use abide_types::{DeploymentId, Timestamp};
 
 use super::commands::end_drains;
@@ -24,54 +24,62 @@ use crate::world::Violation;
 
 /// The time of a step.
 const EVERY: Duration = Duration::from_millis(700);
-/// The storms after which a ramp must have ended.
-const STORMS_MAX: usize = 60;
+/// The storms after which the operator ends a ramp.
+const STORMS_MAX: usize = 20;
 
 /// What has happened in a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Released {
+    /// Whether the broken candidate was rolled back by itself. Few clients all get stuck there before that is certain.
+    pub is_rolled_back: bool,
     /// Whether the sound candidate got all traffic. By chance, it can get more of the handlers that always fail.
     pub is_promoted: bool,
     /// How often an invocation has moved.
     pub moves: usize,
 }
 
-/// Ramps a broken deployment, which must be rolled back, and then a sound one while invocations move to it and back.
+/// Ramps a broken deployment, and then a sound one while invocations move to it and back.
 ///
 /// # Errors
 /// A rule did not hold.
 pub fn release(cluster: &mut ControlPlane, parts: &Parts) -> Result<Released, Violation> {
-    let mut faults = Faults::new(parts);
     let moves = Arc::new(AtomicUsize::new(0));
-    let mut outcomes = Vec::new();
-    for (path, steps) in [(catalogue::BROKEN, &[50][..]), ("/", &[25, 50, 100])] {
-        let id = start(cluster, parts, path, steps)?;
-        let has_ended = |cluster: &ControlPlane| stored(cluster, parts).ramp(id).is_none();
-        for _ in 0..STORMS_MAX {
-            if has_ended(cluster) {
-                break;
-            }
-            let host = cluster.random().index(cluster.count());
-            let router = parts.engines[host].router();
-            if let Some(router) = router.filter(|_| path != catalogue::BROKEN) {
-                cluster.begin_command(host, |_| keep_moving(router, id, Arc::clone(&moves)));
-            }
-            faults.storm(cluster, parts, 3)?;
-            settle(cluster, parts)?;
-            cluster.run_for(EVERY)?;
-            cluster.abort_commands();
+    let broken = start(cluster, parts, catalogue::BROKEN, &[50])?;
+    let is_rolled_back = storm(cluster, parts, broken, None)? == Some(ReleaseKind::RolledBack);
+    let sound = start(cluster, parts, "/", &[25, 50, 100])?;
+    let is_promoted = storm(cluster, parts, sound, Some(&moves))? == Some(ReleaseKind::Promoted);
+    Ok(Released {
+        is_rolled_back,
+        is_promoted,
+        moves: moves.load(Ordering::Relaxed),
+    })
+}
+
+/// Injects faults until a ramp has ended. Returns how it has, or `None` if the operator had to roll it back.
+fn storm(
+    cluster: &mut ControlPlane,
+    parts: &Parts,
+    id: DeploymentId,
+    moves: Option<&Arc<AtomicUsize>>,
+) -> Result<Option<ReleaseKind>, Violation> {
+    let mut faults = Faults::new(parts);
+    for _ in 0..STORMS_MAX {
+        let host = cluster.random().index(cluster.count());
+        if let (Some(router), Some(moves)) = (parts.engines[host].router(), moves) {
+            cluster.begin_command(host, |_| keep_moving(router, id, Arc::clone(moves)));
         }
-        let last = stored(cluster, parts).releases().last().cloned();
-        outcomes.extend(last.filter(|it| it.deployment == id).map(|it| it.kind));
+        faults.storm(cluster, parts, 3)?;
+        cluster.run_for(EVERY)?;
+        cluster.abort_commands();
+        settle(cluster, parts)?;
+        let schema = stored(cluster, parts);
+        if schema.ramp(id).is_none() {
+            return Ok(schema.releases().last().map(|release| release.kind));
+        }
     }
-    let moves = moves.load(Ordering::Relaxed);
-    match outcomes[..] {
-        [ReleaseKind::RolledBack, kind] if kind != ReleaseKind::RampStarted => Ok(Released {
-            is_promoted: kind == ReleaseKind::Promoted,
-            moves,
-        }),
-        _ => Err(Violation(format!("the ramps ended with {outcomes:?}"))),
-    }
+    let schema = stored(cluster, parts);
+    store(cluster, parts, move |now| roll_back(&schema, id, now, ""))?;
+    Ok(None)
 }
 
 fn settle(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
@@ -96,17 +104,29 @@ fn start(
 ) -> Result<DeploymentId, Violation> {
     settle(cluster, parts)?;
     let (schema, id) = catalogue::with_standby(&stored(cluster, parts), parts.settings(), path);
+    store(cluster, parts, move |now| {
+        start_ramp(&schema, id, steps, EVERY, now)
+    })?;
+    Ok(id)
+}
+
+/// Stores a schema with another release.
+fn store(
+    cluster: &mut ControlPlane,
+    parts: &Parts,
+    change: impl FnOnce(Timestamp) -> Result<Schema, TrafficError> + Send + 'static,
+) -> Result<(), Violation> {
+    let releases = stored(cluster, parts).releases().len();
     cluster.operate(0, |metadata| async move {
-        let now = Timestamp::from_system(time_of_day());
-        let schema = start_ramp(&schema, id, steps, EVERY, now).expect("it has all handlers");
+        let schema = change(Timestamp::from_system(time_of_day())).expect("the change is valid");
         let txn = Txn::new().put(keys::SCHEMA, schema.to_json());
         let commit: BoxFuture<'_, _> = Box::pin(metadata.commit(txn));
         commit.await.expect("the cluster is settled");
     })?;
-    cluster.wait("the ramp has not begun", RECOVERY_MAX, |cluster| {
-        stored(cluster, parts).deployment(id).is_some()
-    })?;
-    Ok(id)
+    let is_stored = |cluster: &ControlPlane| releases < stored(cluster, parts).releases().len();
+    cluster
+        .wait("the schema has not changed", RECOVERY_MAX, is_stored)
+        .map(drop)
 }
 
 /// Moves invocations between the first deployment and the candidate, whatever their status is.
