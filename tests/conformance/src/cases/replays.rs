@@ -51,7 +51,7 @@ async fn journal(world: &World, id: &str) -> Vec<String> {
     rows.iter().map(|row| text(&row["entry_type"])).collect()
 }
 
-/// Sends a call. `KEY` in the target is a new key, and null is no input.
+/// Sends a call. `KEY` in the target is a new key, and null stands for a call without input.
 async fn start(world: &World, target: &str, input: Value) -> String {
     let target = target.replace("KEY", &world.key());
     let input = Some(input).filter(|input| !input.is_null());
