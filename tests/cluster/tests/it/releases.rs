@@ -50,14 +50,8 @@ impl Shop {
         let url = self.url(version);
         self.abide
             .prints(&["services", "register", &url, "--standby"]);
-        assert_eq!(self.deployment(&url)["state"], "standby");
+        assert_eq!(deployment(&self.abide, &url)["state"], "standby");
         url
-    }
-
-    fn deployment(&self, url: &str) -> Value {
-        let mut all = self.abide.json(&["deployments"]).into_iter();
-        all.find(|it| it["address"].as_str().unwrap().starts_with(url))
-            .unwrap()
     }
 
     async fn order(&self, key: &str, waits_for: &str) -> String {
@@ -98,6 +92,12 @@ impl Shop {
         let steps = output.lines().filter_map(|line| line.strip_prefix("ran "));
         steps.map(str::to_owned).collect()
     }
+}
+
+fn deployment(abide: &Abide, url: &str) -> Value {
+    let mut all = abide.json(&["deployments"]).into_iter();
+    all.find(|it| it["address"].as_str().unwrap().starts_with(url))
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,15 +169,20 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
     shop.cluster.kill(leader);
     shop.cluster.start_node(leader);
     shop.cluster.wait_until_serving().await;
-    assert_eq!(shop.deployment(&url)["state"], "candidate");
+    assert_eq!(deployment(&shop.abide, &url)["state"], "candidate");
 
     for number in 0..120 {
         shop.order(&format!("r{number}"), "nothing").await;
     }
-    shop.until("it rolls back", || {
-        shop.deployment(&url)["state"] == "standby"
-    })
-    .await;
+    // Any node may lead the partition of the next order.
+    for node in 0..shop.cluster.len() {
+        let (admin, ingress) = (shop.cluster.admin(node), shop.cluster.ingress(node));
+        let abide = Abide { admin, ingress };
+        shop.until("it rolls back", || {
+            deployment(&abide, &url)["state"] == "standby"
+        })
+        .await;
+    }
     let id = shop.order("after", "nothing").await;
     assert_eq!(shop.result(&id).await, "first");
     shop.until("the failing ones have paused", || {
@@ -208,7 +213,10 @@ async fn the_good_one_takes_over(shop: &Shop) {
         "--wait",
     ]);
     abide.prints(&["deployments", "rollback"]);
-    assert_eq!(shop.deployment(&shop.url("first"))["state"], "current");
+    assert_eq!(
+        deployment(&shop.abide, &shop.url("first"))["state"],
+        "current"
+    );
     abide.prints(&["deployments", "promote", &good]);
     for old in ["buggy", "first"].map(|version| shop.url(version)) {
         let command = ["deployments", "move", &old, "--to", &good, "--resume"];
@@ -255,7 +263,7 @@ async fn a_ramp_counts_each_of_its_invocations_once() {
         shop.count("succeeded") + shop.count("paused") == ids.len()
     })
     .await;
-    let (ramp, paused) = (&shop.deployment(&url)["ramp"], shop.count("paused"));
+    let (ramp, paused) = (&deployment(&shop.abide, &url)["ramp"], shop.count("paused"));
     assert_eq!(
         ramp["candidate"],
         json!({"attempted": paused, "failing": paused})
