@@ -47,7 +47,7 @@ pub(crate) async fn run(
             let id = &traffic.to_roll_back(deployment.as_deref())?.id;
             change(server, id, json!({"percent": 0})).await?;
             note!(
-                "rolled back {id}; invocations that have begun there stay until `abide deployments move {id} --to DEPLOYMENT`"
+                "rolled back {id}; run `abide deployments move {id} --to DEPLOYMENT` to move its unfinished invocations"
             );
         }
     }
@@ -82,7 +82,7 @@ async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> 
             }
             let reason = traffic
                 .reason_of(id)
-                .unwrap_or("another change of the traffic has ended it");
+                .unwrap_or("another release has ended it");
             return Err(Failure::Negative {
                 message: format!("the ramp has rolled back: {reason}"),
                 hint: Some(format!(
@@ -106,7 +106,7 @@ async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> 
 async fn remove(server: &Server, share: &Share, force: bool, cli: &Cli) -> Result<String, Failure> {
     let id = &share.id;
     let plan = format!(
-        "{} ({id}) will be removed, also if invocations need it",
+        "{} ({id}) will be removed, even if invocations need it",
         share.address
     );
     if force && !confirm(&[plan], &Answer::Yes, cli.yes) {

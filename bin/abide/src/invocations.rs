@@ -38,8 +38,8 @@ pub(crate) async fn run(
     };
     if options.list != List::default() {
         return Err(Failure::Usage {
-            message: "a condition precedes the command".to_owned(),
-            hint: "write it behind the command, as in `abide invocations resume --status paused`"
+            message: "cannot use a name or a filter before the command".to_owned(),
+            hint: "write it after the command, as in `abide invocations resume --status paused`"
                 .to_owned(),
         });
     }

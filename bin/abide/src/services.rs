@@ -137,7 +137,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
             let name = text(&service["name"]);
             match service["public"] == true {
                 true => note!(
-                    "warning: {name} was private, and is public now; with `--standby` and `promote` it stays private"
+                    "warning: {name} was private and is now public; register new versions with `--standby` to keep a service private"
                 ),
                 false => note!("{name} stays private"),
             }

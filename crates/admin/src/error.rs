@@ -220,14 +220,14 @@ pub(crate) enum ReleaseError {
     )]
     HasInvocations(DeploymentId, u64),
     #[error(
-        "cannot replay journals at deployment {0}: its SDK '{1}' is not known to stop before a step; use at least {2}"
+        "cannot replay journals at deployment {0}: checks are untested with its SDK '{1}'; use at least {2}"
     )]
     UntestedSdk(DeploymentId, String, String),
     #[error(
         "the check was aborted: in the replay of {0}, the SDK sent {1}, so it may have executed a step"
     )]
     Escaped(InvocationId, &'static str),
-    #[error("too many checks run on this node. Retry later.")]
+    #[error("cannot start the check: this node runs too many; retry later")]
     Busy,
     #[error("cannot export invocation {0}: {1}")]
     NoRecording(InvocationId, NoRecording),

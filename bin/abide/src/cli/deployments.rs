@@ -78,13 +78,13 @@ pub(crate) struct Move {
     /// Move them to this deployment
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) to: String,
-    /// Only tell which would move
+    /// List the invocations that would move, and move none
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Also move those that wait for an awakeable; a check cannot see whether the new code creates others before it
+    /// Also move invocations that wait for an awakeable; a check cannot detect inserted awakeables
     #[arg(long)]
     pub(crate) force: bool,
-    /// Resume the paused ones after their move
+    /// Resume paused invocations after moving them
     #[arg(long)]
     pub(crate) resume: bool,
 }

@@ -109,7 +109,7 @@ pub(crate) struct Complete {
     pub(crate) id: String,
     /// Value in JSON; `-` reads it from stdin [default: no value]
     pub(crate) value: Option<String>,
-    /// Let it fail with this message
+    /// Reject the awakeable with this message
     #[arg(long, value_name = "REASON", conflicts_with = "value")]
     pub(crate) reject: Option<String>,
 }

@@ -93,7 +93,7 @@ pub(super) async fn check(
         });
     }
     if passed == 0 {
-        note!("no journal of these services is stored, so the check shows nothing");
+        note!("nothing was checked: these services have no stored journals");
     }
     Ok(if json { String::new() } else { summary + "\n" })
 }
@@ -117,7 +117,7 @@ pub(super) async fn move_all(
         from.address,
         to.address
     );
-    let plan = "those that wait for an awakeable will move too, although the check cannot compare its number";
+    let plan = "invocations that wait for an awakeable will move too, although the check cannot detect inserted awakeables";
     if options.force && !options.dry_run && !confirm(&[plan.to_owned()], &Answer::Yes, cli.yes) {
         return Err(Failure::NotConfirmed);
     }

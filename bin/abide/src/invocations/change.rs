@@ -168,15 +168,7 @@ async fn change_matches(
             action.done(true)
         ),
     };
-    match failed {
-        0 => Ok(done),
-        _ => Err(Failure::Partial {
-            done,
-            what: "invocations",
-            failed,
-            total,
-        }),
-    }
+    outcome(done, failed, total)
 }
 
 async fn change_each(
@@ -215,13 +207,17 @@ async fn change_each(
             }
         }
     }
+    outcome(done, failed, ids.len())
+}
+
+fn outcome(done: String, failed: usize, total: usize) -> Result<String, Failure> {
     match failed {
         0 => Ok(done),
         _ => Err(Failure::Partial {
             done,
             what: "invocations",
             failed,
-            total: ids.len(),
+            total,
         }),
     }
 }

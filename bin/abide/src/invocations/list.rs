@@ -28,7 +28,7 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
     let mut filter = options.filter.clone();
     if options.name.is_some() && filter.search.is_some() {
         return Err(Failure::Usage {
-            message: "there are two names".to_owned(),
+            message: "cannot use both a name and `--search`".to_owned(),
             hint: "leave out `--search`".to_owned(),
         });
     }
@@ -78,7 +78,7 @@ async fn find(server: &Server, filter: &cli::Filter, limit: usize) -> Result<Vec
     } else {
         let found = search::newest(server, filter, limit.min(search::PAGE)).await?;
         if !found.complete {
-            note!("very many invocations have this name, so only some were read");
+            note!("the list is incomplete: too many invocations have this name");
         }
         (found.invocations, found.count.filter(|_| found.complete))
     };

@@ -59,7 +59,7 @@ async fn only_awakeable(server: &Server, name: &str) -> Result<(String, String),
     let awakeables = chain.links.first().map_or(&[][..], |link| &link.awakeables);
     let message = match awakeables {
         [only] => return Ok((id, only.clone())),
-        [] => format!("{id} is not known to wait for an awakeable"),
+        [] => format!("cannot find an awakeable that {id} waits for"),
         _ => format!(
             "{id} waits for several awakeables: {}",
             awakeables.join(", ")

@@ -119,7 +119,7 @@ fn report(recording: &Recording, verdict: Verdict, json: bool) -> Result<String,
     }
     abide_terminal::piece(&line).map_err(Failure::Output)?;
     Err(Failure::Negative {
-        message: "the journal has not passed".to_owned(),
+        message: "the journal did not pass the check".to_owned(),
         hint: hint.map(|message| format!("the SDK says: {message}")),
     })
 }

@@ -91,7 +91,7 @@ pub(super) async fn resolve(
             ([only], _) if found.complete => return Ok(only.id.clone()),
             ([first, ..], Purpose::Read) => {
                 note!(
-                    "several invocations have this name, and this is {}; `abide invocations list NAME` shows all",
+                    "showing {}, one of several with this name; run `abide invocations list NAME` to see all",
                     first.id
                 );
                 return Ok(first.id.clone());

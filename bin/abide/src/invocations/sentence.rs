@@ -94,7 +94,7 @@ pub(super) fn advice(chain: &Chain) -> Option<String> {
         Some("cancel") => format!("{} to end it", run("cancel")),
         Some("resume") => format!("{} to continue it", run("resume")),
         Some("resume-on-latest") => format!(
-            "it is pinned to a deployment that is no longer current; run `abide deployments move {} --to {} --resume` to move all that pass the check, or {on_latest} without a check",
+            "it is pinned to an old deployment; run `abide deployments move {} --to {} --resume` to move all compatible invocations, or {on_latest} to skip the check",
             link.deployment.as_ref()?,
             link.latest_deployment.as_ref()?,
         ),

@@ -368,7 +368,7 @@ impl Check<'_> {
             (_, InvocationStatus::Running) => OperateOutcome::CannotMove,
             _ if has_awakeable && !options.force => {
                 return Ok(Some(
-                    "it may wait for an awakeable, whose number the check cannot compare; force the move if the code creates the same awakeables",
+                    "it may wait for an awakeable; force the move if the new code creates the same awakeables in the same order",
                 ));
             }
             _ if options.dry_run => OperateOutcome::Done,

@@ -36,15 +36,12 @@ pub(crate) fn resume(
     let deployment = match (&row, choice) {
         (_, DeploymentChoice::Keep) | (None, _) => Ok(None),
         (Some(row), _) => match row.status() {
-            // An invocation without a deployment uses the latest one anyway.
-            Status::Suspended | Status::Paused => {
-                pin(state.context, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
-            }
-            Status::Invoked if is_failing => {
-                pin(state.context, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
-            }
             // The state machine rejects this: a running invocation cannot change its deployment.
-            Status::Invoked => Ok(Some(state::Pinned::default())),
+            Status::Invoked if !is_failing => Ok(Some(state::Pinned::default())),
+            // An invocation without a deployment uses the latest one anyway.
+            Status::Suspended | Status::Paused | Status::Invoked => {
+                pin(state.context, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
+            }
             Status::Scheduled | Status::Inboxed | Status::Completed => Ok(None),
         },
     };
