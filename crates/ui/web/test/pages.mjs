@@ -82,23 +82,20 @@ test("a list that a busy server refuses at first appears by itself", async (t) =
     await row(page, "onerror").waitFor();
 });
 
-test("scrolling leaves no gap when a page is refused, and when a leader is missing", async (t) => {
-    const page = await open(t, "overview", { expected: /503/ });
-    const latest = Array.from({ length: 150 }, (_, index) => ({
-        id: `inv_${index}`,
-        target: "checkout/place",
-        status: "paused",
-        created_at: new Date(1e12 - index * 1000).toISOString(),
-    }));
-    const answers = [
-        { status: 503, json: { message: "no leader" } },
-        { json: { counts: [], latest: latest.slice(100, 120), complete: false, next: null } },
-        { json: { counts: [], latest: latest.slice(100), complete: true, next: null } },
-    ];
+const latest = Array.from({ length: 150 }, (_, index) => ({
+    id: `inv_${index}`,
+    target: "checkout/place",
+    status: "paused",
+    created_at: new Date(1e12 - index * 1000).toISOString(),
+}));
+const withGaps = { json: { counts: [], latest: latest.slice(100, 120), complete: false, next: null } };
+
+/** Opens a list with 100 rows and scrolls to its end. `nextPage` answers the requests for more. */
+async function scrollPaused(page, nextPage) {
     await page.route(/summary\?.*status=paused/, (route) =>
         route.fulfill(
             route.request().url().includes("before=")
-                ? answers.shift()
+                ? nextPage()
                 : { json: { counts: [], latest: latest.slice(0, 100), complete: true, next: "100" } },
         ),
     );
@@ -108,7 +105,25 @@ test("scrolling leaves no gap when a page is refused, and when a leader is missi
     });
     await page.locator('[aria-rowcount="101"]').waitFor();
     await page.keyboard.press("End");
+}
+
+test("scrolling leaves no gap when a page is refused, and when a leader is missing", async (t) => {
+    const page = await open(t, "overview", { expected: /503/ });
+    const answers = [
+        { status: 503, json: { message: "no leader" } },
+        withGaps,
+        { json: { counts: [], latest: latest.slice(100), complete: true, next: null } },
+    ];
+    await scrollPaused(page, () => answers.shift());
     await page.locator('[aria-rowcount="151"]').waitFor();
+    assert.equal(await page.getByText("the list has gaps").count(), 0);
+});
+
+test("a list says that it has gaps when a leader stays away", async (t) => {
+    const page = await open(t, "overview");
+    await scrollPaused(page, () => withGaps);
+    await page.getByText("the list has gaps").waitFor({ timeout: 60_000 });
+    await page.locator('[aria-rowcount="121"]').waitFor();
 });
 
 test("the keyboard is enough", async (t) => {

@@ -57,6 +57,8 @@ export interface Part {
     status: Status | undefined;
     rows: Summary[];
     next: string | null;
+    /** A partition is missing in one of the pages that were loaded by scrolling. */
+    hasGaps?: boolean;
 }
 
 interface Found {
@@ -143,7 +145,7 @@ export function extend(parts: Part[], older: Part[], complete = true): Part[] {
         const more = older.find((candidate) => candidate.status === part.status);
         if (!more || (complete && part.next === null)) return part;
         const end = complete ? endOf(part) : Number.POSITIVE_INFINITY;
-        return { ...part, rows: [...part.rows, ...more.rows.filter((row) => createdAt(row) <= end)], next: more.next };
+        return { ...more, rows: [...part.rows, ...more.rows.filter((row) => createdAt(row) <= end)] };
     });
 }
 
@@ -169,8 +171,13 @@ async function nextPage(part: Part, { service, since }: Selection, signal: Abort
             const query = { service, status: part.status, before: part.next, limit: pageSize };
             const page = await getSummary(query, signal);
             if (!page || page.complete) waited = 0;
-            if (!page || page.complete || waited >= maxWait)
-                return append(part, cut({ ...part, rows: page?.latest ?? [], next: page?.next ?? null }, since));
+            if (!page || page.complete || waited >= maxWait) {
+                const hasGaps = part.hasGaps || page?.complete === false;
+                return append(
+                    part,
+                    cut({ ...part, rows: page?.latest ?? [], next: page?.next ?? null, hasGaps }, since),
+                );
+            }
             waited += interval;
             await pause(interval);
         } catch (error) {
@@ -192,6 +199,7 @@ export interface InvocationList {
     resource: Resource<Found>;
     rows: Summary[] | undefined;
     hasMore: boolean;
+    hasGaps: boolean;
     loadMore: () => void;
     /** Loads the rows that scrolling would load, up to a limit, and returns all. */
     loadAll: () => Promise<Summary[]>;
@@ -250,6 +258,7 @@ export function useInvocationList(selection: Selection): InvocationList {
         resource,
         rows: data && rows,
         hasMore: behind !== null,
+        hasGaps: older.some((part) => part.hasGaps),
         loadMore,
         loadAll,
         timedOut: error instanceof TimedOut && error.isChosen ? seconds : null,

@@ -550,6 +550,7 @@ export const en = {
         sample: (count: number) =>
             `Showing ${plural(count, "match", "matches")}. There may be newer ones that are not listed.`,
         incomplete: "The server is still counting. The list may be incomplete.",
+        gaps: "Some partitions did not answer, so the list has gaps. Reload the page to fill them.",
         latestOf: (shown: string, total: string) => `These are the latest ${shown} of ${total} invocations.`,
         findOlder: "Find older ones with SQL",
         timeout: (seconds: number) => `The search stopped after ${seconds} s without reading everything.`,

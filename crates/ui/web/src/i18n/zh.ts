@@ -537,6 +537,7 @@ export const zh: Messages = {
         shown: (count) => `${number(count)} 个调用`,
         sample: (count) => `显示 ${number(count)} 个匹配项，可能有更新的调用未列出。`,
         incomplete: "服务器仍在统计，列表可能不完整。",
+        gaps: "部分分区没有响应，列表有遗漏。请重新加载页面。",
         latestOf: (shown, total) => `共 ${total} 个调用，这里列出最新的 ${shown} 个。`,
         findOlder: "用 SQL 查找更早的调用",
         timeout: (seconds) => `搜索在 ${seconds} 秒后停止，尚未读取全部数据。`,

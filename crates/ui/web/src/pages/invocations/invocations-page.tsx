@@ -169,7 +169,7 @@ function SinceFilter({ since }: { since: number }) {
 
 function List({ selection, list }: { selection: Selection; list: InvocationList }) {
     const t = messages.value.invocations;
-    const { resource, rows, hasMore, loadMore, loadAll, timedOut, keepLooking } = list;
+    const { resource, rows, hasMore, hasGaps, loadMore, loadAll, timedOut, keepLooking } = list;
     const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
     useEffect(() => setSelected(new Set()), [JSON.stringify(selection)]);
     const [refused, setRefused] = useState<BatchResult["failed"]>([]);
@@ -219,6 +219,7 @@ function List({ selection, list }: { selection: Selection; list: InvocationList 
                 <div class="stack">
                     <Refusals failed={refused} onClose={() => setRefused([])} />
                     {!complete && <Note>{t.incomplete}</Note>}
+                    {hasGaps && <Note>{t.gaps}</Note>}
                     {isSample && <Note>{t.sample(rows?.length ?? 0)}</Note>}
                     {isPartial && (
                         <Note>
