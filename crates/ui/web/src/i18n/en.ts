@@ -330,7 +330,7 @@ export const en = {
     /** A service, its handlers and their calls. */
     service: {
         unknown: "Service not found",
-        unknownText: "No registered deployment has a service with this name.",
+        unknownText: "No deployment serves this name. A new service on standby appears when it is promoted.",
         type: "Type",
         types: { Service: "Service", VirtualObject: "Virtual object", Workflow: "Workflow" },
         private: "Private",

@@ -324,7 +324,7 @@ export const zh: Messages = {
     },
     service: {
         unknown: "找不到该服务",
-        unknownText: "已注册的部署中没有此名称的服务。",
+        unknownText: "没有部署提供此名称的服务。待命部署的服务在切换后才会出现。",
         type: "类型",
         types: { Service: "普通服务", VirtualObject: "虚拟对象", Workflow: "工作流" },
         private: "私有",
