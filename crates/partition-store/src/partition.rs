@@ -11,6 +11,7 @@ use abide_state_machine::{Store, StoreError};
 use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 
+use crate::engine::BLOB_BYTES_MIN;
 use crate::error::{OpenError, is_no_space, is_out_of_files};
 use crate::idle::Idle;
 use crate::layout::{OWN_TABLE, ROWS_START};
@@ -138,6 +139,19 @@ impl PartitionStore {
         let value = self.shared.stores.db().get_pinned_cf(&family, key);
         let value = value.map_err(|source| self.shared.error("read a row", source))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+    }
+
+    /// As [`Self::get`], for a row that will soon be read again and changed. It stays in memory until the next spill.
+    ///
+    /// # Errors
+    /// As for [`Self::get`].
+    pub fn preload(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let value = self.get(key)?;
+        if let Some(value) = value.as_ref().filter(|it| it.len() < BLOB_BYTES_MIN) {
+            let active = &mut self.shared.current.lock().active;
+            Arc::make_mut(active).put(key, value.clone(), Below::Likely);
+        }
+        Ok(value)
     }
 
     /// Sets `key` to `value`. The value can be a slice of a larger buffer, which is then kept until
@@ -523,6 +537,28 @@ mod tests {
 
     use super::*;
     use crate::stores::StoreOptions;
+
+    #[test]
+    fn a_preloaded_row_is_in_memory_and_can_be_deleted() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let stores = PartitionStores::open(dir.path(), StoreOptions::default());
+        let mut store =
+            (stores.expect("a new database").partition(PartitionId(1))).expect("a new partition");
+        store.put(vec![1, 1], "row");
+        store.set_applied(Lsn(1));
+        store.flush().expect("the disk has room");
+        assert_eq!(store.preload(&[1, 2]).expect("no damage"), None);
+        assert_eq!(store.overlay_bytes(), 0);
+        assert_eq!(
+            store.preload(&[1, 1]).expect("no damage"),
+            Some("row".into())
+        );
+        assert_ne!(store.overlay_bytes(), 0);
+        store.delete(vec![1, 1]);
+        store.set_applied(Lsn(2));
+        store.flush().expect("the disk has room");
+        assert_eq!(store.get(&[1, 1]).expect("no damage"), None);
+    }
 
     #[test]
     fn maintenance_does_not_wait_for_a_slow_disk() {

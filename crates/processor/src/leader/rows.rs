@@ -19,6 +19,15 @@ pub(crate) fn read_invocation(
     value.map(|value| decode_invocation(id, value)).transpose()
 }
 
+/// As [`read_invocation`], for one that is about to start.
+pub(crate) fn preload_invocation(
+    store: &PartitionStore,
+    id: &InvocationId,
+) -> Result<Option<state::Invocation>, StoreError> {
+    let value = store.preload(&keys::invocation(id))?;
+    value.map(|value| decode_invocation(id, value)).transpose()
+}
+
 /// The invoked invocations that are not in the backlog.
 pub(crate) fn invoked_ids(store: &PartitionStore) -> Result<Vec<InvocationId>, StoreError> {
     let mut ids = Vec::new();

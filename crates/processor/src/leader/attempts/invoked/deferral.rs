@@ -22,7 +22,7 @@ use crate::leader::attempts::backlog::Unread;
 use crate::leader::attempts::handlers::{Handler, Line};
 use crate::leader::attempts::running::{Phase, Running, Stored, Urgency};
 use crate::leader::proposals::{Callback, Proposals};
-use crate::leader::rows::read_invocation;
+use crate::leader::rows::preload_invocation;
 
 /// Invocations that should not wait behind the backlog can use this many windows.
 const URGENT_WINDOWS: usize = 4;
@@ -260,7 +260,7 @@ impl Attempts {
             && at <= now
         {
             for id in self.read_lane(lane, store, now, time)? {
-                if let Some(row) = read_invocation(store, &id)? {
+                if let Some(row) = preload_invocation(store, &id)? {
                     self.take(id, row, now, time);
                 }
             }
