@@ -14,6 +14,14 @@ const BUDGET_MIN: ByteCount = ByteCount::mib(1);
 const PER_INVOCATION: ByteCount = ByteCount::kib(128);
 /// The smallest limit on running invocations.
 const INVOCATIONS_MIN: u64 = 256;
+/// The share of scarce memory for databases that the partitions get from the log server. Most records never reach its database,
+/// while small flushes of partitions cause many compactions.
+const RATIO_MOVED: f64 = 0.25;
+const RATIO_KEYS: [&str; 3] = [
+    "worker.storage.rocksdb-memory-ratio",
+    "log-server.rocksdb-memory-ratio",
+    "metadata-server.rocksdb-memory-ratio",
+];
 
 impl Config {
     /// Lowers the options whose key `is_set` does not know to their share of `memory`. The shares add up to less than two
@@ -26,6 +34,7 @@ impl Config {
                 *budget = share.max(min).min(*budget);
             }
         };
+        let ample = self.rocksdb_total_memory_size;
         let databases = &mut self.rocksdb_total_memory_size;
         fit(
             "rocksdb-total-memory-size",
@@ -33,6 +42,10 @@ impl Config {
             16,
             DATABASE_MEMORY_MIN,
         );
+        if self.rocksdb_total_memory_size < ample && !RATIO_KEYS.into_iter().any(&is_set) {
+            self.worker.storage.rocksdb_memory_ratio += RATIO_MOVED;
+            self.log_server.rocksdb_memory_ratio -= RATIO_MOVED;
+        }
         let queries = &mut self.admin.query_engine.memory_size;
         fit("admin.query-engine.memory-size", queries, 8, BUDGET_MIN);
         fit(

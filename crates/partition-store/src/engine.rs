@@ -103,6 +103,8 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     table.set_block_cache(cache);
     // A backlog is read in random order, and each row costs the copy and the checksum of its block.
     table.set_block_size(2 << 10);
+    // With full keys, the indexes of that many blocks would displace each other from a small cache.
+    table.set_index_block_restart_interval(16);
     table.set_bloom_filter(10.0, false);
     table.set_optimize_filters_for_memory(true);
     // Charge filters and indexes to the budget.

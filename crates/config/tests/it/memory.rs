@@ -88,6 +88,16 @@ fn the_defaults_fit_into_the_memory() {
 }
 
 #[test]
+fn partitions_get_most_of_scarce_memory_unless_a_ratio_is_set() {
+    let shares = |config: Config| {
+        [config.partition_store_memory(), config.log_server_memory()].map(|size| size.0 >> 20)
+    };
+    assert_eq!(shares(within(512, &[])), [71, 23]);
+    let ratio = [("ABIDE_LOG_SERVER__ROCKSDB_MEMORY_RATIO", "0.4")];
+    assert_eq!(shares(within(512, &ratio)), [47, 38]);
+}
+
+#[test]
 fn a_configured_limit_replaces_the_available_memory() {
     let limited = within(16_384, &[("ABIDE_MEMORY_LIMIT", "512 MiB")]);
     assert_eq!(budgets(&limited), budgets(&within(512, &[])));
