@@ -79,7 +79,10 @@ class Backlog:
         self.note("slowest call after a kill", "ms", killed["max_ms"])
         self.note("errors after a kill", "calls", killed["errors"] + killed["refused"])
         release()
-        self.note("drain / normal rate", "", self.drain_rate() / normal_rate)
+        drain_rate = self.drain_rate()
+        self.note("normal rate", "per s", normal_rate)
+        self.note("drain", "per s", drain_rate)
+        self.note("drain / normal rate", "", drain_rate / normal_rate)
         self.note("memory", "MiB", self.bench.peak_mib())
 
     def fill(self, workload: str) -> Callable[[], object]:
