@@ -8,10 +8,10 @@ use abide_access::{Action, Denied, Sender, Target};
 use abide_listener::{BodyError, ByteBudget, ClientInfo, Reservation, read_body};
 use abide_partition_client::api::{AttachOutcome, Finished, NewInvocation, Outcome, RouteError};
 use abide_partition_client::instance_directory::InstanceDirectory;
-use abide_partition_client::{PartitionClient, mark_as_generated};
+use abide_partition_client::{ORDERED_IDS_SINCE, PartitionClient};
 use abide_schema::Schema;
 use abide_service_protocol::{Failure, NotificationId, invocation_code};
-use abide_types::{AwakeableId, InvocationId, InvocationTarget, Timestamp};
+use abide_types::{AwakeableId, InvocationId, InvocationTarget, Timestamp, with_mark};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, header};
@@ -333,7 +333,7 @@ impl IngressService {
     }
 
     fn arrival(&self, callee: &Callee<'_>) -> Arrival {
-        let mut arrival = arrival();
+        let mut arrival = arrival(self.status.state_machine());
         if callee.has_any_partition() {
             let service = &callee.handler.service;
             arrival.unique = self.turns.steer(service, arrival.unique, arrival.at);
@@ -523,23 +523,30 @@ fn announced_length(parts: &Parts) -> Option<u64> {
     length.to_str().ok()?.parse().ok()
 }
 
-/// The current time and a new ULID: 48 bits of milliseconds, so that the ids of a partition key
-/// sort by age, a mark, and 60 random bits.
-fn arrival() -> Arrival {
+/// The current time and a new ULID. It is marked if all nodes derive the same id from a marked key.
+fn arrival(state_machine: u32) -> Arrival {
     const RANDOM_BITS: u32 = 80;
     let at = Timestamp::from_system(abide_clock::time_of_day());
     let random = rand::random::<u128>() & ((1 << RANDOM_BITS) - 1);
+    let ulid = u128::from(at.0) << RANDOM_BITS | random;
     Arrival {
         at,
-        unique: mark_as_generated(u128::from(at.0) << RANDOM_BITS | random),
+        unique: with_mark(ulid, ORDERED_IDS_SINCE <= state_machine),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use abide_types::{generated_key, parse_generated_key};
+
+    use super::*;
+
     #[test]
-    fn a_generated_key_has_the_mark_that_keeps_it_out_of_the_index() {
-        let key = ulid::Ulid::from(super::arrival().unique).to_string();
-        assert_eq!(&key[10..14], "ABDE");
+    fn generated_keys_are_marked_only_after_an_upgrade() {
+        let is_marked = |version| {
+            parse_generated_key(generated_key(arrival(version).unique, &mut [0; 26])).is_some()
+        };
+        assert!(!is_marked(ORDERED_IDS_SINCE - 1));
+        assert!(is_marked(ORDERED_IDS_SINCE));
     }
 }

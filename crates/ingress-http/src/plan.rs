@@ -13,13 +13,13 @@ use abide_schema::{ResolvedHandler, Schema, ServiceView};
 use abide_service_protocol::labels;
 use abide_types::{
     AwakeableId, ConcurrencyScope, HandlerKind, InvocationId, ServiceKind, Timestamp, check_name,
-    parse_limit_key,
+    generated_key, parse_limit_key,
 };
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use serde::Deserialize;
-use ulid::Ulid;
+use ulid::ULID_LEN;
 
 use crate::error::IngressError;
 use crate::path::{self, Mode, NamedHandler, ReadMode, Route};
@@ -248,7 +248,7 @@ pub(crate) fn new_invocation(
     // Without a key of the client, use a generated one, so that the result is retained.
     let idempotency_key = idempotency_key.or_else(|| {
         (target.service_kind != ServiceKind::Workflow)
-            .then(|| Ulid::from(arrival.unique).to_string())
+            .then(|| generated_key(arrival.unique, &mut [0; ULID_LEN]).to_owned())
     });
     let scope = flow.as_ref().map(|flow| flow.scope.as_str());
     Ok(NewInvocation {

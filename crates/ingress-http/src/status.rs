@@ -19,6 +19,9 @@ pub trait NodeStatus: Send + Sync {
     /// The status of the cluster, in the format of the admin API.
     fn cluster_stats(&self) -> Stats<'_>;
 
+    /// The version of the state machine that all nodes know.
+    fn state_machine(&self) -> u32;
+
     /// Waits until the schema of this node includes all registrations that were complete before the call, or until a
     /// deadline.
     fn refresh_schema(&self) -> Refreshed<'_>;

@@ -8,10 +8,10 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use abide_partition_client::Leaders;
-use abide_types::{PartitionKey, Timestamp, partition_of};
+use abide_types::{PartitionKey, Timestamp, generated_key, partition_of};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use ulid::{ULID_LEN, Ulid};
+use ulid::ULID_LEN;
 
 /// The length of a turn. Much longer than a call, and short enough to spread the data evenly.
 const TURN_MS: u64 = 4000;
@@ -67,7 +67,7 @@ impl Turns {
         let tries = TRIES_FACTOR * usize::from(self.partitions) / chosen.len();
         let mut text = [0; ULID_LEN];
         let has_turn = |candidate: &u128| {
-            let key = Ulid::from(*candidate).array_to_str(&mut text);
+            let key = generated_key(*candidate, &mut text);
             let key = PartitionKey::of_idempotency_key(service, key);
             (chosen.binary_search(&partition_of(key, self.partitions).0)).is_ok()
         };
@@ -122,7 +122,8 @@ mod tests {
         let mut counts = BTreeMap::<u16, u32>::new();
         for number in 0..count {
             let unique = turns.steer("S", u128::from(number) << 32, Timestamp(turn * TURN_MS));
-            let key = PartitionKey::of_idempotency_key("S", &Ulid::from(unique).to_string());
+            let key =
+                PartitionKey::of_idempotency_key("S", generated_key(unique, &mut [0; ULID_LEN]));
             *counts.entry(partition_of(key, 24).0).or_default() += 1;
         }
         counts.retain(|_, received| count / 10 < *received);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use abide_service_protocol::{Command, NotificationId, NotificationResult};
-use abide_state_machine::{attach_target_id, keys};
+use abide_state_machine::{VERSION, attach_target_id, keys};
 use abide_types::{InvocationId, Timestamp};
 
 use crate::api::InvocationStatus;
@@ -177,7 +177,9 @@ fn of_step(results: &BTreeMap<NotificationId, NotificationResult>, step: OpenSte
         Command::Run { .. } => step.name.map_or(Cause::Running, Cause::Working),
         Command::Sleep { wake_up_at, .. } => Cause::Sleep(wake_up_at),
         Command::GetPromise { key, .. } => Cause::Promise(key),
-        Command::AttachInvocation { target, .. } => Cause::Callee(attach_target_id(&target)),
+        Command::AttachInvocation { target, .. } => {
+            Cause::Callee(attach_target_id(&target, VERSION))
+        }
         Command::Call(call) => {
             let id = NotificationId::Completion(call.invocation_id_completion);
             let callee = match results.get(&id) {

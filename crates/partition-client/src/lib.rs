@@ -35,7 +35,7 @@ pub mod source;
 mod summarize;
 pub mod summary;
 
-pub use abide_state_machine::{MOVES_SINCE, mark_as_generated};
+pub use abide_state_machine::{MOVES_SINCE, ORDERED_IDS_SINCE};
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};
 pub use invocations::{Stored, describe_attempted};

@@ -19,6 +19,7 @@ use crate::convert::outcome_to_stored;
 use crate::keys::{self, TimerKey, TimerKind};
 use crate::proto::{self, Invocation, Sink, SinkKind, Status, attempt_effect};
 use crate::store::StoreError;
+use crate::term::ORDERED_IDS_SINCE;
 
 /// The first calls of a handler to plain services stay in the caller's partition, which avoids the
 /// outbox and a commit in another partition. Further calls are distributed over the cluster.
@@ -247,6 +248,7 @@ impl Transaction<'_> {
             &callee,
             flow.as_deref(),
             request.idempotency_key.as_deref(),
+            self.term.version,
         );
         self.notify(
             id,
@@ -313,7 +315,7 @@ impl Transaction<'_> {
         completion: u32,
         kind: SinkKind,
     ) {
-        let target = attach_target_id(target);
+        let target = attach_target_id(target, self.term.version);
         self.send(
             &target,
             proto::message::Kind::Attach(proto::Attach {
@@ -421,6 +423,7 @@ fn callee_id(
     callee: &proto::Callee,
     flow: Option<&proto::ConcurrencyScope>,
     idempotency_key: Option<&str>,
+    version: u32,
 ) -> InvocationId {
     let mut seed = [0; InvocationId::LENGTH + 12];
     seed[..24].copy_from_slice(&id.to_bytes());
@@ -430,17 +433,29 @@ fn callee_id(
     let target =
         InvocationTarget::from(callee.target.as_ref().unwrap_or(&proto::Target::default()));
     let is_plain = target.service_kind == ServiceKind::Service && idempotency_key.is_none();
-    if let Some(flow) = flow {
-        return target.scoped_id(Some(&flow.scope), idempotency_key, random);
-    }
-    if is_plain && index < LOCAL_CALLS_MAX {
+    if is_plain && flow.is_none() && index < LOCAL_CALLS_MAX {
         return InvocationId::new(id.partition_key(), random.to_be_bytes());
     }
-    target.invocation_id(idempotency_key, random)
+    let scope = flow.map(|flow| flow.scope.as_str());
+    id_in(version, &target, scope, idempotency_key, random)
 }
 
-/// The id of the described invocation, which need not exist.
-pub fn attach_target_id(target: &AttachTarget) -> InvocationId {
+/// The id that all replicas of a version derive.
+fn id_in(
+    version: u32,
+    target: &InvocationTarget,
+    scope: Option<&str>,
+    idempotency_key: Option<&str>,
+    random: u128,
+) -> InvocationId {
+    match version < ORDERED_IDS_SINCE {
+        true => target.hashed_id(scope, idempotency_key, random),
+        false => target.scoped_id(scope, idempotency_key, random),
+    }
+}
+
+/// The id of the described invocation, which need not exist, in a version of the state machine.
+pub fn attach_target_id(target: &AttachTarget, version: u32) -> InvocationId {
     match target {
         AttachTarget::Invocation(id) => *id,
         AttachTarget::Idempotent {
@@ -449,18 +464,20 @@ pub fn attach_target_id(target: &AttachTarget) -> InvocationId {
             handler,
             idempotency_key,
             scope,
-        } => InvocationTarget {
-            service: service.clone(),
-            key: key.clone(),
-            handler: handler.clone(),
-            service_kind: if key.is_some() {
-                ServiceKind::VirtualObject
-            } else {
-                ServiceKind::Service
-            },
-            handler_kind: HandlerKind::Shared,
+        } => {
+            let target = InvocationTarget {
+                service: service.clone(),
+                key: key.clone(),
+                handler: handler.clone(),
+                service_kind: if key.is_some() {
+                    ServiceKind::VirtualObject
+                } else {
+                    ServiceKind::Service
+                },
+                handler_kind: HandlerKind::Shared,
+            };
+            id_in(version, &target, scope.as_deref(), Some(idempotency_key), 0)
         }
-        .scoped_id(scope.as_deref(), Some(idempotency_key), 0),
         AttachTarget::Workflow {
             workflow,
             key,

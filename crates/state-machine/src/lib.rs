@@ -72,7 +72,7 @@ pub use journal_rows::{PACKED_ENTRIES_MAX, read_journal, unpack_entries};
 pub use lane::LaneId;
 pub use lifecycle::{expires_at, is_forgotten, listed_status, purge_at};
 pub use mutations::{StateVersion, state_version};
-pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name, lacks_name, mark_as_generated};
+pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name, lacks_name};
 pub use object_state::{has_expired_state, last_state_use};
 pub use position::OutboxPosition;
 pub use retention::journal_expires_at;
@@ -80,6 +80,7 @@ pub use schedules::schedule_id;
 pub use store::{Store, StoreError};
 pub use term::{
     BACKFILL_QUEUE_SINCE, BACKLOG_SINCE, EXPIRY_SINCE, INSTANCES_SINCE, KEEPER_LEASES_SINCE,
-    MOVES_SINCE, RULES_SINCE, SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
+    MOVES_SINCE, ORDERED_IDS_SINCE, RULES_SINCE, SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION,
+    WAITS_SINCE,
 };
 pub use trace::context_of;

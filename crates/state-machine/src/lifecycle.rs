@@ -13,6 +13,7 @@ use crate::apply::Transaction;
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::proto::{self, Invocation, Status};
 use crate::store::StoreError;
+use crate::term::ORDERED_IDS_SINCE;
 
 /// The failure of a second call to the same workflow: see `docs/interfaces/service-protocol.md`,
 /// "Effects of commands".
@@ -112,7 +113,7 @@ impl Transaction<'_> {
             sinks: invoke.sink.into_iter().collect(),
             completion_retention_ms: invoke.completion_retention_ms,
             journal_retention_ms: invoke.journal_retention_ms,
-            random_seed: random_seed(&id),
+            random_seed: random_seed(&id, self.term.version),
             request_id: invoke.request_id,
             invoked_by_target: invoke.invoked_by_target,
             subscription: invoke.producer.map(|producer| producer.subscription),
@@ -598,7 +599,11 @@ pub(crate) fn exclusive_object(invocation: &Invocation) -> Option<(String, Strin
 
 /// The random seed of an invocation: equal in all attempts and on all replicas, different between
 /// invocations. Never 0, which older SDKs read as absent.
-pub(crate) fn random_seed(id: &InvocationId) -> u64 {
+pub(crate) fn random_seed(id: &InvocationId, version: u32) -> u64 {
+    // The first bytes of a UUID can be a time.
+    if ORDERED_IDS_SINCE <= version {
+        return xxhash_rust::xxh3::xxh3_64(&id.to_bytes()).max(1);
+    }
     let [a, b, c, d, e, f, g, h, ..] = id.uuid();
     let seed = u64::from_be_bytes([h, g, f, e, d, c, b, a]) ^ id.partition_key().0.rotate_left(17);
     seed.max(1)

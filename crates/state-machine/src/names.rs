@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use abide_service_protocol::labels;
-use abide_types::InvocationId;
+use abide_types::{InvocationId, parse_generated_key};
 use bytes::Bytes;
 
 use crate::apply::Transaction;
@@ -23,18 +23,9 @@ pub const NAMES_COMPLETE: &[u8] = &[1];
 /// See [`NAMES_COMPLETE`].
 pub const NAMES_INCOMPLETE: &[u8] = &[0];
 
-/// The first 20 random bits of a ULID that marks it as generated, and their text.
-const MARK: u128 = 0b01010_01011_01101_01110;
-const MARK_TEXT: &str = "ABDE";
-
-/// Marks a ULID as a generated idempotency key. It keeps 60 random bits.
-pub fn mark_as_generated(ulid: u128) -> u128 {
-    ulid & !(0xF_FFFF << 60) | MARK << 60
-}
-
 /// Whether the table has the invocations with this name.
 pub fn is_name(key: &str) -> bool {
-    key.len() != 26 || key.get(10..14) != Some(MARK_TEXT)
+    parse_generated_key(key).is_none()
 }
 
 /// Whether the table should have an invocation, and does not.

@@ -65,7 +65,7 @@ impl Transaction<'_> {
             journal_retention_ms: old.journal_retention_ms,
             // The copied commands can contain values that were derived from the seed.
             random_seed: match restart.from {
-                0 => random_seed(&new_id),
+                0 => random_seed(&new_id, self.term.version),
                 _ => old.random_seed,
             },
             pinned: restart.deployment.clone(),

@@ -54,6 +54,9 @@ pub(crate) const PACKED_SINCE: u32 = 6;
 /// Since this version, invocations can be found by their idempotency keys and labels.
 pub(crate) const NAMES_SINCE: u32 = 6;
 
+/// Since this version, the id for a generated idempotency key begins with its time, and random seeds depend on the whole id.
+pub const ORDERED_IDS_SINCE: u32 = 6;
+
 /// Since this version, invocations can be moved without being resumed.
 pub const MOVES_SINCE: u32 = 6;
 

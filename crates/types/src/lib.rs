@@ -6,6 +6,7 @@
 mod codec;
 mod concurrency_scope;
 mod error_chain;
+mod generated_key;
 mod ids;
 mod partitioning;
 mod position;
@@ -20,6 +21,7 @@ pub use concurrency_scope::{
     ConcurrencyScope, LimitKeyError, NameError, check_name, parse_limit_key,
 };
 pub use error_chain::error_chain;
+pub use generated_key::{generated_key, parse_generated_key, with_mark};
 pub use ids::{
     AwakeableId, DeploymentId, InvocationId, LegacyAwakeableId, QueueId, SubscriptionId,
 };

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::generated_key::{TIME_BYTES, parse_generated_key};
 use crate::ids::InvocationId;
 use crate::partitioning::{PartitionKey, named_uuid};
 
@@ -72,6 +73,23 @@ impl InvocationTarget {
     /// invocations in different scopes. All invocations of a scope belong to one partition, which
     /// can therefore count them.
     pub fn scoped_id(
+        &self,
+        scope: Option<&str>,
+        idempotency_key: Option<&str>,
+        random: u128,
+    ) -> InvocationId {
+        let id = self.hashed_id(scope, idempotency_key, random);
+        let named = idempotency_key.filter(|_| self.handler_kind != HandlerKind::Workflow);
+        let Some(ulid) = named.and_then(parse_generated_key) else {
+            return id;
+        };
+        let mut uuid = id.uuid();
+        uuid[..TIME_BYTES].copy_from_slice(&ulid.to_be_bytes()[..TIME_BYTES]);
+        InvocationId::new(id.partition_key(), uuid)
+    }
+
+    /// As [`Self::scoped_id`] in the versions that treat a generated idempotency key like any other.
+    pub fn hashed_id(
         &self,
         scope: Option<&str>,
         idempotency_key: Option<&str>,
@@ -172,5 +190,16 @@ mod tests {
             object.invocation_id(Some("k10"), 7).to_string(),
             "inv_1foAirY4KKzi2z575de9oJaWADn6BWZ4Kk"
         );
+    }
+
+    #[test]
+    fn ids_of_generated_keys_sort_by_time_and_differ_between_handlers() {
+        let id = |handler, millis: u128| {
+            let (ulid, text) = (crate::with_mark(millis << 80, true), &mut [0; 26]);
+            let object = target("counter", Some("k1"), handler, HandlerKind::Exclusive);
+            object.invocation_id(Some(crate::generated_key(ulid, text)), 0)
+        };
+        assert!((0..1000).map(|millis| id("add", millis)).is_sorted());
+        assert_ne!(id("add", 1), id("reset", 1));
     }
 }

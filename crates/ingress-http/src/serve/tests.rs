@@ -60,6 +60,10 @@ impl NodeStatus for FakeStatus {
         Box::pin(async { stats })
     }
 
+    fn state_machine(&self) -> u32 {
+        abide_partition_client::ORDERED_IDS_SINCE
+    }
+
     fn refresh_schema(&self) -> Refreshed<'_> {
         Box::pin(async {
             if let Some(known) = &self.registered_elsewhere {

@@ -87,6 +87,12 @@ impl NodeStatus for AdminObserver {
         self.stats(false)
     }
 
+    fn state_machine(&self) -> u32 {
+        let view = self.state.member.get().map(|member| member.metadata.view());
+        let cluster = view.as_ref().and_then(|view| view.cluster.as_ref());
+        cluster.map_or(0, |cluster| cluster.state_machine_in_force())
+    }
+
     fn refresh_schema(&self) -> Refreshed<'_> {
         Box::pin(self.schema.refresh())
     }

@@ -15,6 +15,7 @@ mod costs;
 mod events;
 mod harness;
 mod hostile;
+mod ids;
 mod instances;
 mod invariants;
 mod moves;

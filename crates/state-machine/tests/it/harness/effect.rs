@@ -105,6 +105,21 @@ pub fn call(
     }
 }
 
+pub fn call_once(service: &str, handler: &str, idempotency_key: &str) -> state::AttemptEffect {
+    let message = wire::CallCommand {
+        service_name: service.to_owned(),
+        handler_name: handler.to_owned(),
+        idempotency_key: Some(idempotency_key.to_owned()),
+        invocation_id_notification_idx: 1,
+        result_completion_id: 2,
+        ..Default::default()
+    };
+    state::AttemptEffect {
+        callee: call(service, None, handler, 1).callee,
+        ..command(MessageType::Call, &message)
+    }
+}
+
 pub fn send(
     service: &str,
     key: Option<&str>,

@@ -1,0 +1,40 @@
+//! What replicas derive from ids, before and after version 6.
+
+use abide_state_machine::proto::{self as state, command::Kind};
+use abide_state_machine::{ORDERED_IDS_SINCE, VERSION};
+use bytes::Bytes;
+
+use crate::harness::effect::call_once;
+use crate::harness::{World, target};
+
+#[test]
+fn a_forwarded_generated_key_gives_the_id_that_all_replicas_of_the_version_know() {
+    let (callee, key) = (target("Svc", None, "next"), "01KD000000abde000000000000");
+    let hashed = callee.hashed_id(None, Some(key), 0);
+    let ordered = callee.scoped_id(None, Some(key), 0);
+    assert_ne!(hashed, ordered);
+    for (version, id) in [(ORDERED_IDS_SINCE - 1, hashed), (VERSION, ordered)] {
+        let mut world = World::at_version(1, version);
+        let caller = world.invoke("Svc", None, "go");
+        world.effects(&caller, vec![call_once("Svc", "next", key)]);
+        world.deliver(1);
+        assert!(world.invocation(&id).is_some(), "version {version}");
+    }
+}
+
+#[test]
+fn invocations_of_one_key_and_millisecond_have_different_random_seeds() {
+    let mut world = World::new(1);
+    let target = target("Obj", Some("k"), "add");
+    let seeds = [1, 2].map(|last_bits| {
+        let id = target.invocation_id(None, 7 << 80 | last_bits);
+        let invoke = state::Invoke {
+            id: Bytes::from(id),
+            target: Some((&target).into()),
+            ..Default::default()
+        };
+        world.command(&id, Kind::Invoke(invoke));
+        world.invocation(&id).unwrap().random_seed
+    });
+    assert_ne!(seeds[0], seeds[1]);
+}

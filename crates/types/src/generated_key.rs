@@ -1,0 +1,79 @@
+//! The idempotency keys that an ingress generates for calls without one.
+//!
+//! Such a key is a ULID with four letters in lower case. The UUID of its invocation begins with the time of the key, so that
+//! rows are stored in the order of their arrival, and a backlog is read block by block. Start at [`generated_key`].
+
+use ulid::{ULID_LEN, Ulid};
+
+/// The first 20 random bits of a marked ULID, and their text. No other source of ULIDs mixes the cases.
+const MARK: u128 = 0b01010_01011_01101_01110;
+const MARK_TEXT: &[u8] = b"abde";
+const MARK_SHIFT: u32 = 60;
+const MARK_MASK: u128 = 0xF_FFFF << MARK_SHIFT;
+const MARK_PLACE: std::ops::Range<usize> = 10..14;
+/// The bytes of a ULID that are its time.
+pub(crate) const TIME_BYTES: usize = 6;
+
+/// Gives a ULID the mark, which leaves it 60 random bits, or ensures that it lacks the mark.
+pub fn with_mark(ulid: u128, is_marked: bool) -> u128 {
+    match is_marked {
+        true => ulid & !MARK_MASK | MARK << MARK_SHIFT,
+        false if has_mark(ulid) => ulid ^ 1 << MARK_SHIFT,
+        false => ulid,
+    }
+}
+
+fn has_mark(ulid: u128) -> bool {
+    ulid & MARK_MASK == MARK << MARK_SHIFT
+}
+
+/// Writes a ULID as an idempotency key.
+pub fn generated_key(ulid: u128, text: &mut [u8; ULID_LEN]) -> &str {
+    let key = Ulid::from(ulid).array_to_str(text);
+    if has_mark(ulid) {
+        key[MARK_PLACE].make_ascii_lowercase();
+    }
+    key
+}
+
+/// The ULID of a key that is exactly as [`generated_key`] writes a marked one.
+pub fn parse_generated_key(key: &str) -> Option<u128> {
+    if key.as_bytes().get(MARK_PLACE) != Some(MARK_TEXT) {
+        return None;
+    }
+    let ulid = Ulid::from_string(key).ok()?.into();
+    (generated_key(ulid, &mut [0; ULID_LEN]) == key).then_some(ulid)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn only_marked_keys_are_recognized(ulid: u128) {
+            let (marked, text) = (with_mark(ulid, true), &mut [0; ULID_LEN]);
+            prop_assert_eq!(parse_generated_key(generated_key(marked, text)), Some(marked));
+            for unmarked in [ulid, marked].map(|ulid| with_mark(ulid, false)) {
+                prop_assert_eq!(parse_generated_key(generated_key(unmarked, text)), None);
+            }
+        }
+    }
+
+    #[test]
+    fn keys_of_clients_are_not_mistaken_for_generated_ones() {
+        assert!(parse_generated_key("01KD000000abde00000000000X").is_some());
+        for key in [
+            "01KD000000ABDE00000000000X",
+            "01kd000000abde00000000000x",
+            "91KD000000abde00000000000X",
+            "01KD000000abde00000000000XY",
+            "01KD000000abde0000000000\u{e9}",
+            "",
+        ] {
+            assert_eq!(parse_generated_key(key), None, "{key}");
+        }
+    }
+}
