@@ -305,7 +305,6 @@ impl Engine for ClusterEngine {
     }
 
     fn state_machine(&self) -> u32 {
-        let view = self.metadata.view();
-        (view.cluster.as_ref()).map_or(0, |cluster| cluster.state_machine_in_force())
+        self.metadata.view().state_machine_in_force()
     }
 }

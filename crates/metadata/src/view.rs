@@ -24,6 +24,11 @@ pub struct View {
 }
 
 impl View {
+    /// The active version of the state machine, or the first one while the cluster is unknown.
+    pub fn state_machine_in_force(&self) -> u32 {
+        (self.cluster.as_ref()).map_or(1, |cluster| cluster.state_machine_in_force())
+    }
+
     /// The value of `key`.
     pub fn raw(&self, key: &str) -> Option<&Versioned> {
         self.raw.get(key)

@@ -88,9 +88,8 @@ impl NodeStatus for AdminObserver {
     }
 
     fn state_machine(&self) -> u32 {
-        let view = self.state.member.get().map(|member| member.metadata.view());
-        let cluster = view.as_ref().and_then(|view| view.cluster.as_ref());
-        cluster.map_or(0, |cluster| cluster.state_machine_in_force())
+        let member = self.state.member.get();
+        member.map_or(1, |member| member.metadata.view().state_machine_in_force())
     }
 
     fn refresh_schema(&self) -> Refreshed<'_> {

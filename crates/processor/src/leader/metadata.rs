@@ -91,7 +91,7 @@ impl AppliedMetadata {
 /// Announces the leader and the version of the state machine that applies from this command on. That is the latest version
 /// that all nodes support, because older followers have to compute the same state.
 pub(crate) fn announce(view: &View, state: &mut LeaderState<'_>) {
-    let in_force = (view.cluster.as_ref()).map_or(1, |cluster| cluster.state_machine_in_force());
+    let in_force = view.state_machine_in_force();
     let in_force = in_force.min(VERSION);
     if in_force <= state.version {
         return;
