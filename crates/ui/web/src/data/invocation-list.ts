@@ -258,7 +258,7 @@ export function useInvocationList(selection: Selection): InvocationList {
         resource,
         rows: data && rows,
         hasMore: behind !== null,
-        hasGaps: older.some((part) => part.hasGaps),
+        hasGaps: loaded.some((part) => part.hasGaps),
         loadMore,
         loadAll,
         timedOut: error instanceof TimedOut && error.isChosen ? seconds : null,
