@@ -101,7 +101,7 @@ fn database(memtables: &WriteBufferManager, open_files_max: usize) -> Options {
 fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
-    // A backlog is read in random order, and each row costs the copy and the checksum of its block.
+    // Rows with hashed ids are read in random order, and each costs the copy and the checksum of its block.
     table.set_block_size(2 << 10);
     // With full keys, the indexes of that many blocks would displace each other from a small cache.
     table.set_index_block_restart_interval(16);

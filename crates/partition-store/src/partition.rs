@@ -141,7 +141,7 @@ impl PartitionStore {
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    /// As [`Self::get`], for a row that will soon be read again and changed. It stays in memory until the next spill.
+    /// As [`Self::get`], for a row that will soon be read again and changed. A small row stays in memory until the next spill.
     ///
     /// # Errors
     /// As for [`Self::get`].
