@@ -18,6 +18,7 @@ use abide_types::{NodeIncarnation, PartitionId, Timestamp};
 use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
+use crate::drain_turns::DrainTurns;
 use crate::figures::Figures;
 use crate::handler_load::HandlerLoads;
 use crate::inbox::Inbox;
@@ -95,6 +96,7 @@ pub(crate) struct Context {
     pub(crate) schema: watch::Receiver<Arc<Schema>>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) loads: Arc<HandlerLoads>,
+    pub(crate) drain_turns: DrainTurns,
     pub(crate) options: ProcessorOptions,
     pub(crate) snapshots: Arc<SnapshotRepository>,
     pub(crate) disk_full: DiskFull,
@@ -110,8 +112,12 @@ pub(crate) struct Context {
 /// Followers that are behind get half of the threads. After a restart all are behind, and their rows are on disk. With all
 /// threads, they would delay heartbeats and elections for seconds.
 pub(crate) fn catch_up_permits() -> Semaphore {
-    let threads = tokio::runtime::Handle::current().metrics().num_workers();
-    Semaphore::new(threads.div_ceil(2))
+    Semaphore::new(threads().div_ceil(2))
+}
+
+/// The number of threads that run partitions.
+pub(crate) fn threads() -> usize {
+    tokio::runtime::Handle::current().metrics().num_workers()
 }
 
 impl Context {

@@ -13,6 +13,7 @@ pub mod backup;
 mod chain_store;
 mod context;
 pub mod describe;
+mod drain_turns;
 mod error;
 mod event;
 mod figures;

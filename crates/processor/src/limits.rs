@@ -23,7 +23,7 @@ pub struct ProcessorOptions {
     pub eager_state: bool,
     /// Timers that are kept in memory; later ones stay in the store until they are due soon.
     pub timers_in_memory_max: usize,
-    /// Timers that fire in one pass of the leader's loop.
+    /// Timers that are on their way into the log. Half of [`AttemptLimits::waiting_max`], so that their invocations fit in memory.
     pub timers_fired_max: usize,
     /// The invocations that wait in memory, and how fast they start.
     pub attempts: AttemptLimits,
@@ -94,6 +94,13 @@ pub struct AttemptLimits {
     pub failing_retries_burst: NonZeroU32,
 }
 
+impl AttemptLimits {
+    /// The length from which a backlog, or a row of due timers, waits for the turns of its partition.
+    pub(crate) fn long_backlog(&self) -> usize {
+        4 * self.waiting_max
+    }
+}
+
 impl Default for AttemptLimits {
     fn default() -> Self {
         Self {
@@ -121,7 +128,7 @@ impl Default for ProcessorOptions {
             eager_state_bytes_max: 1 << 20,
             eager_state: true,
             timers_in_memory_max: 10_000,
-            timers_fired_max: 256,
+            timers_fired_max: 128,
             attempts: AttemptLimits::default(),
             events_max: PartitionLoad::EVENTS_MAX,
             effects_max: PartitionLoad::EFFECTS_MAX,

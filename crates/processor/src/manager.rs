@@ -18,7 +18,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::chain_store::Chains;
-use crate::context::{Context, DiskFull, Fatal, RunAttempts, catch_up_permits};
+use crate::context::{Context, DiskFull, Fatal, RunAttempts, catch_up_permits, threads};
+use crate::drain_turns::DrainTurns;
 use crate::event::queues;
 use crate::figures::Figures;
 use crate::inbox::Inbox;
@@ -109,6 +110,7 @@ impl PartitionManager {
                 figures: figures.clone(),
                 statuses: Statuses::default(),
                 catching_up: catch_up_permits(),
+                drain_turns: DrainTurns::new(threads()),
             });
             let placement = Placement {
                 context: shared.clone(),

@@ -342,6 +342,7 @@ impl<'a> Leader<'a> {
             }
             Deadline::Attempts => {
                 start::run(state, &self.effects_sender, now)?;
+                state.book_turn(now);
                 self.schedule(Deadline::Keeper, now);
                 // The pace may no longer hold them back.
                 self.schedule(Deadline::Timers, now);

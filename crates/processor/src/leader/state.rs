@@ -51,6 +51,8 @@ pub(crate) struct LeaderState<'a> {
     pub(crate) slot: Option<SlotFuture>,
     /// The slot that they have received, until they start in the same pass.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
+    /// The end of the last turn that it has booked to drain its backlog.
+    turn_end: Instant,
     pub(crate) timers: Timers,
     pub(crate) outbox: Outbox<'a>,
     pub(crate) inbound: Inbound,
@@ -102,6 +104,7 @@ impl<'a> LeaderState<'a> {
             ),
             slot: None,
             permit: None,
+            turn_end: abide_clock::now(),
             timers: Timers::default(),
             outbox: Outbox::new(&context.options),
             inbound: Inbound::default(),
@@ -134,13 +137,32 @@ impl<'a> LeaderState<'a> {
     /// The number of timers that may fire now. While invocations wait for the pace, timers fire about as fast as attempts start.
     /// Otherwise a million that are due at once would use the whole partition only to move to the backlog.
     pub(crate) fn timers_allowed(&self) -> usize {
-        let allowed = self.context.options.timers_fired_max;
-        let Some(running) = self.attempts.running_if_paced() else {
-            return allowed;
-        };
+        let mut firing_max = self.context.options.timers_fired_max;
+        if let Some(paced) = self.attempts.paced() {
+            let room = firing_max.saturating_sub(paced.ready);
+            firing_max = firing_max.min(room.max(FIRING_MIN).max(paced.running / 2));
+        }
         let firing = (self.proposals.commands()).filter(|it| matches!(it, Kind::FireTimer(_)));
-        let firing_max = FIRING_MIN.max(running / 2);
-        allowed.min(firing_max.saturating_sub(firing.count()))
+        firing_max.saturating_sub(firing.count())
+    }
+
+    /// Books a turn if the partition is saturated, and lets what is far behind wait for it. All else goes on.
+    pub(crate) fn book_turn(&mut self, now: Instant) {
+        if now < self.turn_end || !self.attempts.pacer.is_saturated(now) {
+            return;
+        }
+        let long = self.context.options.attempts.long_backlog();
+        let lanes = self.attempts.lanes_longer_than(long);
+        let has_timers = self.timers.are_more_due_than(long, self.context.now());
+        if lanes.is_empty() && !has_timers {
+            return;
+        }
+        let turn = self.context.drain_turns.book(now);
+        self.turn_end = turn.end;
+        self.attempts.rest_lanes(&lanes, turn.start);
+        if has_timers {
+            self.timers.rest(turn.start);
+        }
     }
 
     /// Answers a client when an invocation ends, or when it has waited long enough.

@@ -33,6 +33,8 @@ pub(super) struct Lane {
     /// The number of invocations on their way into the lane.
     pub(super) arriving: usize,
     pub(super) unread: Option<Unread>,
+    /// It is not read before this time, because other partitions have their turn.
+    pub(super) rests_until: Option<Instant>,
     /// Keeps an unreachable deployment in the status while its invocations are not in memory.
     pub(super) demand: Option<Demand>,
 }
@@ -55,7 +57,7 @@ impl Lane {
 
     fn read_at(&self) -> Option<Instant> {
         let unread = self.unread.as_ref().filter(|_| self.next <= self.next_min);
-        unread.map(|unread| unread.due)
+        unread.map(|unread| unread.due.max(self.rests_until.unwrap_or(unread.due)))
     }
 }
 
@@ -89,6 +91,7 @@ impl Backlog {
             next_min: 0,
             arriving: 0,
             unread: None,
+            rests_until: None,
             demand: None,
         });
         id

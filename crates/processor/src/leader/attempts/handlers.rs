@@ -217,6 +217,12 @@ impl Handlers {
         !self.turns.is_empty()
     }
 
+    /// The number of entries in the lines of ready invocations.
+    pub(super) fn ready(&self) -> usize {
+        let lines = self.turns.iter().flat_map(|of| &self[*of].ready.lines);
+        lines.map(VecDeque::len).sum()
+    }
+
     /// Removes the next invocation of the first handler that `may_start`.
     pub(super) fn pop_ready(
         &mut self,

@@ -70,6 +70,13 @@ pub(crate) enum Eligible {
     Modest,
 }
 
+/// The invocations of a partition that starts them as fast as it can.
+pub(crate) struct Paced {
+    pub(crate) running: usize,
+    /// Those in memory that wait for nothing but the pace.
+    pub(crate) ready: usize,
+}
+
 /// The invoked invocations of a partition.
 pub(crate) struct Attempts {
     /// Those in memory.
@@ -504,9 +511,12 @@ impl Attempts {
         self.set_phase(&id, Phase::Limited);
     }
 
-    /// The number of running attempts, if further ones wait for the pace.
-    pub(crate) fn running_if_paced(&self) -> Option<usize> {
-        self.pacer.retry_at().map(|_| self.attempts)
+    /// `None` unless invocations wait for the pace.
+    pub(crate) fn paced(&self) -> Option<Paced> {
+        self.pacer.retry_at().map(|_| Paced {
+            running: self.attempts,
+            ready: self.handlers.ready(),
+        })
     }
 
     /// Whether invocations wait for a slot.

@@ -163,7 +163,7 @@ impl Pacer {
     }
 
     /// Whether invocations wait because the partition is at its capacity.
-    pub(super) fn is_saturated(&self, now: Instant) -> bool {
+    pub(crate) fn is_saturated(&self, now: Instant) -> bool {
         let is_congested = (self.congested_at).is_some_and(|at| now < at + CONGESTION_LASTS);
         is_congested && self.retry_at.is_some()
     }

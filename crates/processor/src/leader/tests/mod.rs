@@ -1,6 +1,7 @@
 //! What clients and handlers see of a partition's leader.
 
 mod backlog;
+mod drain_turns;
 mod memory_log;
 mod memory_rows;
 mod services;

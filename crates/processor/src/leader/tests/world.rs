@@ -46,6 +46,7 @@ use tokio_util::sync::CancellationToken;
 use super::memory_log::{MemoryChains, MemoryLog};
 use super::services::{schema, state_of};
 use crate::context::{Context, RunAttempts};
+use crate::drain_turns::DrainTurns;
 use crate::event::{Event, Incoming, Notice, queues};
 use crate::inbox::Inbox;
 use crate::leader::event_loop::{Leader, StepDown, Term};
@@ -131,6 +132,21 @@ impl RunAttempts for Handlers {
     }
 }
 
+/// Advances a simulated monotonic clock, and lets the leader run at each of its deadlines.
+async fn pass(millis: u64) {
+    let end = abide_clock::sleep(Duration::from_millis(millis));
+    let end = tokio::spawn(end);
+    loop {
+        for _ in 0..100 {
+            tokio::task::yield_now().await;
+        }
+        if end.is_finished() {
+            return;
+        }
+        assert!(abide_clock::simulated::advance(), "the clock is simulated");
+    }
+}
+
 type LeaderTask = JoinHandle<(StepDown, PartitionStore, Incoming)>;
 
 pub struct World {
@@ -187,6 +203,7 @@ impl World {
         let context = Arc::new(Context {
             figures: Arc::default(),
             catching_up: tokio::sync::Semaphore::new(1),
+            drain_turns: DrainTurns::new(1),
             node: NODE,
             partitions: 2,
             log: LogClient::new(NODE.node, fabric.clone(), Some(log.clone())),
@@ -339,6 +356,10 @@ impl World {
             ),
             ["wait", time] => self.set_time(NOW.get().plus(seconds(time))),
             ["set", "clock", "to", time] => self.set_time(Timestamp(0).plus(seconds(time))),
+            ["pass", millis, "ms"] => pass(millis.parse().expect("a number")).await,
+            ["the", "peer", "books", "a", "turn"] => {
+                self.context.drain_turns.book(abide_clock::now());
+            }
             ["doubt", "clock"] => EXPIRY.set(Some(NOW.get())),
             ["trust", "clock"] => EXPIRY.set(None),
             ["store", "state", "of", key] => self.propose(state_of(key)),

@@ -247,6 +247,20 @@ impl Attempts {
         id
     }
 
+    /// The long lanes. Those of a rule are left out, because they could not make up for a rest.
+    pub(crate) fn lanes_longer_than(&self, length: usize) -> Vec<LaneId> {
+        let lanes = self.backlog.iter().filter(|(_, lane)| lane.queue.is_none());
+        let long = lanes.filter(|(_, lane)| (length as u64) < lane.on_disk());
+        long.map(|(id, _)| id).collect()
+    }
+
+    /// Leaves lanes unread for a while.
+    pub(crate) fn rest_lanes(&mut self, lanes: &[LaneId], until: Instant) {
+        for id in lanes {
+            (self.backlog).change(*id, |lane| lane.rests_until = Some(until));
+        }
+    }
+
     /// Reads the heads of the lanes that have room in memory, and returns whether there were any. `now` and `time` are the
     /// same moment.
     pub(crate) fn read_backlog(
