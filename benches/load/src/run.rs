@@ -238,6 +238,10 @@ impl Shared {
             let headers = request.headers_mut();
             headers.insert("authorization", authorization.clone());
         }
+        if self.parameters.idempotent {
+            let headers = request.headers_mut();
+            headers.insert("idempotency-key", rand::random::<u64>().into());
+        }
         let response = self
             .client
             .request(request)

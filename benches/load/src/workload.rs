@@ -50,6 +50,9 @@ pub struct Parameters {
     /// Send invocations instead of waiting for their results.
     #[arg(long)]
     send: bool,
+    /// Give each call a random idempotency key.
+    #[arg(long)]
+    pub idempotent: bool,
 }
 
 impl Workload {
