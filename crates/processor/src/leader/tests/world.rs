@@ -93,6 +93,17 @@ struct Running {
     _slot: OwnedSemaphorePermit,
 }
 
+impl Handlers {
+    fn new() -> Self {
+        Self {
+            slots: Arc::new(Semaphore::new(100)),
+            reserved: Arc::new(Semaphore::new(0)),
+            started: Mutex::default(),
+            waits: AtomicUsize::new(0),
+        }
+    }
+}
+
 impl RunAttempts for Handlers {
     fn try_slot(&self) -> Option<OwnedSemaphorePermit> {
         self.slots.clone().try_acquire_owned().ok()
@@ -184,12 +195,7 @@ impl World {
         };
         let fabric = Fabric::new(identity, FabricOptions::default());
         let log = Arc::new(MemoryLog::default());
-        let handlers = Arc::new(Handlers {
-            slots: Arc::new(Semaphore::new(100)),
-            reserved: Arc::new(Semaphore::new(0)),
-            started: Mutex::default(),
-            waits: AtomicUsize::new(0),
-        });
+        let handlers = Arc::new(Handlers::new());
         let views = watch::Sender::new(Arc::new(view(Epoch(1))));
         let inbox = Arc::<Inbox>::default();
         let (senders, incoming) = queues(&options);
