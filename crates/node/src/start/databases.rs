@@ -11,7 +11,7 @@ use abide_types::{Role, error_chain};
 use crate::error::{FatalSender, NodeError};
 use crate::options;
 use crate::state::NodeState;
-use crate::storage::{data_dir, outdated, partition_stores};
+use crate::storage::{compaction_thread, data_dir, outdated, partition_stores};
 
 /// The open databases. Each is `None` without its role.
 pub(super) struct Databases {
@@ -28,6 +28,7 @@ pub(super) async fn open(
     fatal: &FatalSender,
 ) -> Result<Databases, NodeError> {
     let former = outdated::move_aside(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
+    compaction_thread::start();
     let (metadata_server, log_server, partition_stores) = tokio::try_join!(
         open_metadata_server(state, fatal, former),
         open_log_server(state, fatal),
