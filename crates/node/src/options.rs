@@ -126,6 +126,7 @@ pub(crate) fn stores(config: &Config) -> StoreOptions {
         flush_after_bytes: storage.flush_after_size.as_usize(),
         flush_interval: storage.flush_interval,
         open_files_max: files::budget(config).store_files,
+        expected_partitions: config.default_num_partitions,
         simulation: None,
     }
 }

@@ -16,6 +16,8 @@ const OVERLAY_PERCENT: usize = 25;
 /// The share of RocksDB's memory for memtables, in percent. Memtables are charged to the block
 /// cache.
 const MEMTABLES_PERCENT: usize = 60;
+/// The first block and the bloom filter of a memtable of the default size.
+const EMPTY_MEMTABLE_BYTES: usize = 800 << 10;
 
 /// The memory limits.
 #[derive(Debug, Clone, Copy)]
@@ -34,6 +36,11 @@ impl Budget {
             cache_bytes,
             memtable_bytes: cache_bytes / 100 * MEMTABLES_PERCENT,
         }
+    }
+
+    /// The column families that may stay unused, because their partitions are on other nodes.
+    pub fn unused_families_max(self) -> u16 {
+        u16::try_from(self.memtable_bytes / 2 / EMPTY_MEMTABLE_BYTES).unwrap_or(u16::MAX)
     }
 }
 
@@ -75,6 +82,7 @@ impl Settings {
 fn database(memtables: &WriteBufferManager, open_files_max: usize) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
+    options.create_missing_column_families(true);
     options.set_write_buffer_manager(memtables);
     // With paranoid checks, RocksDB stops the writes of all partitions when a compaction reads a
     // damaged block, so the damaged partition could not be rebuilt. Reads verify checksums anyway,

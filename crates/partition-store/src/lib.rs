@@ -13,6 +13,7 @@ mod blobs;
 mod engine;
 mod error;
 mod export;
+mod flush_times;
 mod idle;
 mod layout;
 mod merge;

@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use crate::engine::BLOB_BYTES_MIN;
 use crate::error::{OpenError, is_no_space, is_out_of_files};
+use crate::flush_times::FlushTimes;
 use crate::idle::Idle;
 use crate::layout::{OWN_TABLE, ROWS_START};
 use crate::merge;
@@ -42,6 +43,7 @@ pub struct PartitionStore {
     pub(crate) durable: Lsn,
     pub(crate) next_check: Instant,
     pub(crate) next_flush: Instant,
+    flush_times: FlushTimes,
     idle: Idle,
     pub(crate) verifier: Verifier,
     lock: PartitionLock,
@@ -87,9 +89,8 @@ impl PartitionStore {
     fn open(lock: PartitionLock) -> Result<Self, OpenError> {
         let shared = Arc::new(Shared::open(Arc::clone(&lock.stores), lock.partition)?);
         let interval = shared.stores.options().flush_interval;
-        // Spread over the interval, so that the partitions of a node do not flush at the same time.
-        let phase = f64::from(lock.partition.0 % 64) / 64.0;
         let now = abide_clock::now();
+        let flush_times = FlushTimes::new(lock.partition, interval, now);
         let mut store = Self {
             verifier: Verifier::new(&shared),
             shared,
@@ -97,7 +98,8 @@ impl PartitionStore {
             counted_bytes: 0,
             durable: Lsn::ZERO,
             next_check: now,
-            next_flush: now + interval.mul_f64(0.5 + phase / 2.0),
+            next_flush: flush_times.after(now),
+            flush_times,
             idle: Idle::new(now),
             lock,
         };
@@ -303,7 +305,7 @@ impl PartitionStore {
         self.next_check = now + CHECK_INTERVAL;
         self.verifier
             .check(&self.shared, self.lock.partition, now)?;
-        self.check_limits(now, options.flush_after_bytes, options.flush_interval)?;
+        self.check_limits(now, options.flush_after_bytes)?;
         Ok(is_behind)
     }
 
@@ -351,7 +353,7 @@ impl PartitionStore {
             self.shared.flush(true)?;
             self.durable = applied;
         }
-        self.next_flush = abide_clock::now() + self.shared.stores.options().flush_interval;
+        self.next_flush = self.flush_times.after(abide_clock::now());
         Ok(())
     }
 
@@ -361,12 +363,7 @@ impl PartitionStore {
     }
 
     /// The part of the maintenance that depends on the time and the files.
-    fn check_limits(
-        &mut self,
-        now: Instant,
-        bytes_max: usize,
-        interval: Duration,
-    ) -> Result<(), StoreError> {
+    fn check_limits(&mut self, now: Instant, bytes_max: usize) -> Result<(), StoreError> {
         let written = self.join_writer(false)?;
         let (applied, spilled) = {
             let current = self.shared.current.lock();
@@ -391,7 +388,7 @@ impl PartitionStore {
             self.start_writer();
         }
         if self.next_flush <= now && (written || applied <= self.durable) {
-            self.next_flush = now + interval;
+            self.next_flush = self.flush_times.after(now);
         }
         Ok(())
     }

@@ -62,7 +62,7 @@ impl Shared {
     pub fn open(stores: Arc<PartitionStores>, partition: PartitionId) -> Result<Self, OpenError> {
         let failed = |source| open_error(stores.dir(), source);
         let family = family_name(partition);
-        // The first spill creates the column family of a new partition. Creating it here would slow
+        // The first spill creates a missing column family. Creating it here would slow
         // down the start of the node, because it syncs several files.
         let ((applied, history), tables) = match read_applied(&stores, &family).map_err(failed)? {
             None => ((Lsn::ZERO, Epoch(0)), Tables::default()),
@@ -223,7 +223,7 @@ fn read_applied(stores: &PartitionStores, family: &str) -> Result<Option<Vec<u8>
         return Ok(None);
     };
     let value = stores.db().get_cf(&handle, APPLIED_KEY)?;
-    if value.is_none() {
+    if value.is_none() && stores.may_have_rows(family) {
         drop(handle);
         tracing::warn!(family, "dropping rows of an incomplete load");
         stores.db().drop_cf(family)?;

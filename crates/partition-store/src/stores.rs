@@ -38,6 +38,9 @@ pub struct StoreOptions {
     pub flush_interval: Duration,
     /// The number of table files that stay open. Higher: fewer files are opened for a read.
     pub open_files_max: usize,
+    /// The number of partitions whose column families are created with a new database, if memory allows. For each later one,
+    /// RocksDB writes and parses the options of all families, and reads wait meanwhile.
+    pub expected_partitions: u16,
     /// Set in simulations, where everything happens on the threads that call the stores.
     pub simulation: Option<Simulation>,
 }
@@ -60,6 +63,7 @@ impl Default for StoreOptions {
             flush_after_bytes: 16 << 20,
             flush_interval: Duration::from_secs(60),
             open_files_max: 512,
+            expected_partitions: 0,
             simulation: None,
         }
     }
@@ -102,7 +106,12 @@ impl PartitionStores {
         let families = if dir.join("CURRENT").exists() {
             Db::list_cf(&settings.database, &dir).map_err(|source| open_error(&dir, source))?
         } else {
-            vec![DEFAULT_COLUMN_FAMILY_NAME.to_owned()]
+            let expected = (0..options
+                .expected_partitions
+                .min(budget.unused_families_max()))
+                .map(PartitionId);
+            let default = DEFAULT_COLUMN_FAMILY_NAME.to_owned();
+            expected.map(family_name).chain([default]).collect()
         };
         let families = families
             .into_iter()
@@ -149,9 +158,19 @@ impl PartitionStores {
     pub fn partitions(&self) -> Result<Vec<PartitionId>, OpenError> {
         let names = Db::list_cf(&Options::default(), &self.dir)
             .map_err(|source| open_error(&self.dir, source))?;
-        let mut partitions: Vec<_> = names.iter().filter_map(|name| parse_family(name)).collect();
+        let used = names.iter().filter(|name| self.may_have_rows(name));
+        let mut partitions: Vec<_> = used.filter_map(|name| parse_family(name)).collect();
         partitions.sort();
         Ok(partitions)
+    }
+
+    /// Whether a column family has a row, or is too damaged to tell.
+    pub(crate) fn may_have_rows(&self, family: &str) -> bool {
+        self.db.cf_handle(family).is_some_and(|family| {
+            let mut rows = self.db.raw_iterator_cf(&family);
+            rows.seek_to_first();
+            rows.valid() || rows.status().is_err()
+        })
     }
 
     /// Deletes the stores in `dir`, even if they are damaged. They must not be open.

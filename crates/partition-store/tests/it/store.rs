@@ -323,6 +323,25 @@ fn maintenance_spills_and_flushes_automatically() {
 }
 
 #[test]
+fn expected_partitions_get_their_families_at_once_and_count_only_with_rows() {
+    let dir = dir();
+    let options = StoreOptions {
+        expected_partitions: 3,
+        ..StoreOptions::default()
+    };
+    let families = || rocksdb::DB::list_cf(&rocksdb::Options::default(), dir.path()).unwrap();
+    for applied in [0, 1] {
+        let stores = PartitionStores::open(dir.path(), options).unwrap();
+        let [mut one, two] = [P1, P2].map(|partition| stores.partition(partition).unwrap());
+        assert_eq!((one.applied(), two.applied()), (Lsn(applied), Lsn(0)));
+        assert_eq!(families().len(), 1 + 3);
+        put(&mut one, applied + 1, "a", "1");
+        one.flush().unwrap();
+        assert_eq!(stores.partitions().unwrap(), [P1]);
+    }
+}
+
+#[test]
 fn an_idle_partition_is_flushed_after_the_interval() {
     let dir = dir();
     let options = StoreOptions {

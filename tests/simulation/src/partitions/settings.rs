@@ -232,6 +232,7 @@ fn stores(random: &Random) -> StoreOptions {
         spill_after_bytes: random.one_of([2 << 10, 8 << 10, 1 << 20]),
         flush_after_bytes: 32 << 10,
         open_files_max: 512,
+        expected_partitions: u16::from(has_files),
         flush_interval: millis(random.one_of([1000, 3000])),
         simulation: Some(if has_files {
             Simulation::Files

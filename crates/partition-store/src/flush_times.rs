@@ -1,0 +1,51 @@
+//! Spreads the regular flushes of a node's partitions over their interval, so that they take a steady share of the CPU.
+//! Start at [`FlushTimes::after`].
+
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_types::PartitionId;
+
+/// The times of one partition. Other flushes do not move them: all partitions of an idle node have those together.
+pub(crate) struct FlushTimes {
+    first: Instant,
+    interval: Duration,
+}
+
+impl FlushTimes {
+    pub(crate) fn new(partition: PartitionId, interval: Duration, now: Instant) -> Self {
+        // Each further partition halves one of the largest gaps, however many there are.
+        let phase = f64::from(partition.0.reverse_bits()) / f64::from(u16::MAX);
+        let first = now + interval.mul_f64(1.0 - phase);
+        Self { first, interval }
+    }
+
+    /// The next time, at most an interval after `now`.
+    pub(crate) fn after(&self, now: Instant) -> Instant {
+        if now < self.first {
+            return self.first;
+        }
+        let intervals = (now - self.first).div_duration_f64(self.interval);
+        now + self.interval.mul_f64((1.0 - intervals.fract()).min(1.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flushes_are_spread_over_every_interval() {
+        let (start, interval) = (abide_clock::now(), Duration::from_secs(60));
+        for elapsed in [0, 7, 1000] {
+            let now = start + Duration::from_secs(elapsed);
+            let mut quarters = [0; 4];
+            for partition in (0..24).map(PartitionId) {
+                let wait = FlushTimes::new(partition, interval, start).after(now) - now;
+                assert!(!wait.is_zero() && wait <= interval, "{wait:?}");
+                quarters[usize::try_from(wait.as_secs() / 15).unwrap().min(3)] += 1;
+            }
+            assert!(quarters.iter().all(|it| 5 <= *it), "{quarters:?}");
+        }
+    }
+}
