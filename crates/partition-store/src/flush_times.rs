@@ -26,7 +26,7 @@ impl FlushTimes {
             return self.first;
         }
         let intervals = (now - self.first).div_duration_f64(self.interval);
-        now + self.interval.mul_f64((1.0 - intervals.fract()).min(1.0))
+        now + self.interval.mul_f64(1.0 - intervals.fract())
     }
 }
 
@@ -43,7 +43,8 @@ mod tests {
             for partition in (0..24).map(PartitionId) {
                 let wait = FlushTimes::new(partition, interval, start).after(now) - now;
                 assert!(!wait.is_zero() && wait <= interval, "{wait:?}");
-                quarters[usize::try_from(wait.as_secs() / 15).unwrap().min(3)] += 1;
+                let quarter = usize::try_from(wait.as_secs() / 15).expect("it is small");
+                quarters[quarter.min(3)] += 1;
             }
             assert!(quarters.iter().all(|it| 5 <= *it), "{quarters:?}");
         }

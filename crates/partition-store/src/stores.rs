@@ -106,10 +106,8 @@ impl PartitionStores {
         let families = if dir.join("CURRENT").exists() {
             Db::list_cf(&settings.database, &dir).map_err(|source| open_error(&dir, source))?
         } else {
-            let expected = (0..options
-                .expected_partitions
-                .min(budget.unused_families_max()))
-                .map(PartitionId);
+            let most = budget.unused_families_max();
+            let expected = (0..most.min(options.expected_partitions)).map(PartitionId);
             let default = DEFAULT_COLUMN_FAMILY_NAME.to_owned();
             expected.map(family_name).chain([default]).collect()
         };
