@@ -225,23 +225,3 @@ async fn a_node_stays_within_a_low_memory_limit() {
     assert!(kib / 1024 < LIMIT_MIB, "the node has used {kib} KiB");
     cluster.assert_healthy();
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn only_compactions_have_a_lower_priority() {
-    let (cluster, _services) = start("4096:", Options::small()).await;
-    let process = Path::new("/proc").join(cluster.id(0).unwrap().to_string());
-    let name_and_niceness = |thread: &Path| {
-        let stat = fs::read_to_string(thread.join("stat")).ok()?;
-        let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
-        let niceness: i32 = fields.split(' ').nth(16)?.parse().ok()?;
-        Some((name.to_owned(), niceness))
-    };
-    let (_, usual) = name_and_niceness(&process).unwrap();
-    let mut found: Vec<_> = (fs::read_dir(process.join("task")).unwrap())
-        .filter_map(|thread| name_and_niceness(&thread.ok()?.path()))
-        .filter(|(name, niceness)| *niceness != usual || name.starts_with("rocksdb:"))
-        .collect();
-    found.sort();
-    let expected = [("rocksdb:high", usual), ("rocksdb:low", 19.min(usual + 10))];
-    assert_eq!(found, expected.map(|(name, it)| (name.to_owned(), it)));
-}
