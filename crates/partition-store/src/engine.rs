@@ -38,7 +38,7 @@ impl Budget {
         }
     }
 
-    /// The column families that may stay unused, because their partitions are on other nodes.
+    /// The number of empty column families that a node can afford. Some stay empty if their partitions are on other nodes.
     pub fn unused_families_max(self) -> u16 {
         u16::try_from(self.memtable_bytes / 2 / EMPTY_MEMTABLE_BYTES).unwrap_or(u16::MAX)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_types::PartitionId;
 
-/// The times of one partition. Other flushes do not move them: all partitions of an idle node have those together.
+/// The regular flushes of one partition. Early flushes do not shift them, because an idle node flushes all partitions at once.
 pub(crate) struct FlushTimes {
     first: Instant,
     interval: Duration,

@@ -2,8 +2,8 @@
 
 use std::io;
 
-/// The niceness that is added: a tenth of the CPU of another busy thread. With RocksDB's own low priority, a saturated node
-/// would hardly compact until its writes stall.
+/// Added to the niceness of the node. The thread then gets a tenth as much CPU as other busy threads. RocksDB's own option
+/// sets 19, with which a saturated node would hardly compact until its writes stall.
 const NICENESS: i32 = 10;
 
 /// Starts the compaction thread, which all databases share. Call it before the first one opens and starts its own.
@@ -12,7 +12,7 @@ pub(crate) fn start() {
     if cfg!(target_os = "linux")
         && let Err(error) = start_nicely()
     {
-        tracing::info!(%error, "compactions have the same priority as calls");
+        tracing::info!(%error, "cannot lower the priority of compactions; allow the system call setpriority");
     }
 }
 
