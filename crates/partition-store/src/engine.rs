@@ -16,8 +16,11 @@ const OVERLAY_PERCENT: usize = 25;
 /// The share of RocksDB's memory for memtables, in percent. Memtables are charged to the block
 /// cache.
 const MEMTABLES_PERCENT: usize = 60;
-/// The first block and the bloom filter of a memtable of the default size.
-const EMPTY_MEMTABLE_BYTES: usize = 800 << 10;
+/// The share of the memory for memtables that the empty ones of all partitions may take, in percent.
+const EMPTY_MEMTABLES_PERCENT: usize = 25;
+/// The limits of an empty memtable. A third is its first block, and the rest its bloom filter.
+const EMPTY_MEMTABLE_BYTES_MIN: usize = 24 << 10;
+const EMPTY_MEMTABLE_BYTES_MAX: usize = 384 << 10;
 
 /// The memory limits.
 #[derive(Debug, Clone, Copy)]
@@ -25,22 +28,26 @@ pub(crate) struct Budget {
     pub overlay_bytes: usize,
     cache_bytes: usize,
     memtable_bytes: usize,
+    empty_memtable_bytes: usize,
 }
 
 impl Budget {
-    pub fn of(memory_bytes: usize) -> Self {
+    pub fn of(memory_bytes: usize, partitions: usize) -> Self {
         let overlay_bytes = memory_bytes / 100 * OVERLAY_PERCENT;
         let cache_bytes = memory_bytes - overlay_bytes;
+        let memtable_bytes = cache_bytes / 100 * MEMTABLES_PERCENT;
+        let share = memtable_bytes / 100 * EMPTY_MEMTABLES_PERCENT / partitions.max(1);
         Self {
             overlay_bytes,
             cache_bytes,
-            memtable_bytes: cache_bytes / 100 * MEMTABLES_PERCENT,
+            memtable_bytes,
+            empty_memtable_bytes: share.clamp(EMPTY_MEMTABLE_BYTES_MIN, EMPTY_MEMTABLE_BYTES_MAX),
         }
     }
 
     /// The number of empty column families that a node can afford. Some stay empty if their partitions are on other nodes.
     pub fn unused_families_max(self) -> u16 {
-        u16::try_from(self.memtable_bytes / 2 / EMPTY_MEMTABLE_BYTES).unwrap_or(u16::MAX)
+        u16::try_from(self.memtable_bytes / 2 / self.empty_memtable_bytes).unwrap_or(u16::MAX)
     }
 }
 
@@ -125,14 +132,17 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     options.set_block_based_table_factory(&table);
     // The processor requests flushes. This is only the upper limit.
     let most = flush_after_bytes.saturating_mul(2);
-    options.set_write_buffer_size(most.clamp(1 << 20, budget.memtable_bytes.max(1 << 20)));
+    let most = most.clamp(1 << 20, budget.memtable_bytes.max(1 << 20));
+    options.set_write_buffer_size(most);
     options.set_max_write_buffer_number(4);
-    // Every memtable allocates one such block immediately. With the default size, each idle
-    // partition would use a MiB.
-    options.set_arena_block_size(128 << 10);
+    // Every memtable allocates one such block immediately.
+    let block_bytes = budget.empty_memtable_bytes / 3;
+    options.set_arena_block_size(block_bytes);
     // A bloom filter for the memtable, because most reads that reach it are for rows that do not
     // exist.
-    options.set_memtable_prefix_bloom_ratio(0.02);
+    #[expect(clippy::cast_precision_loss, reason = "the size need not be exact")]
+    let ratio = (budget.empty_memtable_bytes - block_bytes) as f64 / most as f64;
+    options.set_memtable_prefix_bloom_ratio(ratio.min(0.02));
     options.set_memtable_whole_key_filtering(true);
     // A small partition has only level 0 and the base level. They are rewritten and read most, and compression would take an
     // eighth of the CPU of a drain.

@@ -98,19 +98,25 @@ impl PartitionStores {
         if let Ok(reason) = std::fs::read_to_string(dir.join(CONDEMNED_FILE)) {
             return Err(OpenError::Condemned { dir, reason });
         }
-        let budget = Budget::of(options.memory_bytes);
+        let has_files = dir.join("CURRENT").exists();
+        let mut families = match has_files {
+            true => {
+                Db::list_cf(&Options::default(), &dir).map_err(|source| open_error(&dir, source))?
+            }
+            false => vec![DEFAULT_COLUMN_FAMILY_NAME.to_owned()],
+        };
+        let partitions = families.len().max(options.expected_partitions.into());
+        let budget = Budget::of(options.memory_bytes, partitions);
+        if !has_files {
+            let count = budget
+                .unused_families_max()
+                .min(options.expected_partitions);
+            families.extend((0..count).map(PartitionId).map(family_name));
+        }
         let mut settings = Settings::new(budget, options.flush_after_bytes, options.open_files_max);
         if options.simulation.is_some() {
             settings.lose_memory_on_close();
         }
-        let families = if dir.join("CURRENT").exists() {
-            Db::list_cf(&settings.database, &dir).map_err(|source| open_error(&dir, source))?
-        } else {
-            let most = budget.unused_families_max();
-            let expected = (0..most.min(options.expected_partitions)).map(PartitionId);
-            let default = DEFAULT_COLUMN_FAMILY_NAME.to_owned();
-            expected.map(family_name).chain([default]).collect()
-        };
         let families = families
             .into_iter()
             .map(|name| ColumnFamilyDescriptor::new(name, settings.family.clone()));

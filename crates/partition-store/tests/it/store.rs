@@ -342,6 +342,27 @@ fn expected_partitions_get_their_families_at_once_and_count_only_with_rows() {
 }
 
 #[test]
+fn many_empty_partitions_leave_most_memory_for_rows() {
+    let dir = dir();
+    // The second time, only the files tell the number.
+    for expected_partitions in [256, 0] {
+        let options = StoreOptions {
+            memory_bytes: 64 << 20,
+            expected_partitions,
+            ..StoreOptions::default()
+        };
+        let stores = PartitionStores::open(dir.path(), options).unwrap();
+        let families = rocksdb::DB::list_cf(&rocksdb::Options::default(), dir.path()).unwrap();
+        assert_eq!(families.len(), 1 + 256);
+        let _open: Vec<_> = (0..256)
+            .map(|number| stores.partition(PartitionId(number)).unwrap())
+            .collect();
+        let used = stores.property("rocksdb.size-all-mem-tables").unwrap();
+        assert!((1 << 20..8 << 20).contains(&used), "{used}");
+    }
+}
+
+#[test]
 fn an_idle_partition_is_flushed_after_the_interval() {
     let dir = dir();
     let options = StoreOptions {
