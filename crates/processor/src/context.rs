@@ -16,8 +16,9 @@ use abide_rpc::{Fabric, Service};
 use abide_schema::Schema;
 use abide_types::{NodeIncarnation, PartitionId, Timestamp};
 use prost::Message as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
+use crate::catch_ups::CatchUps;
 use crate::drain_turns::DrainTurns;
 use crate::figures::Figures;
 use crate::handler_load::HandlerLoads;
@@ -105,14 +106,7 @@ pub(crate) struct Context {
     pub(crate) metrics: Metrics,
     pub(crate) figures: Arc<Figures>,
     pub(crate) statuses: Statuses,
-    /// A follower needs a permit to apply many records: see [`catch_up_permits`].
-    pub(crate) catching_up: Semaphore,
-}
-
-/// Followers that are behind get half of the threads. After a restart all are behind, and their rows are on disk. With all
-/// threads, they would delay heartbeats and elections for seconds.
-pub(crate) fn catch_up_permits() -> Semaphore {
-    Semaphore::new(threads().div_ceil(2))
+    pub(crate) catch_ups: CatchUps,
 }
 
 /// The number of threads that run partitions.

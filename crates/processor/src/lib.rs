@@ -10,6 +10,7 @@
 //! record is committed and applied.
 
 pub mod backup;
+mod catch_ups;
 mod chain_store;
 mod context;
 pub mod describe;

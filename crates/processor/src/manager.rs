@@ -17,8 +17,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::catch_ups::CatchUps;
 use crate::chain_store::Chains;
-use crate::context::{Context, DiskFull, Fatal, RunAttempts, catch_up_permits, threads};
+use crate::context::{Context, DiskFull, Fatal, RunAttempts, threads};
 use crate::drain_turns::DrainTurns;
 use crate::event::queues;
 use crate::figures::Figures;
@@ -109,7 +110,7 @@ impl PartitionManager {
                 metrics: Metrics::new(dependencies.partitions),
                 figures: figures.clone(),
                 statuses: Statuses::default(),
-                catching_up: catch_up_permits(),
+                catch_ups: CatchUps::new(threads()),
                 drain_turns: DrainTurns::new(threads()),
             });
             let placement = Placement {

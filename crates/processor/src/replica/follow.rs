@@ -131,7 +131,7 @@ async fn read<'a>(
     }
     let found = reader.read(from, context.options.read_bytes_max).await?;
     let permit = match TURN_BYTES < weight(&found) {
-        true => context.catching_up.acquire().await.ok(),
+        true => context.catch_ups.follower().await,
         false => None,
     };
     Ok((found, permit))

@@ -28,6 +28,8 @@ use crate::status::{PartitionLoad, PartitionRole};
 const TAKE_OVER_AFTER: Duration = Duration::from_millis(100);
 /// If all log servers reply for this time that they do not have a record, all its copies are lost.
 const LOST_AFTER: Duration = Duration::from_secs(1);
+/// The longest time for which the followers of a node wait for a leader that catches up.
+const PRECEDENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Takes the log over and leads until a higher epoch is granted.
 pub(super) async fn lead(
@@ -158,8 +160,11 @@ async fn catch_up(
     let mut machine = StateMachine::new(partition, context.partitions);
     let base = suffix.first().map_or(tail, Record::lsn);
     let bytes_max = context.options.read_bytes_max;
-    let mut progress_at = abide_clock::now();
+    let begun = abide_clock::now();
+    let mut progress_at = begun;
+    let mut precedence = Some(context.catch_ups.leader());
     while store.applied().next() < base {
+        precedence.take_if(|_| begun + PRECEDENCE_MAX <= abide_clock::now());
         let from = store.applied().next();
         let (log, is_removed) = (&context.log, |node| context.view().nodes.is_removed(node));
         let read = LogReader::read_chain(log, partition, chain, from, base, bytes_max, is_removed);

@@ -208,7 +208,7 @@ impl World {
         });
         let context = Arc::new(Context {
             figures: Arc::default(),
-            catching_up: tokio::sync::Semaphore::new(1),
+            catch_ups: crate::catch_ups::CatchUps::new(1),
             drain_turns: DrainTurns::new(1),
             node: NODE,
             partitions: 2,

@@ -1,0 +1,55 @@
+//! Shares the threads among the replicas of a node that are behind, as all are after a restart.
+//!
+//! Clients wait for leaders, so these go first. Followers then get half of the threads: with all, they would delay
+//! heartbeats and elections for seconds. Start at [`CatchUps::follower`].
+
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+
+/// The replicas of a node that apply many records.
+pub(crate) struct CatchUps {
+    /// Each leader holds a receiver.
+    leaders: watch::Sender<()>,
+    followers: Semaphore,
+}
+
+impl CatchUps {
+    pub(crate) fn new(threads: usize) -> Self {
+        Self {
+            leaders: watch::Sender::new(()),
+            followers: Semaphore::new(threads.div_ceil(2)),
+        }
+    }
+
+    /// Lets followers wait until the result is dropped.
+    pub(crate) fn leader(&self) -> impl Send + use<> {
+        self.leaders.subscribe()
+    }
+
+    /// Waits for a permit to apply many records.
+    pub(crate) async fn follower(&self) -> Option<SemaphorePermit<'_>> {
+        let permit = self.followers.acquire().await.ok();
+        self.leaders.closed().await;
+        permit
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn followers_wait_for_all_leaders_and_for_each_other() {
+        let catch_ups = CatchUps::new(2);
+        for _ in 0..2 {
+            let mut leaders = vec![catch_ups.leader(), catch_ups.leader()];
+            while let Some(_leader) = leaders.pop() {
+                assert!(catch_ups.follower().now_or_never().is_none());
+            }
+            let first = catch_ups.follower().now_or_never().flatten();
+            assert!(first.is_some());
+            assert!(catch_ups.follower().now_or_never().is_none());
+        }
+    }
+}
