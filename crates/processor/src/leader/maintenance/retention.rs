@@ -41,13 +41,14 @@ impl<'a> Retention<'a> {
     ) -> Result<Option<Purge>, StoreError> {
         let rows_max = self.sweep.deleted_rows_max();
         let mut expired = Vec::new();
-        let mut deleted = 0_u32;
+        let (mut read, mut deleted) = (0, 0_u32);
         if !self.sweep.is_walking() {
             *expiring = Expiring::default();
             let names = store.get(&keys::table_start(Table::Name))?;
             self.completes_names = names.as_deref() == Some(NAMES_INCOMPLETE);
         }
         self.sweep.step(store, now, |key, value| {
+            read += 1;
             // A damaged row is skipped here. It stops the partition when it is used.
             let (Some(id), Ok(row)) = (
                 keys::parse_invocation(key),
@@ -82,6 +83,7 @@ impl<'a> Retention<'a> {
             ControlFlow::Continue(())
         })?;
         self.sweep.adapt(!expired.is_empty());
+        self.sweep.pace(expired.len(), read);
         let completes_names = self.completes_names && !self.sweep.is_walking();
         Ok((!expired.is_empty() || completes_names).then_some(Purge {
             expired,
@@ -131,6 +133,26 @@ mod tests {
         let mut search = Retention::new(&options, abide_clock::now());
         let steps = [(); 3].map(|()| found(&mut search, &rows));
         assert_eq!(steps, [0, 32, 500]);
+    }
+
+    #[test]
+    fn a_walk_is_faster_the_more_has_expired() {
+        let options = ProcessorOptions::default();
+        for (one_of, intervals) in [(1, 1), (4, 1), (5, 4), (10, 10), (500, 16)] {
+            let mut rows = MemoryRows::default();
+            for number in 0..1000 {
+                let mut row = state::Invocation::default();
+                if number % one_of == 0 {
+                    row.set_status(Status::Completed);
+                }
+                rows.put(key(number), row.encode_to_vec().into());
+            }
+            let mut search = Retention::new(&options, abide_clock::now());
+            let begun = search.sweep.next_step();
+            assert_ne!(found(&mut search, &rows), 0);
+            let pause = search.sweep.next_step() - begun;
+            assert_eq!(pause, options.cleanup_step_interval * intervals, "{one_of}");
+        }
     }
 
     #[test]

@@ -14,6 +14,8 @@ use crate::limits::ProcessorOptions;
 pub(super) const BYTES_A_STEP: usize = 1 << 20;
 /// After a step that has found nothing, the next one reads this fraction of the rows. A backlog then does not delay other work.
 const FRUITLESS_DIVISOR: usize = 16;
+/// A paced walk has its full speed if it deletes one of this many rows.
+const READS_A_DELETION_AT_FULL_SPEED: usize = 4;
 /// When a new leader begins its first walk at the latest. Not after a whole interval, because leaders can change more often.
 const FIRST_WALK_AFTER: Duration = Duration::from_secs(30);
 /// The shortest pause between two walks that a retention can demand.
@@ -103,6 +105,16 @@ impl<'a> Sweep<'a> {
             true => self.options.cleanup_rows_max,
             false => self.options.cleanup_rows_max.div_ceil(FRUITLESS_DIVISOR),
         };
+    }
+
+    /// Delays the next step if the last one has found few of the rows that it has read. Deletions then flow at the rate at
+    /// which rows expire, instead of slowing calls in bursts. A walk that falls behind finds more and speeds up.
+    pub(super) fn pace(&mut self, found: usize, read: usize) {
+        if self.is_walking() && 0 < found {
+            let missing = read.saturating_sub(found * READS_A_DELETION_AT_FULL_SPEED);
+            let steps = (FRUITLESS_DIVISOR - 1) * missing / read;
+            self.next_step += self.options.cleanup_step_interval * steps as u32;
+        }
     }
 
     /// Leaves out one step.
