@@ -19,6 +19,7 @@ IN_FLIGHT = ["--in-flight", "256"]
 HEALTHY = ["--rate", "50"]
 QUERIES: dict[str, tuple[str, str, object]] = {
     "counts by status": ("GET", "/api/v1/invocations/summary", None),
+    "counts by status in SQL": ("POST", "/query", {"query": "select status, count(*) from sys_invocation group by status"}),
     "newest invocations": ("POST", "/query", {"query": "select id from sys_invocation order by created_at desc limit 2"}),
     "idempotency key": ("POST", "/query", {"query": "select id from sys_invocation where idempotency_key = 'needle'"}),
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use abide_schema::Retention;
 pub use abide_service_protocol::Outcome;
+use abide_state_machine::proto as state;
 pub use abide_state_machine::{
     OperateOutcome, RestartOutcome, STATE_LIMITS_SINCE, ScheduleOutcome,
 };
@@ -193,6 +194,18 @@ impl InvocationStatus {
         Self::Paused,
         Self::Completed,
     ];
+
+    /// The status under which a stored one is counted.
+    pub const fn of_stored(status: state::Status) -> Self {
+        match status {
+            state::Status::Scheduled => Self::Scheduled,
+            state::Status::Inboxed => Self::Pending,
+            state::Status::Invoked => Self::Running,
+            state::Status::Suspended => Self::Suspended,
+            state::Status::Paused => Self::Paused,
+            state::Status::Completed => Self::Completed,
+        }
+    }
 
     /// The name in listings and SQL.
     pub const fn name(self) -> &'static str {

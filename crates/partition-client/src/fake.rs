@@ -27,7 +27,7 @@ use tokio::sync::{Notify, watch};
 use crate::api::{Accepted, Finished, IngestOutcome, InvocationInfo, InvocationStatus, Outcome};
 use crate::protocol::{Request, Response};
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
-use crate::summary::{Listed, PartitionSummary, SummaryFilter};
+use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use crate::{Leader, Leaders, LocalPartitions, PartitionClient, Responder};
 
 /// Names and values of headers.
@@ -341,17 +341,37 @@ impl State {
     fn summary(&self, partition: PartitionId, filter: &SummaryFilter) -> PartitionSummary {
         let table = Table::Invocation;
         let rows = (partition, keys::table_start(table))..(partition, keys::table_end(table));
-        let listed = self.rows.range(rows).map(|((_, key), (value, _))| Listed {
-            created_at: Timestamp(state::Invocation::decode(value.clone()).unwrap().created_at),
-            id: keys::parse_invocation(key).unwrap(),
-        });
-        let mut latest: Vec<Listed> = listed.collect();
+        let (mut latest, mut counts, mut invoked) = (Vec::new(), Vec::new(), Vec::new());
+        for ((_, key), (value, _)) in self.rows.range(rows) {
+            let (Some(id), Ok(row)) = (
+                keys::parse_invocation(key),
+                state::Invocation::decode(value.clone()),
+            ) else {
+                continue;
+            };
+            let created_at = Timestamp(row.created_at);
+            latest.push(Listed { created_at, id });
+            invoked.extend((row.status() == state::Status::Invoked).then_some(id));
+            let status = InvocationStatus::of_stored(row.status());
+            let service = row.target.unwrap_or_default().service;
+            let is_same = |it: &&mut StatusCount| it.status == status && it.service == service;
+            match counts.iter_mut().find(is_same) {
+                Some(same) => same.count += 1,
+                None => counts.push(StatusCount {
+                    service,
+                    status,
+                    count: 1,
+                }),
+            }
+        }
         latest.sort_by(|one, other| filter.compare(one, other));
         latest.truncate(filter.limit);
         PartitionSummary {
+            counts,
             latest,
+            forgotten: None,
+            invoked: filter.lists_invoked.then_some(invoked),
             complete: true,
-            ..PartitionSummary::default()
         }
     }
 }

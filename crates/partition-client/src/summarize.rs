@@ -61,7 +61,11 @@ impl PartitionClient {
         })
     }
 
-    async fn summarize(
+    /// Summarizes the invocations of one partition.
+    ///
+    /// # Errors
+    /// It does not answer within a second.
+    pub async fn summarize(
         &self,
         partition: PartitionId,
         filter: SummaryFilter,
@@ -172,6 +176,7 @@ mod tests {
             }],
             latest: latest.iter().copied().map(listed).collect(),
             forgotten: forgotten.map(listed),
+            invoked: None,
             complete: true,
         }
     }

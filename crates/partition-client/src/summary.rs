@@ -19,6 +19,8 @@ pub struct SummaryFilter {
     pub limit: usize,
     /// Lists the oldest invocations instead of the newest.
     pub oldest_first: bool,
+    /// Requests [`PartitionSummary::invoked`].
+    pub lists_invoked: bool,
 }
 
 impl SummaryFilter {
@@ -70,6 +72,8 @@ pub struct PartitionSummary {
     pub latest: Vec<Listed>,
     /// The leader does not remember this one, and perhaps others after it in the order of the filter.
     pub forgotten: Option<Listed>,
+    /// All that are counted as running or backing off, in order. `None` if they are too many, or not all are counted.
+    pub invoked: Option<Vec<InvocationId>>,
     /// Whether the leader has counted all invocations.
     pub complete: bool,
 }

@@ -10,6 +10,7 @@
 
 mod bounds;
 mod column;
+mod counts;
 mod engine;
 mod error;
 mod functions;

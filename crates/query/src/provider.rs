@@ -25,6 +25,7 @@ use futures::future::BoxFuture;
 use futures::stream;
 
 use crate::column::{Column, batch, schema_of};
+use crate::counts;
 use crate::guard::{self, Gate, Guard};
 use crate::indexes;
 use crate::lookup::{Lookup, PartitionRows, ScanPlan};
@@ -121,6 +122,11 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
             .cloned()
             .unwrap_or_else(|| (0..self.definition.columns.len()).collect());
         let schema = Arc::new(self.schema.project(&projection)?);
+        let (lookup, partitions) = (&self.definition.lookup, &self.sources.partitions);
+        let counted = match visible.needs_everything() {
+            Ok(()) => counts::replace_scans(&mut plan, lookup, &schema, partitions).await,
+            Err(_) => Vec::new(),
+        };
         let columns = &self.definition.columns;
         let attempts = projection.iter().any(|index| columns[*index].live);
         let streams = state.config().target_partitions().max(1);
@@ -135,7 +141,8 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
                 limit,
             }) as Arc<dyn PartitionStream>
         };
-        let streams = requests.into_iter().map(stream).collect();
+        let counted = counts::streams(&counted, &schema, streams);
+        let streams = requests.into_iter().map(stream).chain(counted).collect();
         let scan = StreamingTableExec::try_new(schema.clone(), streams, None, [], false, limit)?;
         Ok(Arc::new(scan))
     }

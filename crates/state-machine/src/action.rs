@@ -126,6 +126,8 @@ pub enum Action {
         service: String,
         /// When it was accepted.
         created_at: Timestamp,
+        /// See [`crate::counted_until`]. Only meaningful if one of the statuses is completed.
+        counted_until: Timestamp,
         /// The former status; `None` if it was not listed.
         from: Option<proto::Status>,
         /// The new status; `None` if it is no longer listed.

@@ -77,6 +77,7 @@ impl Transaction<'_> {
             id: *id,
             service: service.unwrap_or_default(),
             created_at: Timestamp(invocation.created_at),
+            counted_until: counted_until(invocation),
             from,
             to,
         });
@@ -548,6 +549,15 @@ pub fn listed_status(invocation: &Invocation) -> Option<Status> {
     let status = invocation.status();
     let is_kept = status != Status::Completed || invocation.completion_retention_ms > 0;
     is_kept.then_some(status)
+}
+
+/// The end of the retention of a completed invocation, rounded up to a second or a thousandth of the retention. Leaders
+/// remember a count for each such time.
+pub fn counted_until(invocation: &Invocation) -> Timestamp {
+    let retention = invocation.completion_retention_ms;
+    let step = (retention / 1000).max(1000);
+    let steps = retained_until(invocation, retention).0.div_ceil(step);
+    Timestamp(steps.saturating_mul(step))
 }
 
 /// When a completed invocation can be deleted.

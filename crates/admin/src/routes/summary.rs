@@ -149,6 +149,7 @@ async fn summary(
             .transpose()?,
         limit: query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX),
         oldest_first: query.order == Order::Oldest,
+        lists_invoked: false,
     };
     let summary = match visible.is_limited() {
         true => summarize_visible(&context, &filter, &visible).await?,

@@ -15,6 +15,7 @@ impl SummaryFilter {
             before: self.before.map(Listed::into_wire),
             limit: u32::try_from(self.limit).unwrap_or(u32::MAX),
             oldest_first: self.oldest_first,
+            lists_invoked: self.lists_invoked,
         }
     }
 
@@ -26,6 +27,7 @@ impl SummaryFilter {
             before: filter.before.map(Listed::from_wire).transpose()?,
             limit: filter.limit as usize,
             oldest_first: filter.oldest_first,
+            lists_invoked: filter.lists_invoked,
         })
     }
 }
@@ -57,6 +59,9 @@ impl PartitionSummary {
             counts: self.counts.into_iter().map(count).collect(),
             latest: self.latest.into_iter().map(Listed::into_wire).collect(),
             forgotten: self.forgotten.map(Listed::into_wire),
+            invoked: self.invoked.map(|ids| wire::InvokedIds {
+                ids: ids.into_iter().map(Into::into).collect(),
+            }),
             complete: self.complete,
         }
     }
@@ -70,10 +75,15 @@ impl PartitionSummary {
             })
         };
         let latest = summary.latest.into_iter().map(Listed::from_wire);
+        let invoked = |invoked: wire::InvokedIds| {
+            let ids = invoked.ids.iter().map(|id| InvocationId::from_bytes(id));
+            ids.collect::<Option<_>>().ok_or(Malformed("invocation id"))
+        };
         Ok(Self {
             counts: (summary.counts.into_iter().map(count)).collect::<Result<_, _>>()?,
             latest: latest.collect::<Result<_, _>>()?,
             forgotten: summary.forgotten.map(Listed::from_wire).transpose()?,
+            invoked: summary.invoked.map(invoked).transpose()?,
             complete: summary.complete,
         })
     }

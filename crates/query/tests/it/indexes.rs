@@ -1,5 +1,6 @@
 //! Queries that an index answers read few rows, and return the same as a scan.
 
+use abide_partition_client::scan::AttemptInfo;
 use abide_query::QueryOptions;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
@@ -97,5 +98,65 @@ async fn the_ends_of_the_list_need_no_scan() {
     ] {
         let text = format!("{select} {rest}");
         assert_eq!(ask(&sql, &text).await, (json!(keys), scanned), "{text}");
+    }
+}
+
+/// Invocations of two services in all statuses. Those of the object fill one partition.
+fn sql_with_a_large_partition() -> Sql {
+    use Status::{Completed, Inboxed, Invoked, Paused, Scheduled, Suspended};
+    let mut rows = Rows::default();
+    let statuses = [Scheduled, Inboxed, Invoked, Suspended, Paused, Completed];
+    for number in 0..9000 {
+        let target = match number < 60 {
+            true => target("S", None, "h"),
+            false => target("O", Some("k"), "h"),
+        };
+        let status = match number < 120 {
+            true => statuses[number as usize % 6],
+            false => Completed,
+        };
+        let id = rows.invocation(number, &target, status, |row| row.completed_at = CREATED);
+        if status == Invoked && number % 4 == 0 {
+            let attempt = AttemptInfo {
+                started: 1,
+                in_flight: number % 8 == 0,
+                ..AttemptInfo::default()
+            };
+            rows.attempt(id, attempt);
+        }
+    }
+    sql_with(rows, QueryOptions::default())
+}
+
+#[tokio::test]
+async fn counts_of_a_large_partition_need_no_scan() {
+    let sql = sql_with_a_large_partition();
+    let all = usize::from(PARTITIONS);
+    for table in ["sys_invocation", "sys_invocation_status"] {
+        for (value, filter, group) in [
+            ("count(*)", "true", ""),
+            ("count(*)", "status = 'completed'", ""),
+            ("count(*)", "status != 'completed'", ""),
+            ("count(*)", "status in ('pending', 'inboxed')", ""),
+            ("count(*)", "target_service_name = 'O'", ""),
+            ("status || count(*)", "true", "group by status"),
+            (
+                "status || target_service_name || count(*)",
+                "status like '%ed'",
+                "group by status, target_service_name",
+            ),
+            ("id", "status in ('backing-off', 'invoked')", ""),
+        ] {
+            let text = |more| {
+                format!("select {value} as k from {table} where {filter} {more} {group} order by k")
+            };
+            let (counted, scanned) = ask(&sql, &text("")).await;
+            assert_eq!(scanned, all - 1, "{}", text(""));
+            // Another column and another status need the rows themselves.
+            let (read, scanned) = ask(&sql, &text("or length(id) = 0")).await;
+            assert!(all <= scanned, "{}", text(""));
+            assert_eq!(counted, read, "{}", text(""));
+            assert!(counted[0] != Value::Null && counted[0] != 0, "{counted}");
+        }
     }
 }

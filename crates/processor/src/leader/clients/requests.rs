@@ -81,8 +81,8 @@ pub(crate) fn on_request(
             return Ok(());
         }
         Request::Summarize(filter) => {
-            let now = abide_clock::now();
-            state.index.ask(filter, responder, &state.attempts, now);
+            let (time, now) = (state.context.expiry(), abide_clock::now());
+            (state.index).ask(filter, responder, &state.attempts, time, now);
             // It can count earlier now, or have begun to count again.
             state.deadlines.touch(Deadline::StatusIndex);
             return Ok(());

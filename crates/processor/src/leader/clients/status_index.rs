@@ -3,6 +3,7 @@
 //! Every change of a status updates the counts. A new leader counts the invocations that it finds by a walk over all
 //! rows, some at a time. Start at [`StatusIndex::change`] and [`StatusIndex::ask`].
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use abide_partition_client::protocol::Response;
 use abide_partition_client::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status};
-use abide_state_machine::{Store, StoreError, listed_status};
+use abide_state_machine::{Store, StoreError, counted_until, listed_status};
 use abide_types::{InvocationId, PartitionKey, Timestamp};
 use prost::Message as _;
 
@@ -39,6 +40,8 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 const WAITING_MAX: usize = 256;
 /// Invocations in memory that are counted as backing off. Any more are counted as running.
 const FAILING_MAX: usize = 5000;
+/// The most invoked invocations that a summary lists.
+const INVOKED_MAX: u64 = 1024;
 /// A walk that only refreshes the latest invocations starts no earlier after the last one.
 const WALK_AFTER: Duration = Duration::from_secs(60);
 
@@ -57,6 +60,7 @@ pub(crate) struct StatusIndex {
 struct Waiting {
     filter: SummaryFilter,
     responder: Responder,
+    time: Timestamp,
     until: Instant,
 }
 
@@ -78,11 +82,13 @@ impl StatusIndex {
         }
     }
 
-    /// Moves an invocation from one status to another. `None` means that it is not listed.
+    /// Moves an invocation from one status to another. `None` means that it is not listed. A completed one counts
+    /// only `until` the end of its retention.
     pub(crate) fn change(
         &mut self,
         service: String,
         listed: Listed,
+        until: Timestamp,
         from: Option<Status>,
         to: Option<Status>,
     ) {
@@ -90,10 +96,10 @@ impl StatusIndex {
         if let Some(walk) = &mut self.walk
             && listed.id < walk.next
         {
-            (walk.counted).change(service.clone(), listed, from, to);
+            (walk.counted).change(service.clone(), listed, until, from, to);
         }
         if let Some(counted) = &mut self.counted {
-            counted.change(service, listed, from, to);
+            counted.change(service, listed, until, from, to);
         }
     }
 
@@ -116,21 +122,25 @@ impl StatusIndex {
         Ok(())
     }
 
-    /// Answers with a summary when all invocations are counted, or with an incomplete one after [`WAIT_MAX`].
+    /// Answers with a summary when all invocations are counted, or with an incomplete one after [`WAIT_MAX`]. Retentions
+    /// up to `time` have ended.
     pub(crate) fn ask(
         &mut self,
         filter: SummaryFilter,
         responder: Responder,
         attempts: &Attempts,
+        time: Timestamp,
         now: Instant,
     ) {
         if self.counted.is_some() || self.waiting.len() == WAITING_MAX {
-            return responder.answer(Response::Summary(self.summarize(&filter, attempts, now)));
+            let summary = self.summarize(&filter, attempts, time, now);
+            return responder.answer(Response::Summary(summary));
         }
         self.next_step = self.next_step.min(now + STEP_AFTER);
         self.waiting.push(Waiting {
             filter,
             responder,
+            time,
             until: now + WAIT_MAX,
         });
     }
@@ -139,7 +149,7 @@ impl StatusIndex {
     pub(crate) fn answer_waiting(&mut self, attempts: &Attempts, now: Instant) {
         for request in std::mem::take(&mut self.waiting) {
             if self.counted.is_some() || request.until <= now {
-                let summary = self.summarize(&request.filter, attempts, now);
+                let summary = self.summarize(&request.filter, attempts, request.time, now);
                 request.responder.answer(Response::Summary(summary));
             } else {
                 self.waiting.push(request);
@@ -152,6 +162,7 @@ impl StatusIndex {
         &mut self,
         filter: &SummaryFilter,
         attempts: &Attempts,
+        time: Timestamp,
         now: Instant,
     ) -> PartitionSummary {
         let walk = self.walk.as_ref().map(|walk| &walk.counted);
@@ -159,9 +170,11 @@ impl StatusIndex {
             return PartitionSummary::default();
         };
         let failing = Failing::of(attempts);
+        let with_invoked = self.counted.as_ref().filter(|_| filter.lists_invoked);
         let summary = PartitionSummary {
+            invoked: with_invoked.and_then(Services::invoked),
             complete: self.counted.is_some(),
-            ..counted.summarize(filter, &failing)
+            ..counted.summarize(filter, &failing, time)
         };
         // Many remembered invocations have left the status, and older ones were forgotten before.
         let is_short = summary.latest.len() < filter.limit && summary.forgotten.is_some();
@@ -201,10 +214,10 @@ impl Walk {
                 // A damaged row is skipped here. It stops the partition when it is used.
                 if let Ok(row) = state::Invocation::decode(value.clone()) {
                     let created_at = Timestamp(row.created_at);
-                    let status = listed_status(&row);
+                    let (status, until) = (listed_status(&row), counted_until(&row));
                     let service = row.target.map(|target| target.service);
                     let listed = Listed { created_at, id };
-                    (self.counted).change(service.unwrap_or_default(), listed, None, status);
+                    (self.counted).change(service.unwrap_or_default(), listed, until, None, status);
                 }
                 ControlFlow::Continue(())
             },
@@ -213,14 +226,14 @@ impl Walk {
     }
 }
 
-/// The statuses of listings, in the order of the stored ones.
-const STATUSES: [InvocationStatus; 6] = [
-    InvocationStatus::Scheduled,
-    InvocationStatus::Pending,
-    InvocationStatus::Running,
-    InvocationStatus::Suspended,
-    InvocationStatus::Paused,
-    InvocationStatus::Completed,
+/// The stored statuses, in the order of their numbers.
+const STATUSES: [Status; 6] = [
+    Status::Scheduled,
+    Status::Inboxed,
+    Status::Invoked,
+    Status::Suspended,
+    Status::Paused,
+    Status::Completed,
 ];
 
 /// The invocations of each service, by stored status.
@@ -231,6 +244,8 @@ struct Services(HashMap<String, [Invocations; STATUSES.len()]>);
 #[derive(Default)]
 struct Invocations {
     count: u64,
+    /// The number of completed ones whose retention ends at each time. Their rows are deleted later.
+    expiring: BTreeMap<Timestamp, u64>,
     /// All that are later than `behind`.
     latest: BTreeSet<Listed>,
     behind: Option<Listed>,
@@ -244,6 +259,7 @@ impl Services {
         &mut self,
         service: String,
         listed: Listed,
+        until: Timestamp,
         from: Option<Status>,
         to: Option<Status>,
     ) {
@@ -254,9 +270,39 @@ impl Services {
         if let Some(to) = to {
             statuses[to as usize].insert(listed);
         }
+        let expiring = &mut statuses[Status::Completed as usize].expiring;
+        if from == Some(Status::Completed)
+            && let Entry::Occupied(mut count) = expiring.entry(until)
+        {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+        if to == Some(Status::Completed) {
+            *expiring.entry(until).or_default() += 1;
+        }
     }
 
-    fn summarize(&self, filter: &SummaryFilter, failing: &Failing<'_>) -> PartitionSummary {
+    /// All invoked invocations, unless they are many or some are only counted.
+    fn invoked(&self) -> Option<Vec<InvocationId>> {
+        let services = self.0.values().map(|it| &it[Status::Invoked as usize]);
+        let count: u64 = services.clone().map(|invoked| invoked.count).sum();
+        if INVOKED_MAX < count {
+            return None;
+        }
+        let remembered = services.flat_map(|invoked| invoked.latest.iter().chain(&invoked.oldest));
+        let mut ids: Vec<_> = remembered.map(|listed| listed.id).collect();
+        ids.sort_unstable();
+        (ids.len() as u64 == count).then_some(ids)
+    }
+
+    fn summarize(
+        &self,
+        filter: &SummaryFilter,
+        failing: &Failing<'_>,
+        time: Timestamp,
+    ) -> PartitionSummary {
         let wants_failing = filter.status == Some(InvocationStatus::BackingOff);
         let wants_running = matches!(
             filter.status,
@@ -281,9 +327,12 @@ impl Services {
                 }
             };
             for (status, invocations) in STATUSES.into_iter().zip(statuses) {
+                let status = InvocationStatus::of_stored(status);
                 let runs = status == InvocationStatus::Running;
                 let elsewhere = if runs { retrying_count } else { 0 };
-                count(status, invocations.count.saturating_sub(elsewhere));
+                let expired: u64 = invocations.expiring.range(..=time).map(|(_, it)| it).sum();
+                let left = invocations.count.saturating_sub(elsewhere + expired);
+                count(status, left);
                 if filter.status.is_none_or(|wanted| wanted == status) || runs && wants_running {
                     let forgotten = invocations.forgotten(filter);
                     summary.forgotten = (summary.forgotten.into_iter().chain(forgotten))

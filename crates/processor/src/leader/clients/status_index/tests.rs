@@ -8,6 +8,7 @@ struct World {
     rows: MemoryRows,
     index: StatusIndex,
     now: Instant,
+    time: Timestamp,
 }
 
 impl World {
@@ -17,6 +18,7 @@ impl World {
             rows: MemoryRows::default(),
             index: StatusIndex::new(now),
             now,
+            time: Timestamp(0),
         }
     }
 
@@ -29,6 +31,7 @@ impl World {
                 ..Default::default()
             }),
             created_at: number,
+            completed_at: number,
             completion_retention_ms: 1,
             status: to.into(),
             ..Default::default()
@@ -38,7 +41,8 @@ impl World {
         let from = before.map(|row| state::Invocation::decode(row).unwrap().status());
         self.rows.put(key, row.encode_to_vec().into());
         let created_at = Timestamp(number);
-        (self.index).change("S".to_owned(), Listed { created_at, id }, from, Some(to));
+        let (listed, until) = (Listed { created_at, id }, counted_until(&row));
+        (self.index).change("S".to_owned(), listed, until, from, Some(to));
     }
 
     /// Lets the time of one step pass. Returns whether the walk continues.
@@ -73,6 +77,7 @@ impl World {
                 Default::default(),
                 asked,
             ),
+            self.time,
             asked,
         );
         loop {
@@ -96,6 +101,7 @@ impl World {
                 Default::default(),
                 self.now,
             ),
+            self.time,
             self.now,
         )
     }
@@ -153,6 +159,44 @@ fn changes_during_the_first_walk_count_once() {
     assert_eq!(world.counts(), [(Running, 1198), (Paused, 3)]);
     world.set(5, Status::Paused);
     assert_eq!(world.counts(), [(Running, 1197), (Paused, 4)]);
+}
+
+#[test]
+fn completed_invocations_count_until_their_retention_ends() {
+    let mut world = World::new();
+    // The walk finds the first three.
+    for number in [10, 20, 1010] {
+        world.set(number, Status::Completed);
+    }
+    while world.step() {}
+    world.set(1020, Status::Completed);
+    for (time, count) in [(999, 4), (1000, 2), (1999, 2), (5, 4)] {
+        world.time = Timestamp(time);
+        assert_eq!(world.counts(), [(Completed, count)], "{time}");
+    }
+    world.time = Timestamp(1000);
+    world.set(10, Status::Paused);
+    assert_eq!(world.counts(), [(Completed, 2), (Paused, 1)]);
+}
+
+#[test]
+fn invoked_invocations_are_listed_all_or_not_at_all() {
+    let mut world = World::new();
+    let filter = SummaryFilter {
+        lists_invoked: true,
+        ..SummaryFilter::default()
+    };
+    let listed = |world: &mut World| world.summarize(&filter).invoked.map(|ids| ids.len() as u64);
+    assert_eq!(listed(&mut world), None, "they are not counted yet");
+    while world.step() {}
+    (1..=INVOKED_MAX).for_each(|number| world.set(number, Status::Invoked));
+    assert_eq!(listed(&mut world), Some(INVOKED_MAX));
+    (1..=2000).for_each(|number| world.set(INVOKED_MAX + number, Status::Invoked));
+    assert_eq!(listed(&mut world), None);
+    (501..=INVOKED_MAX + 2000).for_each(|number| world.set(number, Status::Completed));
+    assert_eq!(listed(&mut world), None, "some are only counted");
+    (101..=500).for_each(|number| world.set(number, Status::Completed));
+    assert_eq!(listed(&mut world), Some(100));
 }
 
 #[test]
