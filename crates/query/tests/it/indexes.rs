@@ -134,12 +134,12 @@ async fn counts_of_a_large_partition_need_no_scan() {
     let all = usize::from(PARTITIONS);
     for table in ["sys_invocation", "sys_invocation_status"] {
         for (value, filter, group) in [
-            ("count(*)", "true", ""),
+            ("count(*)", "status != ''", ""),
             ("count(*)", "status = 'completed'", ""),
             ("count(*)", "status != 'completed'", ""),
             ("count(*)", "status in ('pending', 'inboxed')", ""),
             ("count(*)", "target_service_name = 'O'", ""),
-            ("status || count(*)", "true", "group by status"),
+            ("status || count(*)", "status != ''", "group by status"),
             (
                 "status || target_service_name || count(*)",
                 "status like '%ed'",

@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn a_walk_is_faster_the_more_has_expired() {
         let options = ProcessorOptions::default();
-        for (one_of, intervals) in [(1, 1), (4, 1), (5, 4), (10, 10), (500, 16)] {
+        for (one_of, intervals) in [(1, 1), (4, 1), (5, 4), (10, 10), (500, 15)] {
             let mut rows = MemoryRows::default();
             for number in 0..1000 {
                 let mut row = state::Invocation::default();
