@@ -13,6 +13,8 @@ Line = dict[str, float]
 BACKLOGS = {"retrying": "flaky", "sleeping": "wake", "delayed": "finish", "queued": "queued", "held": "finish"}
 # Long enough to include compactions.
 DRAIN_SECONDS = 60
+# Each partition is compacted once in this time.
+HISTORY_SECONDS = 480
 JOURNALS = 10_000
 HELD = "service:Bench/finish"
 IN_FLIGHT = ["--in-flight", "256"]
@@ -194,10 +196,10 @@ def measure_history(bench: Bench, stored: int, seconds: float) -> None:
     for what, (method, path, body) in QUERIES.items():
         bench.note(f"history: {what}", "ms", median_ms(bench, method, path, body))
     bench.admin("PATCH", "/services/Bench", {"idempotency_retention": "1s", "journal_retention": "1s"})
-    # Results are kept for at least a minute, and deleted when they are an eighth of all.
-    bench.load("steps", IN_FLIGHT, 60 + stored / 7 / empty, 0)
+    # Results are kept for at least a minute. Deletions keep up when about a fifth of all have expired.
+    bench.load("steps", IN_FLIGHT, 60 + stored / 4 / empty, 0)
     before = bench.disk_mib()
-    rate = bench.load("steps", IN_FLIGHT, seconds, 0)["rate"]
+    rate = bench.load("steps", IN_FLIGHT, HISTORY_SECONDS, 0)["rate"]
     bench.note("history: rate / empty cluster", "", rate / empty)
     bench.note("history: disk after / before that load", "", bench.disk_mib() / before)
     bench.note("history: first call after all nodes were killed", "s", bench.restart())

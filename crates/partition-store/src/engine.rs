@@ -156,9 +156,10 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     options.set_max_bytes_for_level_base(128 << 20);
     // Keys are hashes, so each compaction of level 0 rewrites the whole next level.
     options.set_level_zero_file_num_compaction_trigger(8);
-    // A new leader has to skip the deletions at the head of queues and timers, so compact files with very many of them
-    // early. Later scans continue where the last one ended. A lower threshold would compact each flush of a drain.
-    options.add_compact_on_deletion_collector_factory(1 << 16, 1 << 15, 0.5);
+    // A new leader has to skip the deletions at the head of queues and timers, so compact files with long runs of them
+    // early, and those with little else. Such a compaction rewrites the whole next level. It must not follow each flush of a
+    // cluster that deletes as many rows as it creates.
+    options.add_compact_on_deletion_collector_factory(36 << 10, 32 << 10, 0.9);
     // Flushes and compactions constantly replace the files of a busy partition. Without this
     // option, blocks of deleted files remain in the cache until it is full. RocksDB's headers
     // announce 300 as the future default.

@@ -1,7 +1,7 @@
 //! The contents of a store after writes, spills, flushes, crashes and damage.
 
 use std::fs;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -342,7 +342,7 @@ fn expected_partitions_get_their_families_at_once_and_count_only_with_rows() {
 }
 
 #[test]
-fn many_empty_partitions_leave_most_memory_for_rows() {
+fn many_small_partitions_leave_most_memory_for_rows() {
     let dir = dir();
     // The second time, only the files tell the number.
     for expected_partitions in [256, 0] {
@@ -354,12 +354,45 @@ fn many_empty_partitions_leave_most_memory_for_rows() {
         let stores = PartitionStores::open(dir.path(), options).unwrap();
         let families = rocksdb::DB::list_cf(&rocksdb::Options::default(), dir.path()).unwrap();
         assert_eq!(families.len(), 1 + 256);
-        let _open: Vec<_> = (0..256)
+        let mut open: Vec<_> = (0..256)
             .map(|number| stores.partition(PartitionId(number)).unwrap())
             .collect();
+        // RocksDB measures a memtable when it is written.
+        for store in &mut open {
+            put(store, store.applied().next().0, "a", "1");
+            store.spill().unwrap();
+        }
         let used = stores.property("rocksdb.size-all-mem-tables").unwrap();
         assert!((1 << 20..8 << 20).contains(&used), "{used}");
     }
+}
+
+#[test]
+fn a_flush_is_compacted_early_only_if_it_has_little_besides_deletions() {
+    let dir = dir();
+    let stores = open(dir.path());
+    let mut store = stores.partition(P1).unwrap();
+    let files = || {
+        let paths = fs::read_dir(dir.path())
+            .unwrap()
+            .map(|it| it.unwrap().path());
+        paths
+            .filter(|path| path.extension() == Some("sst".as_ref()))
+            .count()
+    };
+    let mut flush = |lsn, created: Range<u32>, deleted: Range<u32>| {
+        created.for_each(|key| put(&mut store, lsn, &key.to_string(), "row"));
+        deleted.for_each(|key| delete(&mut store, lsn, &key.to_string()));
+        store.flush().unwrap();
+    };
+    flush(1, 0..2000, 0..0);
+    flush(2, 2000..3000, 0..1500);
+    // In the order in which a compaction would show.
+    assert_eq!(stores.property("rocksdb.compaction-pending"), Some(0));
+    assert_eq!(stores.property("rocksdb.num-running-compactions"), Some(0));
+    assert_eq!(files(), 2);
+    flush(3, 0..0, 1500..3000);
+    until("a compaction", || files() == 1);
 }
 
 #[test]
