@@ -337,7 +337,7 @@ impl State {
         page
     }
 
-    /// The first invocations in the order of the filter, without counts.
+    /// The counts, and the first invocations in the order of the filter.
     fn summary(&self, partition: PartitionId, filter: &SummaryFilter) -> PartitionSummary {
         let table = Table::Invocation;
         let rows = (partition, keys::table_start(table))..(partition, keys::table_end(table));
