@@ -180,11 +180,6 @@ pub fn describe_attempted(
 
 fn status(invocation: &state::Invocation, attempt: &AttemptInfo) -> InvocationStatus {
     match invocation.status() {
-        Status::Scheduled => InvocationStatus::Scheduled,
-        Status::Inboxed => InvocationStatus::Pending,
-        Status::Suspended => InvocationStatus::Suspended,
-        Status::Paused => InvocationStatus::Paused,
-        Status::Completed => InvocationStatus::Completed,
         Status::Invoked if attempt.in_flight => InvocationStatus::Running,
         Status::Invoked if attempt.next_retry_at.is_some() => InvocationStatus::BackingOff,
         // It waits for its first turn in its scope.
@@ -194,6 +189,7 @@ fn status(invocation: &state::Invocation, attempt: &AttemptInfo) -> InvocationSt
             InvocationStatus::Pending
         }
         Status::Invoked => InvocationStatus::Ready,
+        status => InvocationStatus::of_stored(status),
     }
 }
 

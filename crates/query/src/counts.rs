@@ -18,6 +18,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::{StreamExt as _, stream};
 
+use crate::indexes::range_of;
 use crate::lookup::{Lookup, ScanPlan};
 
 const STATUS: &str = "status";
@@ -59,10 +60,7 @@ pub(crate) async fn replace_scans(
         let summary = partitions.summarize(rows.partition, filter).await.ok()?;
         let invocations: u64 = summary.counts.iter().map(|count| count.count).sum();
         let invoked = summary.invoked.filter(|_| INVOCATIONS_MIN <= invocations)?;
-        let rows = (invoked.iter()).map(|id| keys::rows_of(Table::Invocation, id));
-        *ranges = rows
-            .map(|row| row.clone()..keys::prefix_end(&row))
-            .collect();
+        *ranges = invoked.iter().map(range_of).collect();
         Some(summary.counts)
     });
     let counts = futures::future::join_all(replaced).await;

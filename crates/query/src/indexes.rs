@@ -3,12 +3,14 @@
 //! An index only narrows what is read. Whenever it may lack a row, the query reads all. Start at [`narrow_to_keys`] and
 //! [`narrow_to_ends`].
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use abide_partition_client::PartitionClient;
 use abide_partition_client::summary::SummaryFilter;
 use abide_state_machine::keys::{self, Table};
 use abide_types::InvocationId;
+use bytes::Bytes;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{Column, DataFusionError, Result};
 use datafusion::logical_expr::{Expr, FetchType, Filter, LogicalPlan, SkipType, lit};
@@ -36,15 +38,19 @@ pub(crate) async fn narrow_to_keys(
     let found = found.map_err(|error| DataFusionError::External(Box::new(error)))?;
     for (ranges, ids) in plan.ranges.values_mut().zip(found) {
         if let Some(ids) = ids {
-            let rows = ids.iter().map(|id| keys::rows_of(Table::Invocation, id));
-            let rows = rows.filter(|row| ranges.iter().any(|range| range.contains(row)));
-            *ranges = rows
-                .map(|row| row.clone()..keys::prefix_end(&row))
-                .collect();
+            let is_scanned = |row: &Range<Bytes>| ranges.iter().any(|it| it.contains(&row.start));
+            *ranges = ids.iter().map(range_of).filter(is_scanned).collect();
         }
     }
     plan.ranges.retain(|_, ranges| !ranges.is_empty());
     Ok(())
+}
+
+/// The range of keys that contains only this invocation.
+pub(crate) fn range_of(id: &InvocationId) -> Range<Bytes> {
+    let row = keys::rows_of(Table::Invocation, id);
+    let end = keys::prefix_end(&row);
+    row..end
 }
 
 /// Limits a query for the newest or oldest of all invocations to those that the leaders remember.

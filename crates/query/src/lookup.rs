@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use abide_access::Visible;
 use abide_schema::Schema;
+use abide_state_machine::STATUSES;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
 use abide_types::{InvocationId, PartitionId, PartitionKey, QueueId, ServiceKind, partition_of};
@@ -61,15 +62,6 @@ pub(crate) struct ScanPlan {
     pub(crate) services: Vec<String>,
     pub(crate) statuses: Vec<Status>,
 }
-
-const STATUSES: [Status; 6] = [
-    Status::Scheduled,
-    Status::Inboxed,
-    Status::Invoked,
-    Status::Suspended,
-    Status::Paused,
-    Status::Completed,
-];
 
 impl PartitionRows {
     fn all_of(partition: PartitionId) -> Self {

@@ -70,7 +70,7 @@ pub use journal::is_notification;
 pub use journal_commands::attach_target_id;
 pub use journal_rows::{PACKED_ENTRIES_MAX, read_journal, unpack_entries};
 pub use lane::LaneId;
-pub use lifecycle::{counted_until, expires_at, is_forgotten, listed_status, purge_at};
+pub use lifecycle::{STATUSES, counted_until, expires_at, is_forgotten, listed_status, purge_at};
 pub use mutations::{StateVersion, state_version};
 pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name, lacks_name};
 pub use object_state::{has_expired_state, last_state_use};

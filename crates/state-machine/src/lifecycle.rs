@@ -551,6 +551,16 @@ pub fn listed_status(invocation: &Invocation) -> Option<Status> {
     is_kept.then_some(status)
 }
 
+/// All stored statuses, in the order of their numbers.
+pub const STATUSES: [Status; 6] = [
+    Status::Scheduled,
+    Status::Inboxed,
+    Status::Invoked,
+    Status::Suspended,
+    Status::Paused,
+    Status::Completed,
+];
+
 /// The end of the retention of a completed invocation, rounded up to a second or a thousandth of the retention. Leaders
 /// remember a count for each such time.
 pub fn counted_until(invocation: &Invocation) -> Timestamp {

@@ -16,7 +16,7 @@ use abide_partition_client::protocol::Response;
 use abide_partition_client::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status};
-use abide_state_machine::{Store, StoreError, counted_until, listed_status};
+use abide_state_machine::{STATUSES, Store, StoreError, counted_until, listed_status};
 use abide_types::{InvocationId, PartitionKey, Timestamp};
 use prost::Message as _;
 
@@ -225,16 +225,6 @@ impl Walk {
         Ok(has_more)
     }
 }
-
-/// The stored statuses, in the order of their numbers.
-const STATUSES: [Status; 6] = [
-    Status::Scheduled,
-    Status::Inboxed,
-    Status::Invoked,
-    Status::Suspended,
-    Status::Paused,
-    Status::Completed,
-];
 
 /// The invocations of each service, by stored status.
 #[derive(Default)]
