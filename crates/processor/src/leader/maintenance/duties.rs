@@ -24,8 +24,9 @@ use super::sweep::Sweep;
 use super::tickets::Tickets;
 use super::trim::Trimming;
 use crate::leader::deadlines::Deadline;
-use crate::leader::proposals::Callback;
+use crate::leader::proposals::{Callback, Proposals};
 use crate::leader::state::LeaderState;
+use crate::limits::ProcessorOptions;
 use crate::status::SnapshotHealth;
 
 /// At most one of this many queued commands deletes.
@@ -124,7 +125,8 @@ impl<'a> Maintenance<'a> {
     /// Whether the sweep of a table may propose a command. The sweeps take turns when there is no room for both.
     fn may_delete(&mut self, table: Table, state: &LeaderState<'_>) -> bool {
         let is_its_turn = *self.next_to_delete.get_or_insert(table) == table;
-        let may_delete = is_its_turn && has_room_to_delete(state);
+        let may_delete =
+            is_its_turn && has_room_to_delete(&state.proposals, &state.context.options);
         if may_delete {
             self.next_to_delete = None;
         }
@@ -269,15 +271,37 @@ impl<'a> Maintenance<'a> {
     }
 }
 
-/// Whether few commands of earlier steps are not applied. Together they cover as many rows as a full queue can create, so that
-/// deleting keeps up in an overloaded partition. On a slow log, more of them would leave no room for requests.
-fn has_room_to_delete(state: &LeaderState<'_>) -> bool {
-    let options = &state.context.options;
-    let deleting = state.proposals.commands().filter(|command| match command {
+/// Whether few commands of earlier steps are not applied. Together they cover as many rows as the queued commands can create, so
+/// that deleting keeps up in an overloaded partition. On a slow log, requests would wait behind more of them.
+fn has_room_to_delete(proposals: &Proposals<'_>, options: &ProcessorOptions) -> bool {
+    let deleting = proposals.commands().filter(|command| match command {
         Kind::Purge(purge) => !purge.expired.is_empty(),
         Kind::ExpireState(_) => true,
         _ => false,
     });
-    let deleting_max = options.proposals_max / options.cleanup_rows_max.max(COMMANDS_A_DELETION);
+    let queued = proposals.commands().count().min(options.proposals_max);
+    let deleting_max = queued.div_ceil(options.cleanup_rows_max.max(COMMANDS_A_DELETION));
     deleting.count() < deleting_max.max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use abide_state_machine::proto::{ExpireState, OutboxAcked};
+
+    use super::*;
+
+    #[test]
+    fn deletions_take_a_share_of_the_commands_that_are_queued() {
+        let options = ProcessorOptions::default();
+        for (others, deletions) in [(0, 1), (10, 1), (5 * options.cleanup_rows_max / 2, 3)] {
+            let mut proposals = Proposals::new(&options);
+            for _ in 0..others {
+                proposals.propose(Kind::OutboxAcked(OutboxAcked::default()), Callback::None);
+            }
+            while has_room_to_delete(&proposals, &options) {
+                proposals.propose(Kind::ExpireState(ExpireState::default()), Callback::None);
+            }
+            assert_eq!(proposals.commands().count() - others, deletions);
+        }
+    }
 }
