@@ -1,9 +1,9 @@
 //! The status of logs: the segment chain in the metadata, and the copies that log servers store.
 
-use abide_log::LogChain;
+use abide_log::{LogChain, StorageId};
 use abide_metadata::{View, keys};
 use abide_rpc::proto::cluster::{ChainSegment, LogCopy, LogEntry, LogReplica, LogStatus};
-use abide_types::{PartitionId, Role};
+use abide_types::{NodeId, PartitionId, Role};
 
 use super::node_order::NodeOrder;
 use crate::peer_calls::NodeStatuses;
@@ -17,13 +17,27 @@ pub(crate) fn describe(view: &View, partitions: &[u32], statuses: &NodeStatuses)
         .collect()
 }
 
+/// The partitions whose logs have `node` as a replica, and know it with another disk than `storage`.
+pub(super) fn lost(view: &View, node: NodeId, storage: StorageId) -> Vec<u32> {
+    let is_lost = |partition: &&PartitionId| {
+        chain(view, **partition).is_some_and(|chain| {
+            let is_replica = (chain.last()).is_some_and(|last| last.nodes().any(|it| it == node));
+            is_replica && (chain.known_storage(node)).is_some_and(|known| known != storage)
+        })
+    };
+    let lost = view.partition_table.partitions.keys().filter(is_lost);
+    lost.map(|partition| partition.0.into()).collect()
+}
+
+fn chain(view: &View, partition: PartitionId) -> Option<LogChain> {
+    LogChain::from_json(&view.raw(&keys::log(partition))?.value)
+        .inspect_err(|error| tracing::error!(%partition, %error, "invalid log chain"))
+        .ok()
+}
+
 fn log(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> LogEntry {
     let stored = view.raw(&keys::log(partition));
-    let chain = stored.and_then(|stored| {
-        LogChain::from_json(&stored.value)
-            .inspect_err(|error| tracing::error!(%partition, %error, "invalid log chain"))
-            .ok()
-    });
+    let chain = chain(view, partition);
     let segments = chain.iter().flat_map(LogChain::segments);
     LogEntry {
         partition: partition.0.into(),

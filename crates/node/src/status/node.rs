@@ -28,6 +28,7 @@ pub(crate) fn describe(state: &NodeState) -> NodeStatus {
         metadata_version: member.map_or(0, |member| member.metadata.view().version),
         replicas: member.map(replicas::statuses).unwrap_or_default(),
         logs: member.map(logs).unwrap_or_default(),
+        lost_logs: member.and_then(lost_logs).unwrap_or_default(),
         load: None,
         disk: member.and_then(|member| disk(state, member)),
         unready: Some(ready::unready_reason(state).unwrap_or_default()),
@@ -37,6 +38,14 @@ pub(crate) fn describe(state: &NodeState) -> NodeStatus {
         outages: member.map(outages).unwrap_or_default(),
         files: Some(file_status(state)),
     }
+}
+
+fn lost_logs(member: &Member) -> Option<Vec<u32>> {
+    let (view, storage) = (
+        member.metadata.view(),
+        member.log_server.as_ref()?.storage(),
+    );
+    Some(super::logs::lost(&view, member.incarnation().node, storage))
 }
 
 fn file_status(state: &NodeState) -> FileStatus {

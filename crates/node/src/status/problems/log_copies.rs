@@ -29,21 +29,24 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     }
     // Copies on dead nodes are covered by the problem of the node.
     for node in cluster.nodes.iter().filter(|node| is_reachable(node)) {
-        let Some((mut partitions, longest)) = behind.remove(&node.node) else {
-            continue;
+        let lost = node.status.as_ref().map_or(&[][..], |it| &it.lost_logs);
+        let lacks = match behind.remove(&node.node) {
+            _ if !lost.is_empty() => {
+                format!("has a new disk and still copies {}", list_partitions(lost))
+            }
+            Some((mut partitions, longest)) => {
+                partitions.sort_unstable();
+                partitions.dedup();
+                let (partitions, longest) = (list_partitions(&partitions), duration(longest));
+                format!("has lacked committed records of {partitions} for {longest}")
+            }
+            None => continue,
         };
-        partitions.sort_unstable();
-        partitions.dedup();
         report.add(
             Severity::Warning,
             "log-copies-behind",
             vec![node_subject(node.node)],
-            format!(
-                "the log server of {} has lacked committed records of {} for {}",
-                node_name(node),
-                list_partitions(&partitions),
-                duration(longest)
-            ),
+            format!("the log server of {} {lacks}", node_name(node)),
             "check the disk and the log of the node, and its connections to the leaders; until it has caught up, these partitions have less redundancy",
         );
     }

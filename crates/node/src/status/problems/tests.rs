@@ -346,6 +346,15 @@ fn overdue_snapshots_are_reported_with_the_reason() {
 }
 
 #[test]
+fn a_log_server_with_a_new_disk_is_reported_at_once() {
+    let mut cluster = healthy();
+    status(&mut cluster, 3).lost_logs = vec![0, 1];
+    assert_eq!(found(&cluster), ["warning log-copies-behind: N3"]);
+    let message = &find::all(&cluster)[0].message;
+    assert!(message.ends_with("copies partitions 0, 1"), "{message}");
+}
+
+#[test]
 fn a_log_server_that_lacks_committed_records_is_reported() {
     let copy = |node, behind_ms| LogCopy {
         node,
