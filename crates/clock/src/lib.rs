@@ -6,10 +6,12 @@
 //!
 //! [`time_of_day`] is the time that the nodes of the cluster agree on (see [`agreement`]).
 //!
-//! [`Backoff`] spaces retries, and [`Bucket`] limits rates. A [`probe`] counts the rare paths that a simulation reaches.
+//! [`Backoff`] spaces retries, [`Bucket`] limits rates, and [`batching()`] lets work gather. A [`probe`] counts the rare
+//! paths that a simulation reaches.
 
 pub mod agreement;
 mod backoff;
+mod batching;
 mod bucket;
 pub mod probe;
 pub mod random;
@@ -21,6 +23,7 @@ use std::time::SystemTime;
 pub use tokio::time::Instant;
 
 pub use self::backoff::{Backoff, jittered};
+pub use self::batching::{Batching, batching};
 pub use self::bucket::{Bucket, Pace};
 pub use self::timing::{
     Elapsed, Sleep, Timeout, now, sleep, sleep_until, system_time, timeout, timeout_at,

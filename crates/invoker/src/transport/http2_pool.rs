@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
-use abide_clock::{Instant, jittered, now, sleep};
+use abide_clock::{Instant, batching, jittered, now, sleep};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use parking_lot::Mutex;
@@ -189,7 +189,7 @@ impl Connection {
         });
         let driving = drive(connection, Arc::downgrade(&shared), options.clone());
         tokio::spawn(async move {
-            driving.await;
+            batching(driving).await;
             drop(socket);
         });
         Ok(shared)
