@@ -26,6 +26,8 @@ const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 5 * 1024 * 1024;
 /// Maximum number of bytes of one stream that h2 buffers until the peer's window opens.
 const SEND_BUFFER: usize = 256 * 1024;
+/// Endpoints write each frame with a system call, and a message in several frames has to be copied.
+const FRAME_SIZE: u32 = 256 * 1024;
 const HEADER_LIST_SIZE: u32 = 64 * 1024;
 /// How long an address may be silent before the next one is tried as well (RFC 8305).
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
@@ -157,6 +159,7 @@ fn builder() -> h2::client::Builder {
     }
     builder
         .enable_push(false)
+        .max_frame_size(FRAME_SIZE)
         .initial_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_send_buffer_size(SEND_BUFFER)
