@@ -58,7 +58,7 @@ impl Default for WorkerConfig {
             trim_delay_interval: Duration::from_secs(10 * 60),
             trim_check_interval: Duration::from_secs(1),
             min_trim_records: NonZeroU32::new(1000).expect("not zero"),
-            min_trim_size: ByteCount::mib(4),
+            min_trim_size: ByteCount::kib(256),
             snapshots: SnapshotsConfig::default(),
             storage: PartitionStoreConfig::default(),
             invoker: InvokerConfig::default(),

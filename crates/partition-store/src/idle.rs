@@ -1,7 +1,7 @@
 //! Decides when a partition that has become idle is flushed early.
 //!
 //! A flush frees memory, shortens the replay after a crash and lets the log be trimmed. Small files cause more compactions,
-//! so a busy node flushes only partitions with many changes. Start at [`Idle::is_worth_a_flush`].
+//! so a busy node flushes only partitions with many changes for their size. Start at [`Idle::is_worth_a_flush`].
 
 use std::time::Duration;
 
@@ -11,9 +11,11 @@ use parking_lot::Mutex;
 
 /// A partition or node is idle after this time without a record.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// The changes that are worth a flush while other partitions are busy, and while none is.
-const BYTES_MIN: usize = 4 << 20;
-const BYTES_MIN_ON_IDLE_NODE: usize = 256 << 10;
+/// Fewer changes are never worth an early flush, and more always are.
+const BYTES_MIN: usize = 256 << 10;
+const BYTES_MAX: usize = 4 << 20;
+/// In between, a busy node flushes those that amount to this fraction of the table files, which a compaction would rewrite.
+const TABLES_DIVISOR: usize = 4;
 
 /// When any partition of the node was last seen to have applied a record.
 pub(crate) type Activity = Mutex<Option<Instant>>;
@@ -32,11 +34,12 @@ impl Idle {
         }
     }
 
-    /// Whether to flush `unflushed` bytes now. Call it at intervals.
+    /// Whether to flush `unflushed` bytes now. `table_bytes` returns the size of the partition's table files. Call it at intervals.
     pub(crate) fn is_worth_a_flush(
         &mut self,
         applied: Lsn,
         unflushed: usize,
+        table_bytes: impl FnOnce() -> usize,
         node: &Activity,
         now: Instant,
     ) -> bool {
@@ -44,11 +47,12 @@ impl Idle {
         if self.applied != applied {
             (self.applied, self.since, *node) = (applied, now, Some(now));
         }
-        let bytes_min = match node.is_some_and(|at| now < at + IDLE_AFTER) {
-            true => BYTES_MIN,
-            false => BYTES_MIN_ON_IDLE_NODE,
-        };
-        self.since + IDLE_AFTER <= now && bytes_min <= unflushed
+        let is_node_busy = node.is_some_and(|at| now < at + IDLE_AFTER);
+        drop(node);
+        if now < self.since + IDLE_AFTER || unflushed < BYTES_MIN {
+            return false;
+        }
+        !is_node_busy || BYTES_MAX.min(table_bytes() / TABLES_DIVISOR) <= unflushed
     }
 }
 
@@ -57,14 +61,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_changes_are_flushed_only_when_the_whole_node_is_idle() {
+    fn few_changes_of_a_large_partition_are_flushed_only_when_the_whole_node_is_idle() {
         let (node, start) = (Activity::default(), abide_clock::now());
         let (mut idle, mut busy) = (Idle::new(start), Idle::new(start));
-        assert!(!idle.is_worth_a_flush(Lsn(1), BYTES_MIN, &node, start));
+        let large = || usize::MAX;
+        assert!(!idle.is_worth_a_flush(Lsn(1), BYTES_MAX, large, &node, start));
         let now = start + IDLE_AFTER;
-        assert!(!busy.is_worth_a_flush(Lsn(1), BYTES_MIN, &node, now));
-        assert!(idle.is_worth_a_flush(Lsn(1), BYTES_MIN, &node, now));
-        assert!(!idle.is_worth_a_flush(Lsn(1), BYTES_MIN - 1, &node, now));
-        assert!(idle.is_worth_a_flush(Lsn(1), BYTES_MIN - 1, &node, now + IDLE_AFTER));
+        assert!(!busy.is_worth_a_flush(Lsn(1), BYTES_MAX, large, &node, now));
+        assert!(idle.is_worth_a_flush(Lsn(1), BYTES_MAX, large, &node, now));
+        assert!(!idle.is_worth_a_flush(Lsn(1), BYTES_MAX - 1, large, &node, now));
+        assert!(idle.is_worth_a_flush(Lsn(1), BYTES_MIN, large, &node, now + IDLE_AFTER));
+    }
+
+    #[test]
+    fn a_smaller_partition_is_flushed_after_fewer_changes() {
+        let start = abide_clock::now();
+        let (mut idle, now) = (Idle::new(start), start + IDLE_AFTER);
+        let busy = Activity::new(Some(now));
+        for (tables, enough) in [(0, BYTES_MIN), (4 << 20, 1 << 20)] {
+            let flushes = |bytes| idle.is_worth_a_flush(Lsn::ZERO, bytes, || tables, &busy, now);
+            assert_eq!([enough - 1, enough].map(flushes), [false, true]);
+        }
     }
 }

@@ -376,7 +376,11 @@ impl PartitionStore {
             self.durable = self.durable.max(durable);
         }
         let unflushed = self.counted_bytes + self.shared.unflushed_bytes.load(Ordering::Relaxed);
-        if (self.idle).is_worth_a_flush(applied, unflushed, self.shared.stores.activity(), now) {
+        let (tables, node) = (|| self.shared.table_bytes(), self.shared.stores.activity());
+        if self
+            .idle
+            .is_worth_a_flush(applied, unflushed, tables, node, now)
+        {
             self.next_flush = now;
         }
         let due = self.next_flush <= now && self.durable < applied;

@@ -55,7 +55,7 @@ impl Default for ArchiveOptions {
             trim_delay: Duration::ZERO,
             check_interval: Duration::from_secs(5),
             trim_records_min: 1000,
-            trim_bytes_min: 4 << 20,
+            trim_bytes_min: 256 << 10,
         }
     }
 }
