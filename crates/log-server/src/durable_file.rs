@@ -13,9 +13,31 @@ use rustix::fs::{Advice, OFlags, fadvise};
 /// Whether each write to a file from [`open`] needs [`File::sync_data`].
 pub(crate) const WRITES_NEED_SYNC: bool = !cfg!(target_os = "linux");
 
-/// Uses direct I/O if the file system supports it, otherwise the page cache.
+/// Opens a file for aligned, durable writes.
 #[cfg(target_os = "linux")]
 pub(crate) fn open(path: &Path) -> io::Result<File> {
+    open_direct(path, OFlags::DSYNC)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().read(true).write(true).open(path)
+}
+
+/// Creates an empty file for aligned writes, which are durable only after a sync.
+#[cfg(target_os = "linux")]
+pub(crate) fn create(path: &Path) -> io::Result<File> {
+    open_direct(path, OFlags::CREATE | OFlags::TRUNC)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn create(path: &Path) -> io::Result<File> {
+    File::create(path)
+}
+
+/// Uses direct I/O if the file system supports it, otherwise the page cache.
+#[cfg(target_os = "linux")]
+fn open_direct(path: &Path, flags: OFlags) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt as _;
     let open = |flags: OFlags| {
         let mut options = OpenOptions::new();
@@ -25,15 +47,10 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
             .custom_flags(flags.bits().cast_signed())
             .open(path)
     };
-    match open(OFlags::DIRECT | OFlags::DSYNC) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => open(OFlags::DSYNC),
+    match open(flags | OFlags::DIRECT) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => open(flags),
         opened => opened,
     }
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn open(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).write(true).open(path)
 }
 
 /// Runs `read` on what the disk has, and leaves nothing in the page cache.

@@ -69,7 +69,8 @@ impl Files {
             let files_max = if has_room { RETAINED_FILES_MAX } else { 0 };
             self.retire(files_max, &mut copied);
             self.flush(copied).await;
-            let is_busy = rotated_at.is_some_and(|at| now() < at + BUSY_WITHIN);
+            // Files can have filled up during a slow flush.
+            let is_busy = !work.is_empty() || rotated_at.is_some_and(|at| now() < at + BUSY_WITHIN);
             self.remove_spare(FREE_FILES_MAX + if is_busy { files_max } else { 0 });
         }
     }

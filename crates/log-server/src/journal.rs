@@ -66,6 +66,8 @@ const HEAD_USED: usize = 36;
 const FRAME_MAGIC: u32 = 0x4652_4241;
 /// Magic (4), checksum (4), length (4), zero (4), number (8). The checksum covers salt, length, number, payload.
 const FRAME_HEAD: usize = 24;
+/// The zeros of a new file are written in pieces of this size. A commit can wait for one of them.
+const FILL_BYTES: usize = 1 << 20;
 /// Buffers of direct writes must be aligned to this.
 const MEMORY_ALIGNMENT: usize = 4096;
 
@@ -241,11 +243,7 @@ impl Journal {
                     tracing::warn!(%error, "cannot remove a spare log journal file");
                 }
                 self.file_next += 1;
-                let bytes = self
-                    .options
-                    .file_bytes
-                    .max(needed)
-                    .next_multiple_of(HEAD as u64);
+                let bytes = self.options.file_bytes.max(needed);
                 let number = self.file_next - 1;
                 JournalFile::make(&*self.platform.disk, &self.directory, number, bytes).await?
             }
@@ -340,9 +338,11 @@ impl JournalFile {
     ) -> Result<Self, JournalError> {
         let path = directory.join(format!("{number:08}.journal"));
         let unfinished = path.with_extension("new");
+        let bytes = bytes.next_multiple_of(HEAD as u64);
+        let mut buffer = AlignedBuffer::default();
         let fill = async {
             let mut file = disk.create(&unfinished)?;
-            let zeros = vec![0; 256 << 10];
+            let zeros = buffer.take_zeroed(FILL_BYTES);
             let mut at = 0;
             while at < bytes {
                 let count =
@@ -357,9 +357,8 @@ impl JournalFile {
         fill.await
             .map_err(|source| error("create", &path, source))?;
         let mut file = Self::open(disk, path, bytes, 512, None)?;
-        let mut probe = AlignedBuffer::default();
         // Disks with 4096-byte blocks reject smaller direct writes.
-        if file.write(probe.take_zeroed(512), 512).await.is_err() {
+        if file.write(buffer.take_zeroed(512), 512).await.is_err() {
             file.block = 4096;
         }
         Ok(file)

@@ -106,7 +106,7 @@ impl Disk for SystemDisk {
 
     fn create(&self, file: &Path) -> io::Result<Box<dyn DiskFile>> {
         wait_for_descriptors();
-        Ok(Box::new(SystemFile(File::create(file)?)))
+        Ok(Box::new(SystemFile(durable_file::create(file)?)))
     }
 
     fn open(&self, file: &Path) -> io::Result<Box<dyn DiskFile>> {
