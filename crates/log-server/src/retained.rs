@@ -2,20 +2,20 @@
 //!
 //! Most records are trimmed seconds after they were written, without a read from disk. A full journal file is therefore
 //! retained, and only what is left of it is copied to the database: when that is little, when too much is retained, or when
-//! a reader needs it. Start at [`Retained::retire`].
+//! a reader needs many small records. Start at [`Retained::retire`].
 
 use std::collections::{BTreeMap, VecDeque};
-use std::mem;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use abide_log::Record;
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::{Mutex, MutexGuard};
 use rocksdb::WriteBatch;
 
 use crate::journal::JournalFile;
-use crate::keys::Key;
+use crate::keys::{Key, read_record};
 use crate::platform::{Database, DatabaseError, Disk};
 
 /// The number of retained records. A restart writes all of them to the database.
@@ -25,6 +25,8 @@ const FEW_DIVISOR: u64 = 16;
 /// The size of one read, and the bytes between two records that it includes.
 const READ_BYTES_MAX: u64 = 1 << 20;
 const GAP_BYTES_MAX: u64 = 128 << 10;
+/// The records that a reader gets from the journal at a time. Each can cost a read from disk, so copying more is cheaper.
+const READ_RECORDS_MAX: usize = 64;
 
 /// Where the value of a record is in a journal file, or in the payload of a frame.
 #[derive(Debug, Clone)]
@@ -41,8 +43,10 @@ pub(crate) struct Retained {
     db: Arc<dyn Database>,
     /// The oldest first. Invariant: only the last one is being written.
     files: Mutex<VecDeque<File>>,
-    /// Held while records are copied, because they are then neither in `files` nor in the database.
+    /// Held while records are copied. Only its holder removes anything from `files`.
     copying: Mutex<()>,
+    /// Held while a file is read, so that it is not reused, and no other read caches outdated pages of it.
+    reading: Mutex<()>,
     /// The trim points on disk. Held while records are written, so that none follows its deletion.
     trimmed: Mutex<BTreeMap<PartitionId, Lsn>>,
 }
@@ -63,6 +67,7 @@ impl Retained {
             db,
             files: Mutex::new([File::new(current)].into()),
             copying: Mutex::default(),
+            reading: Mutex::default(),
             trimmed: Mutex::default(),
         }
     }
@@ -99,12 +104,33 @@ impl Retained {
             return Ok(None);
         }
         self.copy(0, &copying)?;
+        let reading = self.reading.lock();
         let oldest = self.files.lock().pop_front();
+        drop(reading);
         let (file, last) = oldest.and_then(|it| it.full).expect("the file is full");
         let mut batch = WriteBatch::default();
         batch.put(Key::Applied.encode(), last.to_le_bytes());
         self.db.write(batch)?;
         Ok(Some(file))
+    }
+
+    /// Reads the first of the `wanted` records of a segment without copying them, until their size exceeds `bytes_max`. Returns
+    /// none if they are many, damaged or already copied.
+    pub(crate) fn read(
+        &self,
+        segment: (PartitionId, Epoch),
+        wanted: Range<Lsn>,
+        bytes_max: usize,
+    ) -> Vec<Record> {
+        let _reading = self.reading.lock();
+        let Some((path, locations)) = self.locate(segment, wanted, bytes_max as u64) else {
+            return Vec::new();
+        };
+        let read = |it: Location| {
+            let value = self.disk.read_range(&path, it.bytes).ok()?;
+            Some(read_record(it.partition, it.epoch, it.lsn, &value)?.0)
+        };
+        locations.into_iter().map_while(read).collect()
     }
 
     /// Copies the records of one more file to the database. Returns false if it has all of them.
@@ -122,6 +148,32 @@ impl Retained {
         self.files.lock().len()
     }
 
+    /// The file with the first record for [`Self::read`], and those that it contains.
+    fn locate(
+        &self,
+        segment: (PartitionId, Epoch),
+        mut wanted: Range<Lsn>,
+        bytes_max: u64,
+    ) -> Option<(PathBuf, Vec<Location>)> {
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for file in &*self.files.lock() {
+            for record in &file.records {
+                if wanted.is_empty() || bytes_max <= bytes {
+                    break;
+                }
+                if (record.partition, record.epoch) == segment && record.lsn == wanted.start {
+                    found.push(record.clone());
+                    bytes += record.size();
+                    wanted.start = record.lsn.next();
+                }
+            }
+            if !found.is_empty() {
+                return (found.len() <= READ_RECORDS_MAX).then(|| (file.path.clone(), found));
+            }
+        }
+        None
+    }
+
     fn should_retire(&self, files_max: usize) -> bool {
         let trimmed = self.trimmed.lock().clone();
         let mut files = self.files.lock();
@@ -132,30 +184,31 @@ impl Retained {
             return false;
         };
         oldest.records.retain(|it| !it.is_trimmed(&trimmed));
-        let sizes = (oldest.records.iter()).map(|it| it.bytes.end - it.bytes.start);
+        let sizes = oldest.records.iter().map(Location::size);
         is_too_much || sizes.sum::<u64>() <= file.bytes() / FEW_DIVISOR
     }
 
     fn copy(&self, index: usize, _copying: &MutexGuard<'_, ()>) -> Result<(), DatabaseError> {
         let (path, mut records) = {
-            let file = &mut self.files.lock()[index];
-            (file.path.clone(), mem::take(&mut file.records))
+            let file = &self.files.lock()[index];
+            (file.path.clone(), file.records.clone())
         };
+        let count = records.len();
         let trimmed = self.trimmed.lock().clone();
         records.retain(|it| !it.is_trimmed(&trimmed));
-        let copied = runs(&records).try_for_each(|run| self.copy_run(&path, run));
-        if copied.is_err() {
-            self.files.lock()[index].records.splice(..0, records);
-        }
-        copied
+        runs(&records).try_for_each(|run| self.copy_run(&path, run))?;
+        self.files.lock()[index].records.drain(..count);
+        Ok(())
     }
 
     /// A damaged record is copied as it is. Its checksum is verified when it is read.
     fn copy_run(&self, path: &Path, records: &[Location]) -> Result<(), DatabaseError> {
         let start = records[0].bytes.start;
         let end = records[records.len() - 1].bytes.end;
+        let reading = self.reading.lock();
         let content = (self.disk.read_range(path, start..end))
             .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        drop(reading);
         let trimmed = self.trimmed.lock();
         let mut batch = WriteBatch::with_capacity_bytes(content.len());
         for record in records.iter().filter(|it| !it.is_trimmed(&trimmed)) {
@@ -178,6 +231,10 @@ impl File {
 }
 
 impl Location {
+    fn size(&self) -> u64 {
+        self.bytes.end - self.bytes.start
+    }
+
     fn is_trimmed(&self, trimmed: &BTreeMap<PartitionId, Lsn>) -> bool {
         (trimmed.get(&self.partition)).is_some_and(|first| self.lsn < *first)
     }

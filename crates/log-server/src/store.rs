@@ -1,7 +1,7 @@
 //! Durable storage of a log server: a journal and a RocksDB database.
 //!
 //! A batch is durable when it is in the journal. Its records reach the database only if they live
-//! long or are read (see [`crate::retained`]), and its other changes at once. After a crash, the
+//! long or many are read (see [`crate::retained`]), and its other changes at once. After a crash, the
 //! journal is replayed from the last frame that the database has completely. Start at
 //! [`Store::open`].
 
@@ -512,6 +512,10 @@ impl Reader {
         end: Lsn,
         bytes_max: usize,
     ) -> DiskRead {
+        let records = self.retained.read((partition, epoch), from..end, bytes_max);
+        if !records.is_empty() {
+            return DiskRead::Records(records);
+        }
         // One more than the files, because the first read copies nothing.
         let mut reads_left = self.retained.len() + 1;
         loop {

@@ -141,6 +141,21 @@ fn records_that_are_trimmed_soon_never_reach_the_database() {
 }
 
 #[test]
+fn only_a_reader_of_many_small_records_causes_a_copy_to_the_database() {
+    for (count, bytes, is_copied) in [(12, 100 * KIB, false), (120, 8, true)] {
+        let directory = tempfile::tempdir().unwrap();
+        let server = LogServer::open(directory.path(), retaining()).unwrap();
+        append(&server, PartitionId(2), 1, 8, 0);
+        for lsn in 1..=count {
+            append(&server, LOG, lsn, bytes, 0);
+        }
+        assert_readable(&server, LOG, 1, count + 1);
+        let rows = server.property("rocksdb.estimate-num-keys").unwrap();
+        assert_eq!(count < rows, is_copied, "{rows} rows");
+    }
+}
+
+#[test]
 fn records_are_readable_in_the_journal_and_after_its_files_were_reused() {
     let directory = tempfile::tempdir().unwrap();
     let server = LogServer::open(directory.path(), retaining()).unwrap();
