@@ -16,6 +16,7 @@ use clap::Parser as _;
 
 use crate::arguments::Arguments;
 
+/// Not for RocksDB: mimalloc reads the clock, and as a replacement of `malloc` it can hang under libfaketime.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
