@@ -66,11 +66,12 @@ class Backlog:
     kind: str
     size: int
     seconds: float
+    input_bytes: int
 
     def measure(self) -> None:
         workload = BACKLOGS[self.kind]
         self.bench.call("recover", True)
-        normal_rate = self.bench.load(workload, IN_FLIGHT, self.seconds, 2)["rate"]
+        normal_rate = self.bench.load(workload, self.options(), self.seconds, 2)["rate"]
         self.bench.call("recover", False)
         alone = self.bench.load("steps", HEALTHY, self.seconds, 2)
         release = self.fill(workload)
@@ -87,6 +88,9 @@ class Backlog:
         self.note("drain", "per s", drain_rate)
         self.note("drain / normal rate", "", drain_rate / normal_rate)
         self.note("memory", "MiB", self.bench.peak_mib())
+
+    def options(self) -> list[str]:
+        return [*IN_FLIGHT, "--padding", str(self.input_bytes)]
 
     def fill(self, workload: str) -> Callable[[], object]:
         """Creates the backlog, and returns what ends its wait."""
@@ -112,7 +116,7 @@ class Backlog:
     def send(self, workload: str, count: int, options: list[str]) -> float:
         """Sends invocations. Returns the seconds until the cluster has done all that it can do for them."""
         start = time.monotonic()
-        line = self.bench.load(workload, [*IN_FLIGHT, "--send", "--count", str(count), *options], 24 * 3600, 0)
+        line = self.bench.load(workload, [*self.options(), "--send", "--count", str(count), *options], 24 * 3600, 0)
         if line["errors"]:
             self.note("errors of sends", "calls", line["errors"])
         # First attempts can be up to ten seconds behind.

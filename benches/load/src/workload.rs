@@ -44,6 +44,9 @@ pub struct Parameters {
     /// Size of each result of the results workload.
     #[arg(long, default_value_t = 10_000)]
     bytes: usize,
+    /// Bytes of random white space after each input.
+    #[arg(long, default_value_t = 0)]
+    padding: usize,
     /// The end of a wait, in milliseconds since the epoch.
     #[arg(long, default_value_t = 0)]
     until: u64,
@@ -59,7 +62,7 @@ impl Workload {
     /// The path and the body of a call.
     pub fn request(self, random: &mut impl Rng, parameters: Parameters) -> (String, String) {
         let number = random.random_range(0..1_000_000u32).to_string();
-        let (mut path, body) = match self {
+        let (mut path, mut body) = match self {
             Workload::Echo => ("/Bench/echo".to_owned(), number),
             Workload::Steps => ("/Bench/steps".to_owned(), number),
             Workload::Counter => (counter(random.random_range(0..KEYS)), "1".to_owned()),
@@ -79,6 +82,7 @@ impl Workload {
                 path = format!("{path}?delay={}ms", delay.as_millis());
             }
         }
+        body.push_str(&white_space(random, parameters.padding));
         (path, body)
     }
 
@@ -91,4 +95,14 @@ impl Workload {
 
 fn counter(key: u32) -> String {
     format!("/BenchCounter/key-{key}/add")
+}
+
+/// Text that JSON ignores.
+fn white_space(random: &mut impl Rng, bytes: usize) -> String {
+    let mut text = vec![0; bytes];
+    random.fill_bytes(&mut text);
+    for byte in &mut text {
+        *byte = b" \t\r\n"[usize::from(*byte % 4)];
+    }
+    String::from_utf8(text).expect("white space is ASCII")
 }
