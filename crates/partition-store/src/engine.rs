@@ -55,6 +55,7 @@ impl Budget {
 pub(crate) struct Settings {
     pub database: Options,
     pub family: Options,
+    pub memtables: WriteBufferManager,
 }
 
 impl Settings {
@@ -64,9 +65,8 @@ impl Settings {
         // Few shards, so that they fill evenly. Readers rarely contend.
         cache_options.set_num_shard_bits(2);
         let cache = Cache::new_lru_cache_opts(&cache_options);
-        // Memtables are charged to the cache, so that one limit covers both. Writers never stall,
-        // because flushes start before the limit, and the flush policy of the processors stays far
-        // below it.
+        // Memtables are charged to the cache, so that one limit covers both. RocksDB must not
+        // stall writers, because a failed flush would block them forever. Spills wait instead.
         let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(
             budget.memtable_bytes,
             false,
@@ -75,6 +75,7 @@ impl Settings {
         Self {
             database: database(&memtables, open_files_max),
             family: family(&cache, budget, flush_after_bytes),
+            memtables,
         }
     }
 

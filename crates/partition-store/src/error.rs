@@ -9,6 +9,9 @@ use abide_types::PartitionId;
 /// Why a store cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
+    /// The system has no thread left.
+    #[error("cannot start a thread for the partition stores")]
+    Thread(#[source] io::Error),
     /// The directory cannot be created or deleted.
     #[error("cannot access the directory {dir} of the partition stores")]
     Directory {

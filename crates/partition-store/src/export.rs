@@ -19,9 +19,10 @@ use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME, Options};
 
 use crate::blobs::blob_files;
 use crate::layout::{APPLIED_KEY, FORMAT, ROWS_START, decode_applied};
-use crate::partition::{PartitionStore, Writer};
+use crate::partition::PartitionStore;
 use crate::shared::Shared;
 use crate::stores::family_name;
+use crate::writers::Write;
 
 /// A completed export. Delete the directory after use.
 #[derive(Debug, Clone)]
@@ -119,17 +120,15 @@ impl PartitionStore {
             done(exported);
             written
         };
+        let (write, job) = Write::new(export);
+        // On a thread of its own, because it would delay the spills of other partitions.
+        let thread = thread::Builder::new().name("export".to_owned());
         if self.shared.stores.options().simulation.is_some() {
-            self.writer = Some(Writer::Finished(export()));
-            return Ok(applied);
+            job();
+        } else if thread.spawn(job).is_err() {
+            return Err(self.shared.bare_error("start a thread for an export"));
         }
-        let thread = thread::Builder::new()
-            .name("export".to_owned())
-            .spawn(export);
-        match thread {
-            Ok(writer) => self.writer = Some(Writer::Running(writer)),
-            Err(_) => return Err(self.shared.bare_error("start a thread for an export")),
-        }
+        self.writer = Some(write);
         Ok(applied)
     }
 }

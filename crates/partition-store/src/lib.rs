@@ -24,6 +24,7 @@ mod rebuild;
 mod shared;
 mod stores;
 mod verify;
+mod writers;
 
 pub use blobs::BLOB_FILES_FEATURE;
 pub use error::{OpenError, is_corruption, needs_reopening};

@@ -3,7 +3,6 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use abide_clock::Instant;
@@ -22,6 +21,7 @@ use crate::reader::PartitionReader;
 use crate::shared::{Frozen, Shared, bounds};
 use crate::stores::{PartitionLock, PartitionStores, open_error};
 use crate::verify::Verifier;
+use crate::writers::Write;
 
 /// How often [`PartitionStore::maintain`] checks the time and the files.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,9 +35,9 @@ const SPILL_BYTES_MIN: usize = 256 << 10;
 /// [`PartitionStore::durable_applied`].
 pub struct PartitionStore {
     pub(crate) shared: Arc<Shared>,
-    /// The thread that writes the frozen overlay. It is joined before another overlay is frozen and
+    /// The write of the frozen overlay. It ends before another overlay is frozen and
     /// before the lock on the partition is released.
-    pub(crate) writer: Option<Writer>,
+    pub(crate) writer: Option<Arc<Write>>,
     /// The share of this partition in the total size of all overlays.
     counted_bytes: usize,
     pub(crate) durable: Lsn,
@@ -47,28 +47,6 @@ pub struct PartitionStore {
     idle: Idle,
     pub(crate) verifier: Verifier,
     lock: PartitionLock,
-}
-
-/// A write to RocksDB.
-pub(crate) enum Writer {
-    Running(JoinHandle<Result<(), rocksdb::Error>>),
-    Finished(Result<(), rocksdb::Error>),
-}
-
-impl Writer {
-    fn is_finished(&self) -> bool {
-        match self {
-            Self::Running(thread) => thread.is_finished(),
-            Self::Finished(_) => true,
-        }
-    }
-
-    fn join(self) -> thread::Result<Result<(), rocksdb::Error>> {
-        match self {
-            Self::Running(thread) => thread.join(),
-            Self::Finished(written) => Ok(written),
-        }
-    }
 }
 
 impl PartitionStores {
@@ -310,11 +288,14 @@ impl PartitionStore {
     }
 
     /// Waits for the running spill and starts the next one. This can take seconds when the disk does
-    /// not keep up, so do not block a thread that others need.
+    /// not keep up.
     ///
     /// # Errors
     /// The write failed. The partition cannot continue.
-    pub fn catch_up(&mut self) -> Result<(), StoreError> {
+    pub async fn catch_up(&mut self) -> Result<(), StoreError> {
+        if let Some(write) = &self.writer {
+            write.finished().await;
+        }
         self.join_writer(true)?;
         self.freeze()?;
         self.start_writer();
@@ -411,8 +392,8 @@ impl PartitionStore {
         before
     }
 
-    /// Joins the writer thread if it is finished, or waits for it if `wait` is set. Returns whether
-    /// no writer is running.
+    /// Takes the outcome of the write if it is finished, or waits for it if `wait` is set. Returns whether
+    /// no write is pending.
     pub(crate) fn join_writer(&mut self, wait: bool) -> Result<bool, StoreError> {
         let Some(writer) = self.writer.take() else {
             return Ok(true);
@@ -421,18 +402,18 @@ impl PartitionStore {
             self.writer = Some(writer);
             return Ok(false);
         }
-        match writer.join() {
+        match writer.wait() {
             // The frozen changes stay readable and are retried. RocksDB recovers by itself.
-            Ok(Err(source)) if is_no_space(&source) => {
+            Some(Err(source)) if is_no_space(&source) => {
                 tracing::error!(partition = %self.partition(), error = %source,
                     "the disk is full; keeping changes in memory until there is space");
             }
-            Ok(Err(source)) if is_out_of_files(&source) && !self.is_read_only() => {
+            Some(Err(source)) if is_out_of_files(&source) && !self.is_read_only() => {
                 tracing::warn!(partition = %self.partition(), error = %source,
                     "too many open files; keeping changes in memory until some are closed");
             }
-            Ok(written) => written.map_err(|source| self.shared.error("write rows", source))?,
-            Err(_) => {
+            Some(written) => written.map_err(|source| self.shared.error("write rows", source))?,
+            None => {
                 return Err(self
                     .shared
                     .bare_error("write rows because the thread panicked"));
@@ -470,23 +451,16 @@ impl PartitionStore {
         let shared = Arc::clone(&self.shared);
         let flush_after = shared.stores.options().flush_after_bytes;
         let is_simulated = shared.stores.options().simulation.is_some();
-        let write = move || {
+        let (write, job) = Write::new(move || {
+            shared.stores.wait_for_memtables();
             shared.write_frozen()?;
             if flush_after <= shared.unflushed_bytes.load(Ordering::Relaxed) {
                 shared.begin_flush(is_simulated)?;
             }
             Ok(())
-        };
-        if is_simulated {
-            self.writer = Some(Writer::Finished(write()));
-            return;
-        }
-        let thread = thread::Builder::new().name("spill".to_owned());
-        match thread.spawn(write) {
-            Ok(writer) => self.writer = Some(Writer::Running(writer)),
-            // The frozen rows stay readable, and the next spill includes them.
-            Err(error) => tracing::warn!(%error, "cannot start the spill thread"),
-        }
+        });
+        self.shared.stores.writers().run(self.partition(), job);
+        self.writer = Some(write);
     }
 }
 
@@ -536,6 +510,9 @@ impl Store for PartitionStore {
 mod tests {
     use std::sync::mpsc;
 
+    use futures::FutureExt as _;
+    use futures::executor::block_on;
+
     use super::*;
     use crate::stores::StoreOptions;
 
@@ -571,16 +548,19 @@ mod tests {
         let stores = PartitionStores::open(dir.path(), options).expect("a new database");
         let mut store = stores.partition(PartitionId(1)).expect("a new partition");
         let (disk, writes) = mpsc::channel::<()>();
-        store.writer = Some(Writer::Running(thread::spawn(move || {
+        let (write, job) = Write::new(move || {
             // Ends when the sender is dropped.
             let _ = writes.recv();
             Ok(())
-        })));
+        });
+        stores.writers().run(PartitionId(1), job);
+        store.writer = Some(write);
         store.put(vec![1, 1], vec![0; 3_000]);
         store.set_applied(Lsn(1));
         assert!(store.maintain().expect("no write failed"));
+        assert!(store.catch_up().now_or_never().is_none());
         drop(disk);
-        store.catch_up().expect("no write failed");
+        block_on(store.catch_up()).expect("no write failed");
         store.put(vec![1, 2], vec![0; 3_000]);
         store.set_applied(Lsn(2));
         store.flush().expect("the disk has room");

@@ -11,17 +11,22 @@ use abide_types::PartitionId;
 use parking_lot::Mutex;
 use rocksdb::{
     BoundColumnFamily, ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options, WriteBatch,
-    WriteOptions,
+    WriteBufferManager, WriteOptions,
 };
 
 use crate::engine::{Budget, Db, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::idle::Activity;
+use crate::writers::Writers;
 
 /// Marks the database as damaged, so that it is not opened again. Contains the reason.
 const CONDEMNED_FILE: &str = "CONDEMNED";
 /// The file descriptors that must be free before RocksDB creates files.
 const DESCRIPTORS_MIN: usize = 8;
+/// How often a waiting spill checks whether a flush has freed memory.
+const MEMTABLES_CHECK_INTERVAL: Duration = Duration::from_millis(4);
+/// The wait has to end, because RocksDB does not repeat every failed flush.
+const MEMTABLES_CHECKS_MAX: u32 = 250;
 
 /// The memory and flush settings of the stores of a node.
 #[derive(Debug, Clone, Copy)]
@@ -76,6 +81,8 @@ pub struct PartitionStores {
     options: StoreOptions,
     family_options: Options,
     budget: Budget,
+    memtables: WriteBufferManager,
+    writers: Writers,
     open: Mutex<BTreeSet<PartitionId>>,
     /// The memory used by all overlays, as of each partition's last maintenance.
     overlays_bytes: AtomicUsize,
@@ -122,12 +129,18 @@ impl PartitionStores {
             .map(|name| ColumnFamilyDescriptor::new(name, settings.family.clone()));
         let db = Db::open_cf_descriptors(&settings.database, &dir, families)
             .map_err(|source| open_error(&dir, source))?;
+        let writers = match options.simulation {
+            Some(_) => Writers::default(),
+            None => Writers::start().map_err(OpenError::Thread)?,
+        };
         Ok(Arc::new(Self {
             db,
             dir,
             options,
             family_options: settings.family,
             budget,
+            memtables: settings.memtables,
+            writers,
             open: Mutex::default(),
             overlays_bytes: AtomicUsize::new(0),
             activity: Activity::default(),
@@ -284,6 +297,27 @@ impl PartitionStores {
         let written = self.db.write_opt(WriteBatch::default(), &options);
         written
             .is_err_and(|error| error.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&error))
+    }
+
+    /// Blocks while the memtables exceed their budget and a flush is about to free some.
+    pub(crate) fn wait_for_memtables(&self) {
+        // RocksDB starts flushes just below the budget. The margin lets spills go on during those.
+        let bytes_max = self.memtables.get_buffer_size() / 4 * 5;
+        for _ in 0..MEMTABLES_CHECKS_MAX {
+            if self.memtables.get_usage() <= bytes_max
+                || self
+                    .property("rocksdb.num-immutable-mem-table")
+                    .unwrap_or(0)
+                    == 0
+            {
+                return;
+            }
+            std::thread::sleep(MEMTABLES_CHECK_INTERVAL);
+        }
+    }
+
+    pub(crate) fn writers(&self) -> &Writers {
+        &self.writers
     }
 
     pub(crate) fn db(&self) -> &Db {

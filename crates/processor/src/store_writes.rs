@@ -7,11 +7,11 @@ use abide_state_machine::StoreError;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Keeps the store within its limits; see [`PartitionStore::maintain`].
-pub(crate) fn maintain(store: &mut PartitionStore) -> Result<(), StoreError> {
-    match store.maintain()? {
-        true => may_block(|| store.catch_up()),
-        false => Ok(()),
+pub(crate) async fn maintain(store: &mut PartitionStore) -> Result<(), StoreError> {
+    if store.maintain()? {
+        store.catch_up().await?;
     }
+    Ok(())
 }
 
 /// Makes all changes durable.
@@ -20,6 +20,8 @@ pub(crate) fn flush(store: &mut PartitionStore) -> Result<(), StoreError> {
 }
 
 /// Runs a write that can block. The other tasks of this thread move to another one.
+///
+/// Only for rare writes: each thread that has run tasks keeps many megabytes of the allocator.
 pub(crate) fn may_block<T>(write: impl FnOnce() -> T) -> T {
     match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread => tokio::task::block_in_place(write),

@@ -11,6 +11,7 @@ use abide_partition_store::{
 };
 use abide_types::{Lsn, PartitionId};
 use bytes::Bytes;
+use futures::executor::block_on;
 use tempfile::TempDir;
 
 const P1: PartitionId = PartitionId(1);
@@ -302,7 +303,7 @@ fn maintenance_spills_and_flushes_automatically() {
             "some value or other",
         );
         if store.maintain().unwrap() {
-            store.catch_up().unwrap();
+            block_on(store.catch_up()).unwrap();
         }
         // Twice the limit is being written, the same amount is waiting, and one row can exceed
         // each.
@@ -604,4 +605,35 @@ fn a_new_partition_on_a_full_disk_needs_another_opening() {
     assert_eq!(store.applied(), Lsn::ZERO);
     put(&mut store, 1, "a", "1");
     store.spill().unwrap();
+}
+
+#[test]
+fn memtables_stay_near_their_budget_while_many_partitions_write_large_rows() {
+    let dir = dir();
+    let options = StoreOptions {
+        memory_bytes: 32 << 20,
+        spill_after_bytes: 256 << 10,
+        expected_partitions: 32,
+        ..StoreOptions::default()
+    };
+    let stores = PartitionStores::open(dir.path(), options).unwrap();
+    let mut partitions: Vec<_> = (0..32)
+        .map(|id| stores.partition(PartitionId(id)).unwrap())
+        .collect();
+    let value = "x".repeat(256 << 10);
+    for lsn in 1..=24 {
+        for store in &mut partitions {
+            put(store, lsn, &format!("key {lsn}"), &value);
+            if store.maintain().unwrap() {
+                block_on(store.catch_up()).unwrap();
+            }
+        }
+        let used = stores.property("rocksdb.cur-size-all-mem-tables").unwrap();
+        assert!(used < 32 << 20, "memtables have {used} bytes");
+    }
+    assert!(
+        partitions
+            .iter()
+            .all(|store| get(store, "key 1").unwrap() == value)
+    );
 }

@@ -129,6 +129,7 @@ impl<'a> Leader<'a> {
                 return Ok(StepDown::Deposed);
             }
             self.apply_committed()?;
+            store_writes::maintain(self.state.store).await?;
             let wake_at = if self.active {
                 self.work()?;
                 self.state.deadlines.next()
@@ -271,7 +272,7 @@ impl<'a> Leader<'a> {
             }
             metrics.applied(partition, lsn);
         }
-        Ok(store_writes::maintain(self.state.store)?)
+        Ok(())
     }
 
     /// Continues what the former leader left. The first record was appended at `appended`.

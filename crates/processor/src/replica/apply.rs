@@ -57,7 +57,7 @@ pub(super) async fn apply(
         machine.apply(store, lsn, batch)?;
         store.set_applied(lsn);
     }
-    Ok(store_writes::maintain(store)?)
+    Ok(store_writes::maintain(store).await?)
 }
 
 /// Fails if the log was recovered without some of the records that the store contains. Otherwise notes the last recovery

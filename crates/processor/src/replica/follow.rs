@@ -173,7 +173,7 @@ impl Schedule {
                 true => now + interval.min(BUSY_PROGRESS_INTERVAL),
                 false => now + interval,
             };
-            store_writes::maintain(&mut replica.store)?;
+            store_writes::maintain(&mut replica.store).await?;
             // The leader trims records on nodes that left the replica set as soon as they are durable everywhere.
             let abandoned = abandoned_end(&context.view(), partition);
             if abandoned.is_some_and(|end| replica.store.durable_applied().next() < end) {
