@@ -6,7 +6,7 @@ use std::io;
 use std::ops;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -17,6 +17,8 @@ use rocksdb::{
     ReadOptions, UniversalCompactOptions, WriteBatch, WriteOptions,
 };
 use rustix::io::Errno;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::oneshot;
 
 use crate::durable_file;
 use crate::platform::{
@@ -29,6 +31,8 @@ const DESCRIPTORS_TIMEOUT: Duration = Duration::from_secs(30);
 const DESCRIPTORS_INTERVAL: Duration = Duration::from_millis(50);
 /// The file descriptors that must be free.
 const DESCRIPTORS_MIN: usize = 4;
+/// One slow read must not delay all others.
+const READERS_MIN: usize = 2;
 
 impl Platform {
     /// The operating system. The database keeps at most `open_files_max` files open.
@@ -245,6 +249,17 @@ fn options(memory_bytes: usize, open_files_max: usize) -> Options {
     options
 }
 
+/// The threads that read records. They are few and do not end, because the allocators keep many megabytes for each thread.
+static READERS: LazyLock<Runtime> = LazyLock::new(|| {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    Builder::new_current_thread()
+        .thread_name("log-reader")
+        .max_blocking_threads(cores.max(READERS_MIN))
+        .thread_keep_alive(Duration::MAX)
+        .build()
+        .expect("a runtime without drivers needs no resources")
+});
+
 /// Each long-lived task has its own thread, because it blocks while it waits for the disk.
 struct SystemThreads;
 
@@ -261,7 +276,16 @@ impl Threads for SystemThreads {
         &self,
         read: Box<dyn FnOnce() -> ReadReply + Send>,
     ) -> BoxFuture<'static, Option<ReadReply>> {
-        Box::pin(async { tokio::task::spawn_blocking(read).await.ok() })
+        Box::pin(async {
+            let (reply, replied) = oneshot::channel();
+            READERS.spawn_blocking(move || {
+                // The caller can give up while the read waits for a thread.
+                if !reply.is_closed() {
+                    let _ = reply.send(read());
+                }
+            });
+            replied.await.ok()
+        })
     }
 }
 
