@@ -27,6 +27,8 @@ const READ_BYTES_MAX: u64 = 1 << 20;
 const GAP_BYTES_MAX: u64 = 128 << 10;
 /// The records that a reader gets from the journal at a time. Each can cost a read from disk, so copying more is cheaper.
 const READ_RECORDS_MAX: usize = 64;
+/// From this mean size of its records on, copying a file costs more than reading each of them.
+const LARGE_RECORD_BYTES: u64 = 8 << 10;
 
 /// Where the value of a record is in a journal file, or in the payload of a frame.
 #[derive(Debug, Clone)]
@@ -115,7 +117,7 @@ impl Retained {
     }
 
     /// Reads the first of the `wanted` records of a segment without copying them, until their size exceeds `bytes_max`. Returns
-    /// none if they are many, damaged or already copied.
+    /// none if they are damaged or already copied, or if a copy is cheaper.
     pub(crate) fn read(
         &self,
         segment: (PartitionId, Epoch),
@@ -168,7 +170,8 @@ impl Retained {
                 }
             }
             if !found.is_empty() {
-                return (found.len() <= READ_RECORDS_MAX).then(|| (file.path.clone(), found));
+                let is_cheaper = found.len() <= READ_RECORDS_MAX || file.has_large_records();
+                return is_cheaper.then(|| (file.path.clone(), found));
             }
         }
         None
@@ -227,6 +230,11 @@ impl File {
             records: Vec::new(),
             full: None,
         }
+    }
+
+    fn has_large_records(&self) -> bool {
+        let bytes: u64 = self.records.iter().map(Location::size).sum();
+        LARGE_RECORD_BYTES * self.records.len() as u64 <= bytes
     }
 }
 

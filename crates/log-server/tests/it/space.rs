@@ -156,6 +156,23 @@ fn only_a_reader_of_many_small_records_causes_a_copy_to_the_database() {
 }
 
 #[test]
+fn a_reader_of_small_records_does_not_copy_the_large_ones_of_other_logs() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = LogServerOptions {
+        journal_file_bytes: 2048 * KIB,
+        ..retaining()
+    };
+    let server = LogServer::open(directory.path(), options).unwrap();
+    append(&server, PartitionId(2), 1, 700 * KIB, 0);
+    for lsn in 1..=70 {
+        append(&server, LOG, lsn, 8, 0);
+    }
+    assert_readable(&server, LOG, 1, 71);
+    let rows = server.property("rocksdb.estimate-num-keys").unwrap();
+    assert!(rows < 60, "{rows} rows");
+}
+
+#[test]
 fn records_are_readable_in_the_journal_and_after_its_files_were_reused() {
     let directory = tempfile::tempdir().unwrap();
     let server = LogServer::open(directory.path(), retaining()).unwrap();
