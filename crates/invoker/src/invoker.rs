@@ -165,13 +165,14 @@ impl Invoker {
         let token = CancellationToken::new();
         let guard = token.clone().drop_guard();
         let shared = self.shared.clone();
+        let claim = shared.slots.claim(slot, &attempt);
         tokio::spawn(async move {
             let begun = Instant::now();
             shared.metrics.started();
             let (invocation, number) = (attempt.invocation, attempt.attempt);
             let opened = shared.options.secret_headers.open(&mut attempt.journal);
             let error = if opened.is_ok() {
-                let run = attempt::run(&shared, slot, attempt, effects.clone(), messages, token);
+                let run = attempt::run(&shared, claim, attempt, effects.clone(), messages, token);
                 // Report a panic as a failure. Otherwise the leader would wait forever.
                 let panicked = AssertUnwindSafe(run).catch_unwind().await.is_err();
                 panicked.then(|| {

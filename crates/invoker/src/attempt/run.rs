@@ -7,13 +7,15 @@ use std::task::Poll;
 use abide_clock::{now, sleep_until, timeout};
 use abide_service_protocol::ErrorCode;
 use abide_types::InvocationId;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use futures::future::OptionFuture;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{Attempt, Demand, Effect, Effects, ToAttempt};
 use crate::attempt::driver::{Driver, Reporter, Started, StreamEnd};
 use crate::attempt::plan::{StartError, plan, request};
 use crate::attempt::shared::Shared;
+use crate::attempt::slots::Claim;
 use crate::attempt::trace::Recorder;
 use crate::connection::error::ExchangeError;
 use crate::failure::AttemptError;
@@ -28,7 +30,7 @@ const INSTANCES_MAX: u32 = 3;
 /// Runs an attempt until it has ended or is cancelled.
 pub(crate) async fn run(
     shared: &Shared,
-    slot: OwnedSemaphorePermit,
+    Claim { slot, memory }: Claim,
     mut attempt: Attempt,
     effects: mpsc::Sender<Effects>,
     messages: mpsc::Receiver<ToAttempt>,
@@ -46,7 +48,7 @@ pub(crate) async fn run(
     let mut demand = None;
     let started = async {
         shared.unfinished.reset(&attempt.invocation).await;
-        let memory = shared.slots.reserve_memory(&attempt).await;
+        let memory = OptionFuture::from(memory).await.flatten();
         let started = start_exchange(shared, &mut attempt, &mut recorder, &mut demand).await;
         (started, memory)
     };

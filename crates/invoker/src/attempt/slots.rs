@@ -12,9 +12,12 @@ use std::task::Context;
 use std::time::Duration;
 
 use abide_clock::{Instant, timeout};
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::unconstrained;
 
 use crate::api::Attempt;
 
@@ -28,25 +31,61 @@ const SUSPENDED_MAX: usize = 64;
 /// One of this many slots is reserved, so that handlers that hang cannot use all of them. Only from this number of slots on.
 const RESERVED_ONE_OF: usize = 16;
 const RESERVED_FROM: usize = 1024;
+/// The reserved slots have this part of the memory, so that an endpoint that reads no journals cannot use all of it.
+const RESERVED_MEMORY_ONE_OF: usize = 3;
 /// From this number of attempts on, handlers that sleep for long are not worth their memory.
 const CROWDED_FROM: usize = 256;
 /// The size of a journal with its state that does not count towards the memory limit.
-const START_FREE_BYTES: usize = 64 * 1024;
+const START_FREE_BYTES: usize = 16 * 1024;
 
 /// Bytes per permit of the memory budgets.
 pub(crate) const MEMORY_UNIT: usize = 1024;
 
 /// The slots and the memory for starting attempts.
 pub(crate) struct Slots {
-    slots: Arc<Semaphore>,
-    reserved: Arc<Semaphore>,
+    common: Share,
+    reserved: Share,
     /// Including the reserved ones.
     slots_max: usize,
-    /// For journals and states until the endpoint has read them.
-    memory: Arc<Semaphore>,
-    memory_max: usize,
     long_running: Mutex<LongRunning>,
     begun: Instant,
+}
+
+/// Some slots, and the memory for their journals and states until the endpoints have read them.
+struct Share {
+    slots: Arc<Semaphore>,
+    memory: Arc<Semaphore>,
+    memory_max: usize,
+}
+
+impl Share {
+    fn new(slots: usize, memory_max: usize) -> Self {
+        // Without any memory, no attempt could start.
+        let memory_max = memory_max.max(1);
+        Self {
+            slots: Arc::new(Semaphore::new(slots)),
+            memory: Arc::new(Semaphore::new(memory_max)),
+            memory_max,
+        }
+    }
+
+    fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
+        if self.memory.available_permits() == 0 {
+            return None;
+        }
+        self.slots.clone().try_acquire_owned().ok()
+    }
+
+    fn memory_used(&self) -> usize {
+        (self.memory_max - self.memory.available_permits()) * MEMORY_UNIT
+    }
+}
+
+/// What an attempt needs to start.
+pub(crate) struct Claim {
+    pub(crate) slot: OwnedSemaphorePermit,
+    /// Ready when the attempt has all its memory. `None` if it needs little.
+    pub(crate) memory: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
 }
 
 /// The attempts that did not end soon.
@@ -71,17 +110,19 @@ const BUSY: u64 = u64::MAX;
 impl Slots {
     pub(crate) fn new(slots_max: usize, memory_bytes_max: usize) -> Self {
         let slots_max = slots_max.min(Semaphore::MAX_PERMITS);
-        let memory_max = memory_units(memory_bytes_max).max(1);
-        let reserved = match RESERVED_FROM <= slots_max {
-            true => slots_max / RESERVED_ONE_OF,
-            false => 0,
+        let memory_max = memory_units(memory_bytes_max);
+        let (reserved, reserved_memory) = if RESERVED_FROM <= slots_max {
+            (
+                slots_max / RESERVED_ONE_OF,
+                memory_max / RESERVED_MEMORY_ONE_OF,
+            )
+        } else {
+            (0, 0)
         };
         Self {
-            slots: Arc::new(Semaphore::new(slots_max - reserved)),
-            reserved: Arc::new(Semaphore::new(reserved)),
+            common: Share::new(slots_max - reserved, memory_max - reserved_memory),
+            reserved: Share::new(reserved, reserved_memory),
             slots_max,
-            memory: Arc::new(Semaphore::new(memory_max)),
-            memory_max,
             long_running: Mutex::default(),
             begun: abide_clock::now(),
         }
@@ -89,25 +130,18 @@ impl Slots {
 
     /// Returns a free slot, if there is one and the memory is not exhausted.
     pub(crate) fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
-        self.try_acquire_of(&self.slots)
+        self.common.try_acquire()
     }
 
     /// Like [`Self::try_acquire`], for a reserved slot.
     pub(crate) fn try_acquire_reserved(&self) -> Option<OwnedSemaphorePermit> {
-        self.try_acquire_of(&self.reserved)
-    }
-
-    fn try_acquire_of(&self, slots: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
-        if self.memory.available_permits() == 0 {
-            return None;
-        }
-        slots.clone().try_acquire_owned().ok()
+        self.reserved.try_acquire()
     }
 
     /// Waits for a slot, and asks handlers that only wait to suspend. `None` if the invoker has stopped.
     pub(crate) async fn acquire(&self) -> Option<OwnedSemaphorePermit> {
-        drop(self.memory.acquire().await.ok()?);
-        let mut slot = pin!(self.slots.clone().acquire_owned());
+        drop(self.common.memory.acquire().await.ok()?);
+        let mut slot = pin!(self.common.slots.clone().acquire_owned());
         let mut count = 1;
         loop {
             if let Ok(slot) = timeout(SUSPEND_AFTER, slot.as_mut()).await {
@@ -136,25 +170,36 @@ impl Slots {
         }
     }
 
-    /// Waits for the memory that the start of an attempt needs. `None` if it needs little.
-    pub(crate) async fn reserve_memory(&self, attempt: &Attempt) -> Option<OwnedSemaphorePermit> {
+    /// Claims the memory that the start of an attempt needs. It counts at once, so that a leader stops reading journals.
+    pub(crate) fn claim(&self, slot: OwnedSemaphorePermit, attempt: &Attempt) -> Claim {
         let journal: usize = (attempt.journal.iter())
             .map(|entry| entry.payload.len())
             .sum();
         let state: usize = (attempt.state.iter())
             .map(|(key, value)| key.len() + value.len())
             .sum();
-        self.memory_for(journal + state).await
+        self.claim_bytes(slot, journal + state)
     }
 
-    async fn memory_for(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        if bytes <= START_FREE_BYTES {
-            return None;
-        }
-        // A single attempt can need more than the memory of all.
-        let units = bytes.div_ceil(MEMORY_UNIT).min(self.memory_max);
-        let units = u32::try_from(units).unwrap_or(u32::MAX);
-        self.memory.clone().acquire_many_owned(units).await.ok()
+    fn claim_bytes(&self, slot: OwnedSemaphorePermit, bytes: usize) -> Claim {
+        let share = if Arc::ptr_eq(slot.semaphore(), &self.reserved.slots) {
+            &self.reserved
+        } else {
+            &self.common
+        };
+        let memory = (START_FREE_BYTES < bytes).then(|| {
+            // A single attempt can need more than the memory of all.
+            let units = bytes.div_ceil(MEMORY_UNIT).min(share.memory_max);
+            let units = u32::try_from(units).unwrap_or(u32::MAX);
+            let acquire = share.memory.clone().acquire_many_owned(units);
+            let mut memory = unconstrained(acquire).map(Result::ok).boxed();
+            // The first poll takes the free permits and a place in the queue for the rest.
+            match memory.as_mut().now_or_never() {
+                Some(all) => ready(all).boxed(),
+                None => memory,
+            }
+        });
+        Claim { slot, memory }
     }
 
     /// Adds an attempt that can be asked to suspend.
@@ -174,7 +219,7 @@ impl Slots {
 
     /// The number of used slots.
     pub(crate) fn used(&self) -> usize {
-        let free = self.slots.available_permits() + self.reserved.available_permits();
+        let free = self.common.slots.available_permits() + self.reserved.slots.available_permits();
         self.slots_max.saturating_sub(free)
     }
 
@@ -185,7 +230,7 @@ impl Slots {
 
     /// The size of the journals and states that are being sent.
     pub(crate) fn memory_used(&self) -> usize {
-        (self.memory_max).saturating_sub(self.memory.available_permits()) * MEMORY_UNIT
+        self.common.memory_used() + self.reserved.memory_used()
     }
 
     fn millis(&self, at: Instant) -> u64 {
@@ -270,11 +315,31 @@ mod tests {
 
     #[tokio::test]
     async fn a_start_that_exceeds_the_memory_delays_the_next_ones() {
-        let slots = Slots::new(9, MEMORY_UNIT);
-        assert!(slots.memory_for(START_FREE_BYTES).await.is_none());
-        let memory = slots.memory_for(START_FREE_BYTES + 1).await;
+        let slots = Slots::new(9, 3 * START_FREE_BYTES);
+        let claim = |bytes| slots.claim_bytes(slots.try_acquire().expect("a slot"), bytes);
+        assert!(claim(START_FREE_BYTES).memory.is_none());
+        let first = claim(2 * START_FREE_BYTES);
+        let mut second = claim(2 * START_FREE_BYTES).memory.expect("a large start");
         assert!(slots.try_acquire().is_none());
-        drop(memory);
+        assert!(second.as_mut().now_or_never().is_none());
+        drop(first);
+        let _held = second.await.expect("free memory");
+        assert_eq!(slots.memory_used(), 2 * START_FREE_BYTES);
         assert!(slots.try_acquire().is_some());
+    }
+
+    #[test]
+    fn journals_that_are_not_read_leave_memory_for_reserved_slots() {
+        let slots = Slots::new(RESERVED_FROM, 1 << 20);
+        let _stuck = slots.claim_bytes(slots.try_acquire().expect("a slot"), 2 << 20);
+        assert!(slots.try_acquire().is_none());
+        let other = slots.claim_bytes(slots.try_acquire_reserved().expect("a slot"), 2 << 20);
+        let _held = other
+            .memory
+            .expect("a large start")
+            .now_or_never()
+            .expect("free memory");
+        assert_eq!(slots.memory_used(), 1 << 20);
+        assert!(slots.try_acquire_reserved().is_none());
     }
 }
