@@ -114,6 +114,8 @@ async fn run(mut replica: Replica) -> bool {
     {
         tracing::error!(%partition, error = %error_chain(&error), "cannot flush the partition store");
     }
+    // The store waits for its last spill, which can be queued behind others.
+    store_writes::may_block(|| drop(replica));
     false
 }
 

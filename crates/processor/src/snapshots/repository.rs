@@ -21,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use super::error::SnapshotError;
 use super::export::{Exporting, SnapshotAuthor, Staged, remove};
 use super::options::ArchiveOptions;
+use crate::store_writes::may_block;
 
 /// An upload or download that takes longer is cancelled. The next snapshot sends only the missing files.
 const TRANSFERRED_WITHIN: Duration = Duration::from_secs(60 * 60);
@@ -106,11 +107,13 @@ impl SnapshotRepository {
         let dir = self.folder(store.partition(), ticket);
         let (sender, receiver) = oneshot::channel();
         let staged = Staged(dir.clone());
-        let lsn = store.begin_export(dir.clone(), move |export| {
-            if sender.send(export).is_err() {
-                // The receiver was dropped, and deleted the files that existed then.
-                remove(&dir);
-            }
+        let lsn = may_block(|| {
+            store.begin_export(dir.clone(), move |export| {
+                if sender.send(export).is_err() {
+                    // The receiver was dropped, and deleted the files that existed then.
+                    remove(&dir);
+                }
+            })
         })?;
         Ok((lsn, Exporting { receiver, staged }))
     }
