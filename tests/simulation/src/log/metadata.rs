@@ -3,7 +3,7 @@
 //! Requests take time and can fail, also after they were executed. Each process has a cache that is
 //! updated with a delay. Start at [`MetadataClient`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +33,8 @@ pub(super) struct Assignment {
 pub(super) struct Documents {
     pub(super) assignments: BTreeMap<PartitionId, Assignment>,
     chains: BTreeMap<PartitionId, (u64, Arc<LogChain>)>,
+    /// How many published segments had other nodes than their predecessor.
+    moves: u64,
 }
 
 impl Documents {
@@ -130,15 +132,16 @@ impl Metadata {
     }
 
     /// Recovers the metadata from a server that has `outdated`. Returns false without a change if a log
-    /// has got other replicas since.
+    /// has had other replicas since, even if it has moved back.
     pub(super) fn recover(&self, outdated: &Documents) -> bool {
         let ranges = 1 + self.0.random.number(0..1000) as u16;
         let ranges = NonZeroU16::new(ranges).expect("it is positive");
         self.0.documents.send_if_modified(|documents| {
             let mut logs = outdated.assignments.iter();
-            let is_known = logs.all(|(log, before)| {
+            let is_same = logs.all(|(log, before)| {
                 before.replicas == documents.assignments[log].replicas && outdated.is_complete(*log)
             });
+            let is_known = is_same && outdated.moves == documents.moves;
             if is_known {
                 let last = outdated.assignments.values().map(|found| found.epoch).max();
                 let next = last.unwrap_or_default().next_range(ranges);
@@ -193,6 +196,8 @@ impl Metadata {
             }
             // Encode and decode the chain, as the metadata plane does.
             let chain = LogChain::from_json(&chain.to_json()).expect("a valid chain");
+            let nodes = |chain: &LogChain| chain.last().map(|it| BTreeSet::from_iter(it.nodes()));
+            documents.moves += u64::from(nodes(&current.1) != nodes(&chain));
             *current = (current.0 + 1, Arc::new(chain));
             outcome = Ok(current.0);
             true
