@@ -23,6 +23,8 @@ const SERVES_WITHIN: Duration = Duration::from_secs(5);
 const REQUEST_TIME: Duration = Duration::from_secs(1);
 /// The round trips of a request through a follower that waits behind other records.
 const REQUEST_ROUND_TRIPS: u32 = 6;
+/// The round trips from the last answer of a running leader to the first commit of its successor.
+const HANDOVER_ROUND_TRIPS: u32 = 8;
 /// After this time, a node that has returned has connected to all others.
 const CONNECTED_AFTER: Duration = Duration::from_secs(3);
 /// Half of the longest round trip, and the rounding of the time.
@@ -269,10 +271,19 @@ fn check_service(
     }
     let round_trip = expected.round_trip.max(parts.settings().latency * 2);
     let deadline = now() + REQUEST_TIME + round_trip * REQUEST_ROUND_TRIPS;
+    let leaders = cluster.leaders();
     while now() < deadline && !requests.iter().all(|it| it.2.is_finished()) {
         cluster.run_for(Duration::from_millis(50))?;
     }
+    // The controller can move a running leader for balance at any time. Only its requests get more time.
+    let current = cluster.leaders();
+    let has_moved = |id| (leaders.get(&id)).is_some_and(|host| current.get(&id) != Some(host));
+    let extended = deadline + expected.round_trip * HANDOVER_ROUND_TRIPS;
+    requests.sort_by_key(|(_, partition, _)| has_moved(*partition));
     for (host, partition, request) in requests {
+        while has_moved(partition) && now() < extended && !request.is_finished() {
+            cluster.run_for(Duration::from_millis(50))?;
+        }
         let abort = request.abort_handle();
         let has_served = matches!(request.now_or_never(), Some(Ok(true)));
         abort.abort();
