@@ -93,6 +93,7 @@ async fn run(mut replica: Replica) -> bool {
         () = stop.cancelled() => Ok(()),
         end = serve(&mut replica) => end,
     };
+    let mut restarts = false;
     if let Err(error) = end {
         let reason = error_chain(&error);
         tracing::error!(%partition, reason, "the partition stopped; other partitions continue");
@@ -103,20 +104,21 @@ async fn run(mut replica: Replica) -> bool {
             biased;
             () = stop.cancelled() => {}
             never = restart_node(&context, reason), if reopens => match never {},
-            () = abide_clock::sleep(RESTART_AFTER), if error.is_temporary() && !reopens => return true,
+            () = abide_clock::sleep(RESTART_AFTER), if error.is_temporary() && !reopens => restarts = true,
             never = replica.incoming.refuse_all(&refusal) => match never {},
         }
     }
     let store = &mut replica.store;
     let unflushed = store.durable_applied().until(store.applied());
-    if REPLAYED_MAX < unflushed
+    if !restarts
+        && REPLAYED_MAX < unflushed
         && let Err(error) = store_writes::flush(store)
     {
         tracing::error!(%partition, error = %error_chain(&error), "cannot flush the partition store");
     }
     // The store waits for its last spill, which can be queued behind others.
     store_writes::may_block(|| drop(replica));
-    false
+    restarts
 }
 
 /// Ends the node because its stores must be opened again, as soon as its disk has room for that.
