@@ -279,7 +279,7 @@ impl Threads for SystemThreads {
         Box::pin(async {
             let (reply, replied) = oneshot::channel();
             READERS.spawn_blocking(move || {
-                // The caller can give up while the read waits for a thread.
+                // The call can time out while the read waits for a thread.
                 if !reply.is_closed() {
                     let _ = reply.send(read());
                 }
@@ -305,5 +305,38 @@ impl Drop for Thread {
         {
             tracing::error!(thread = self.name, "a thread of the log server panicked");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+    use std::sync::mpsc;
+    use std::thread;
+
+    use abide_log::{ReadOutcome, StorageId};
+    use futures::future::join_all;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn many_slow_reads_share_few_threads() {
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        let threads_max = cores.max(READERS_MIN);
+        let (sender, used) = mpsc::channel();
+        let reads = (0..threads_max * 10).map(|_| {
+            let sender = sender.clone();
+            SystemThreads.read(Box::new(move || {
+                sender.send(thread::current().id()).expect("the test waits");
+                thread::sleep(Duration::from_millis(10));
+                ReadReply {
+                    storage: StorageId(1),
+                    outcome: ReadOutcome::Unknown,
+                }
+            }))
+        });
+        assert!(join_all(reads).await.iter().all(Option::is_some));
+        let used: HashSet<_> = used.try_iter().collect();
+        assert!(used.len() <= threads_max, "{used:?}");
     }
 }

@@ -10,7 +10,7 @@ use abide_types::PartitionId;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The system has no thread left.
-    #[error("cannot start a thread for the partition stores")]
+    #[error("cannot start a thread for the partition stores; raise the limit on processes")]
     Thread(#[source] io::Error),
     /// The directory cannot be created or deleted.
     #[error("cannot access the directory {dir} of the partition stores")]

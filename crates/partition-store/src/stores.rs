@@ -301,15 +301,11 @@ impl PartitionStores {
 
     /// Blocks while the memtables exceed their budget and a flush is about to free some.
     pub(crate) fn wait_for_memtables(&self) {
-        // RocksDB starts flushes just below the budget. The margin lets spills go on during those.
+        // RocksDB starts flushes just below the budget. The margin lets spills continue during those.
         let bytes_max = self.memtables.get_buffer_size() / 4 * 5;
+        let is_flushing = || matches!(self.property("rocksdb.num-immutable-mem-table"), Some(1..));
         for _ in 0..MEMTABLES_CHECKS_MAX {
-            if self.memtables.get_usage() <= bytes_max
-                || self
-                    .property("rocksdb.num-immutable-mem-table")
-                    .unwrap_or(0)
-                    == 0
-            {
+            if self.memtables.get_usage() <= bytes_max || !is_flushing() {
                 return;
             }
             std::thread::sleep(MEMTABLES_CHECK_INTERVAL);
