@@ -3,6 +3,8 @@
 //! It loads the configuration, starts logging and runs [`abide_node::Node`]. Start at [`main`].
 
 mod arguments;
+#[cfg(target_os = "linux")]
+mod huge_pages;
 mod logging;
 
 use std::error::Error;
@@ -51,6 +53,8 @@ fn main() -> ExitCode {
     for warning in warnings {
         tracing::warn!("{warning}");
     }
+    #[cfg(target_os = "linux")]
+    huge_pages::fit(&config);
     match run(config, log_filter) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -225,3 +225,22 @@ async fn a_node_stays_within_a_low_memory_limit() {
     assert!(kib / 1024 < LIMIT_MIB, "the node has used {kib} KiB");
     cluster.assert_healthy();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_node_with_little_memory_turns_off_huge_pages() {
+    let has_huge_pages = |process: u32| {
+        let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+        let mut lines = status.lines();
+        let value = lines.find_map(|line| line.strip_prefix("THP_enabled:"));
+        value.unwrap().trim() == "1"
+    };
+    let inherited = has_huge_pages(std::process::id());
+    for (limit, expected) in [("1023 MiB", false), ("1 GiB", inherited)] {
+        let options = Options {
+            config: format!("memory-limit = \"{limit}\"\n"),
+            ..Options::small()
+        };
+        let (cluster, _services) = start("4096:", options).await;
+        assert_eq!(has_huge_pages(cluster.id(0).unwrap()), expected, "{limit}");
+    }
+}
