@@ -1,4 +1,6 @@
 //! Handles one request. Start at [`IngressService::respond`].
+//!
+//! Large futures are in boxes. Otherwise each caller would copy them, also for requests that are refused or do something else.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -160,7 +162,7 @@ impl IngressService {
             return Sender::unchecked();
         }
         let trusted_as = client.trusted_as();
-        access.identify(request, client.address, trusted_as).await
+        Box::pin(access.identify(request, client.address, trusted_as)).await
     }
 
     /// Checks whether the sender may use any service, and removes its token: handlers must not be able to use it.
@@ -198,7 +200,6 @@ impl IngressService {
         match named {
             _ if !grants.is_limited() => Ok(()),
             Some(named) => grants.allow_handler(named, &self.schema()),
-            // In a box, so that the future of other requests does not become larger.
             None => Box::pin(grants.allow_invocation(id, &self.partitions)).await,
         }
     }
@@ -246,7 +247,6 @@ impl IngressService {
         match self.execute(parts, &mut body, sender, series).await {
             Err(IngressError::Resolve(_)) => {
                 self.status.refresh_schema().await;
-                // In a box, so that the future of other requests does not become larger.
                 Box::pin(self.execute(parts, &mut body, sender, series)).await
             }
             executed => executed,
@@ -261,7 +261,7 @@ impl IngressService {
         series: &mut Arc<Series>,
     ) -> Result<HandledRequest, IngressError> {
         if let Some(route) = registry::route(parts.uri.path()) {
-            let response = self.serve_registry(parts, body, sender, route?).await?;
+            let response = Box::pin(self.serve_registry(parts, body, sender, route?)).await?;
             return Ok(HandledRequest::completed(response));
         }
         let (schema, grants) = (self.schema(), self.grants(sender));
@@ -278,17 +278,18 @@ impl IngressService {
                 if target.is_some_and(|target| self.refusals.repeats(target, abide_clock::now())) {
                     return Err(IngressError::Overloaded);
                 }
-                let arrival = self.arrival(&callee);
-                let mut invocation = plan::new_invocation(callee, parts, body, arrival)?;
-                invocation.client = sender.client().map(str::to_owned);
-                self.options.secret_headers.seal(&mut invocation.headers);
-                if self.options.tracer.is_on() {
-                    trace::accepted(&self.options.tracer, parts, &mut invocation);
-                }
+                let invoking = {
+                    let invocation = self.new_invocation(callee, parts, body, sender)?;
+                    Box::pin(self.invoke(mode, invocation, memory))
+                };
                 // Do not keep an old schema in memory during a call, which can take days.
                 drop(schema);
                 series.admitted.increment(1);
-                self.invoke(mode, invocation, memory, target).await
+                let handled = invoking.await;
+                if let (Err(IngressError::Overloaded), Some(target)) = (&handled, target) {
+                    self.refusals.add(target, abide_clock::now());
+                }
+                handled
             }
             Operation::Get {
                 read_mode,
@@ -296,13 +297,13 @@ impl IngressService {
                 named,
             } => {
                 drop(schema);
-                self.get(sender, read_mode, id, named).await
+                Box::pin(self.get(sender, read_mode, id, named)).await
             }
             Operation::GetByBody(read_mode) => {
                 drop(schema);
                 let (body, _memory) = self.read(body).await?;
                 let (id, named) = plan::invocation_in_body(&body)?;
-                self.get(sender, read_mode, id, named).await
+                Box::pin(self.get(sender, read_mode, id, named)).await
             }
             Operation::LookUp => {
                 let (body, _memory) = self.read(body).await?;
@@ -312,7 +313,7 @@ impl IngressService {
             Operation::Awakeable { id, resolve } => {
                 drop(schema);
                 let (body, _memory) = self.read(body).await?;
-                self.complete(sender, id, resolve, body).await
+                Box::pin(self.complete(sender, id, resolve, body)).await
             }
             Operation::Health => {
                 let services = schema.services().map(|service| service.name.as_str());
@@ -332,13 +333,25 @@ impl IngressService {
         }
     }
 
-    fn arrival(&self, callee: &Callee<'_>) -> Arrival {
+    fn new_invocation(
+        &self,
+        callee: Callee<'_>,
+        parts: &Parts,
+        body: Bytes,
+        sender: &Sender,
+    ) -> Result<NewInvocation, IngressError> {
         let mut arrival = arrival(self.status.state_machine());
         if callee.has_any_partition() {
             let service = &callee.handler.service;
             arrival.unique = self.turns.steer(service, arrival.unique, arrival.at);
         }
-        arrival
+        let mut invocation = plan::new_invocation(callee, parts, body, arrival)?;
+        invocation.client = sender.client().map(str::to_owned);
+        self.options.secret_headers.seal(&mut invocation.headers);
+        if self.options.tracer.is_on() {
+            trace::accepted(&self.options.tracer, parts, &mut invocation);
+        }
+        Ok(invocation)
     }
 
     async fn serve_registry(
@@ -379,34 +392,18 @@ impl IngressService {
         })
     }
 
-    /// `target` identifies the requests that share a refusal.
     async fn invoke(
         &self,
         mode: Mode,
         invocation: NewInvocation,
         memory: Reservation,
-        target: Option<u64>,
-    ) -> Result<HandledRequest, IngressError> {
-        let handled = match mode {
-            Mode::Call => self.call(invocation, memory).await,
-            Mode::Send => self.send(invocation).await,
-        };
-        if let (Err(IngressError::Overloaded), Some(target)) = (&handled, target) {
-            self.refusals.add(target, abide_clock::now());
-        }
-        handled
-    }
-
-    async fn call(
-        &self,
-        invocation: NewInvocation,
-        memory: Reservation,
     ) -> Result<HandledRequest, IngressError> {
         let id = invocation.id;
-        let finished = match memory.is_empty() {
-            true => self.partitions.call(invocation).await,
+        let finished = match mode {
+            Mode::Send => return self.send(invocation).await,
+            Mode::Call if memory.is_empty() => self.partitions.call(invocation).await,
             // Calls can take days, and other requests need the memory.
-            false => self.partitions.call_and_free(invocation, memory).await,
+            Mode::Call => Box::pin(self.partitions.call_and_free(invocation, memory)).await,
         };
         self.finished(id, finished.map_err(routing(Attempted::Invoke))?)
     }

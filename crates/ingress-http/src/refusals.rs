@@ -12,7 +12,7 @@ use abide_clock::random::{HashKeys, HashMap};
 use parking_lot::Mutex;
 
 /// The repetitions of one refusal, and how long they are valid.
-const REPETITIONS: u32 = 4;
+const REPETITIONS: u32 = 16;
 const VALID_FOR: Duration = Duration::from_millis(100);
 /// The targets that are remembered.
 const TARGETS_MAX: usize = 4096;
@@ -74,7 +74,7 @@ mod tests {
         let (refusals, now) = (Refusals::default(), abide_clock::now());
         refusals.add(1, now);
         assert!(!refusals.repeats(2, now));
-        let repeated = (0..10).filter(|_| refusals.repeats(1, now)).count();
+        let repeated = (0..100).filter(|_| refusals.repeats(1, now)).count();
         assert_eq!(repeated, REPETITIONS as usize);
         refusals.add(1, now);
         assert!(!refusals.repeats(1, now + VALID_FOR));

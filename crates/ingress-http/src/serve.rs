@@ -107,6 +107,26 @@ impl Requests {
             }
         }
     }
+
+    async fn ingest(
+        &self,
+        request: Request<Incoming>,
+        client: &ClientInfo,
+    ) -> Response<tonic::body::Body> {
+        let Ingress { service, ingestion } = &*self.ingress;
+        let (parts, body) = request.into_parts();
+        let sender = service.sender(&parts, client).await;
+        // The handlers are in the records.
+        let access = &service.options.access;
+        if let Err(denied) = access.allow(&sender, Action::Call, &Target::Anything) {
+            let status = tonic::Status::unauthenticated(denied.to_string());
+            return status.into_http();
+        }
+        let body = GrpcBody::new(body, service.budget.clone());
+        let request = Request::from_parts(parts, body);
+        let shutdown = self.shutdown.clone();
+        ingestion.respond(request, sender, shutdown).await
+    }
 }
 
 impl Handler for Requests {
@@ -114,26 +134,14 @@ impl Handler for Requests {
 
     async fn respond(
         &self,
-        request: Request<Incoming>,
+        mut request: Request<Incoming>,
         client: &ClientInfo,
     ) -> Response<Self::Body> {
-        let Ingress { service, ingestion } = &*self.ingress;
         if Ingestion::is_for(&request) {
-            let (parts, body) = request.into_parts();
-            let sender = service.sender(&parts, client).await;
-            // The handlers are in the records.
-            let access = &service.options.access;
-            if let Err(denied) = access.allow(&sender, Action::Call, &Target::Anything) {
-                let status = tonic::Status::unauthenticated(denied.to_string());
-                return status.into_http().map(Either::Right);
-            }
-            let body = GrpcBody::new(body, service.budget.clone());
-            let request = Request::from_parts(parts, body);
-            let shutdown = self.shutdown.clone();
-            let response = ingestion.respond(request, sender, shutdown).await;
+            let response = Box::pin(self.ingest(request, client)).await;
             return response.map(Either::Right);
         }
-        let mut request = request;
+        let service = &self.ingress.service;
         if let Some(address) = client.address.filter(|_| service.options.tracer.is_on()) {
             request.extensions_mut().insert(Client(address));
         }

@@ -608,3 +608,13 @@ async fn streams_of_one_connection_share_the_memory_for_bodies() {
         assert_eq!(answer.unwrap().status(), 202);
     }
 }
+
+/// Each request copies its future several times, and each idle connection keeps room for one.
+#[test]
+fn the_future_of_a_request_is_small() {
+    fn size_of_result<A, B, C, R>(_: impl Fn(A, B, C) -> R) -> usize {
+        size_of::<R>()
+    }
+    let bytes = size_of_result(<super::Requests as abide_listener::Handler>::respond);
+    assert!(bytes <= 4096, "{bytes}");
+}
