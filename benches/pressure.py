@@ -11,6 +11,9 @@ Line = dict[str, float]
 
 # The workload that creates each kind of backlog.
 BACKLOGS = {"retrying": "flaky", "sleeping": "wake", "delayed": "finish", "queued": "queued", "held": "finish"}
+# The workload of each overload.
+OVERLOADS = {"overload": "steps", "overload-echo": "echo", "overload-counter": "counter", "overload-hot": "hot"}
+OVERLOAD_PERIODS = 5
 # Long enough to include compactions.
 DRAIN_SECONDS = 60
 # Each partition is compacted once in this time.
@@ -18,6 +21,8 @@ HISTORY_SECONDS = 480
 JOURNALS = 10_000
 HELD = "service:Bench/finish"
 IN_FLIGHT = ["--in-flight", "256"]
+# Larger batches can raise the rate.
+MANY_IN_FLIGHT = ["--in-flight", "1024"]
 HEALTHY = ["--rate", "50"]
 QUERIES: dict[str, tuple[str, str, object]] = {
     "counts by status": ("GET", "/api/v1/invocations/summary", None),
@@ -144,18 +149,28 @@ def until(seconds: float) -> list[str]:
     return ["--until", str(int(seconds * 1000))]
 
 
-def measure_overload(bench: Bench, seconds: float) -> None:
-    """Offers three times the best rate of calls with three steps."""
-    best = bench.load("steps", IN_FLIGHT, seconds, 2)["rate"]
+def measure_overload(bench: Bench, workload: str, seconds: float) -> None:
+    """Offers three times the best rate of a workload. Both loads alternate, because the speed of a machine varies."""
+
+    def rate(options: list[str]) -> float:
+        return bench.load(workload, options, seconds / 2, 1)["rate"]
+
+    fastest = max(IN_FLIGHT, MANY_IN_FLIGHT, key=rate)
+    rates, lines = [rate(fastest)], []
     epochs = bench.epochs()
-    line = bench.load("steps", ["--rate", str(3 * best)], seconds, 5)
-    bench.note("overload: completed / best rate", "", line["rate"] / best)
-    bench.note("overload: median of completed calls", "ms", line["p50_ms"])
-    bench.note("overload: p99 of refusals", "ms", line["refused_p99_ms"])
-    bench.note("overload: errors", "calls", line["errors"])
+    for _ in range(OVERLOAD_PERIODS):
+        lines.append(bench.load(workload, ["--rate", str(3 * statistics.mean(rates))], seconds, 5))
+        rates.append(rate(fastest))
+    case, best = f"overload of {workload}", statistics.mean(rates)
+    bench.note(f"{case}: best rate", "per s", best)
+    bench.note(f"{case}: completed / best rate", "", statistics.mean(line["rate"] for line in lines) / best)
+    bench.note(f"{case}: the same in the worst period", "", min(line["rate"] for line in lines) / best)
+    bench.note(f"{case}: median of completed calls", "ms", statistics.median(line["p50_ms"] for line in lines))
+    bench.note(f"{case}: p99 of refusals, worst period", "ms", max(line["refused_p99_ms"] for line in lines))
+    bench.note(f"{case}: errors", "calls", sum(line["errors"] for line in lines))
     after = bench.epochs()
     if epochs is not None and after is not None:
-        bench.note("overload: moved leaders", "", after - epochs)
+        bench.note(f"{case}: moved leaders", "", after - epochs)
 
 
 def median_ms(bench: Bench, method: str, path: str, body: object) -> float:
