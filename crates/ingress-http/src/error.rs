@@ -136,7 +136,10 @@ pub(crate) enum IngressError {
     #[error("cannot read the cluster's status: {0}")]
     NoStats(String),
     #[error("the cluster is at its capacity and has not accepted the request: retry later")]
-    Overloaded,
+    Overloaded {
+        /// Whether a congested leader has refused this request.
+        is_congested: bool,
+    },
     #[error("internal routing error: {cause}. {}", .attempted.advice())]
     Routing {
         attempted: Attempted,
@@ -186,7 +189,7 @@ impl IngressError {
             Self::Denied(_) => StatusCode::UNAUTHORIZED,
             Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
             Self::BodyTooLong => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::TooManyRequests | Self::Overloaded | Self::RateLimited { .. } => {
+            Self::TooManyRequests | Self::Overloaded { .. } | Self::RateLimited { .. } => {
                 StatusCode::TOO_MANY_REQUESTS
             }
             Self::NotReady => StatusCode::from_u16(NOT_READY).expect("470 is in range"),
@@ -201,7 +204,7 @@ impl IngressError {
     /// The value of `retry-after` in seconds, if a retry can succeed.
     pub(crate) fn retry_after(&self) -> Option<u32> {
         match self {
-            Self::TooManyRequests | Self::Overloaded | Self::TooManyConnections => Some(1),
+            Self::TooManyRequests | Self::Overloaded { .. } | Self::TooManyConnections => Some(1),
             // The header has whole seconds. A retry must not be early.
             Self::RateLimited { retry_after } => {
                 let seconds = retry_after.as_millis().div_ceil(1_000).max(1);

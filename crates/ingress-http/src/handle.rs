@@ -274,9 +274,12 @@ impl IngressService {
                 let (body, memory) = self.read(body).await?;
                 // A query can contain a delay.
                 let target = callee.load_target().filter(|_| parts.uri.query().is_none());
-                let target = target.map(|target| self.refusals.target(target));
+                let target =
+                    target.map(|target| self.refusals.target(target, callee.key.as_deref()));
                 if target.is_some_and(|target| self.refusals.repeats(target, abide_clock::now())) {
-                    return Err(IngressError::Overloaded);
+                    return Err(IngressError::Overloaded {
+                        is_congested: false,
+                    });
                 }
                 let invoking = {
                     let invocation = self.new_invocation(callee, parts, body, sender)?;
@@ -286,8 +289,10 @@ impl IngressService {
                 drop(schema);
                 series.admitted.increment(1);
                 let handled = invoking.await;
-                if let (Err(IngressError::Overloaded), Some(target)) = (&handled, target) {
-                    self.refusals.add(target, abide_clock::now());
+                if let (Err(IngressError::Overloaded { is_congested }), Some(target)) =
+                    (&handled, target)
+                {
+                    self.refusals.add(target, *is_congested, abide_clock::now());
                 }
                 handled
             }
@@ -506,7 +511,7 @@ impl IngressService {
 
 fn routing(attempted: Attempted) -> impl Fn(RouteError) -> IngressError {
     move |cause| match cause {
-        RouteError::Refused { .. } => IngressError::Overloaded,
+        RouteError::Refused { is_congested, .. } => IngressError::Overloaded { is_congested },
         cause => IngressError::Routing { attempted, cause },
     }
 }

@@ -68,20 +68,16 @@ pub(crate) struct Callee<'a> {
 }
 
 impl Callee<'_> {
-    /// What decides whether a leader refuses the request. `None` if it may repeat an accepted one, which is never refused.
+    /// What decides whether a leader refuses the request, apart from its key.
+    /// `None` if it may repeat an accepted one, which is never refused.
     pub(crate) fn load_target(&self) -> Option<impl Hash> {
         let ResolvedHandler {
             service, handler, ..
         } = self.handler;
         let is_new =
             self.idempotency_key.is_none() && self.handler.service_kind != ServiceKind::Workflow;
-        is_new.then_some((
-            service,
-            handler,
-            &self.key,
-            &self.scope,
-            self.mode == Mode::Call,
-        ))
+        let handler = (service, handler, &self.scope, self.mode == Mode::Call);
+        is_new.then_some(handler)
     }
 
     /// Whether only the generated idempotency key determines the partition.

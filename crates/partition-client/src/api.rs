@@ -292,6 +292,8 @@ pub enum RouteError {
     Refused {
         /// The partition.
         partition: PartitionId,
+        /// Whether its commits are slow from the load. Otherwise only a key or a service is busy.
+        is_congested: bool,
     },
     /// The partition has stopped and needs an operator.
     #[error("partition {partition} stopped: {reason}")]

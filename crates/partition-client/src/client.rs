@@ -511,10 +511,13 @@ impl PartitionClient {
             let refusal = match response {
                 Some(Response::NotLeader) | None => None,
                 // An earlier try can still be on its way into the log.
-                Some(Response::Refused) if is_first => {
-                    return Err(RouteError::Refused { partition });
+                Some(Response::Refused { is_congested }) if is_first => {
+                    return Err(RouteError::Refused {
+                        partition,
+                        is_congested,
+                    });
                 }
-                Some(Response::Overloaded | Response::Refused) => {
+                Some(Response::Overloaded | Response::Refused { .. }) => {
                     Some(RouteError::Overloaded { partition })
                 }
                 // A partition that stops transfers its leadership if another replica can lead.

@@ -145,7 +145,7 @@ impl Response {
         let kind = match self {
             Self::NotLeader => Kind::NotLeader(empty),
             Self::Overloaded => Kind::Overloaded(empty),
-            Self::Refused => Kind::Refused(empty),
+            Self::Refused { is_congested } => Kind::Refused(wire::Refused { is_congested }),
             Self::Stopped(reason) => Kind::Stopped(reason),
             Self::Accepted(accepted) => Kind::Accepted(wire::Accepted {
                 new: accepted.new,
@@ -196,7 +196,7 @@ impl Response {
         Ok(match response.kind.ok_or(Malformed("response"))? {
             Kind::NotLeader(_) => Self::NotLeader,
             Kind::Overloaded(_) => Self::Overloaded,
-            Kind::Refused(_) => Self::Refused,
+            Kind::Refused(wire::Refused { is_congested }) => Self::Refused { is_congested },
             Kind::Stopped(reason) => Self::Stopped(reason),
             Kind::Accepted(accepted) => Self::Accepted(Accepted {
                 new: accepted.new,

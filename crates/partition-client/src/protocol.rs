@@ -77,7 +77,10 @@ pub enum Response {
     /// Not done: the queue is full.
     Overloaded,
     /// Not done: the partition is at its capacity, and enough invocations of the handler wait.
-    Refused,
+    Refused {
+        /// Whether its commits are slow from the load. Otherwise only a key or a service is busy.
+        is_congested: bool,
+    },
     /// Not done: the partition has stopped for this reason and needs an operator.
     Stopped(String),
     /// The invocation is durably accepted.

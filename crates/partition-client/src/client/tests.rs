@@ -111,15 +111,21 @@ async fn a_request_is_retried_until_a_leader_answers_it() {
 #[tokio::test]
 async fn a_refusal_is_final_unless_an_earlier_try_may_have_arrived() {
     let responses = [
-        Some(Response::Refused),
+        Some(Response::Refused { is_congested: true }),
         None,
-        Some(Response::Refused),
+        Some(Response::Refused { is_congested: true }),
         Some(Response::NotReady),
     ];
     let cluster = cluster(responses, LONG);
     cluster.elect(NODE);
     let refused = cluster.client.output(id()).await;
-    assert!(matches!(refused, Err(RouteError::Refused { .. })));
+    assert!(matches!(
+        refused,
+        Err(RouteError::Refused {
+            is_congested: true,
+            ..
+        })
+    ));
     let output = cluster.client.output(id()).await;
     assert_eq!(output.unwrap(), AttachOutcome::NotReady);
 }

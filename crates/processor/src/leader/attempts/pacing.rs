@@ -164,8 +164,11 @@ impl Pacer {
 
     /// Whether invocations wait because the partition is at its capacity.
     pub(crate) fn is_saturated(&self, now: Instant) -> bool {
-        let is_congested = (self.congested_at).is_some_and(|at| now < at + CONGESTION_LASTS);
-        is_congested && self.retry_at.is_some()
+        self.is_congested(now) && self.retry_at.is_some()
+    }
+
+    pub(crate) fn is_congested(&self, now: Instant) -> bool {
+        (self.congested_at).is_some_and(|at| now < at + CONGESTION_LASTS)
     }
 
     pub(super) fn period(&self) -> Period {

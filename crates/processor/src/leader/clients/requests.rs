@@ -45,7 +45,8 @@ pub(crate) fn on_request(
             if is_refused(state, &invoke, target, calls.as_ref())?
                 && read_invocation(state.store, &id)?.is_none()
             {
-                responder.answer(Response::Refused);
+                let is_congested = state.attempts.pacer.is_congested(abide_clock::now());
+                responder.answer(Response::Refused { is_congested });
                 return Ok(());
             }
             let callback = Callback::Invoke {
