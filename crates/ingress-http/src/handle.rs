@@ -28,7 +28,7 @@ use crate::options::IngressOptions;
 use crate::path::{self, Mode, NamedHandler, ReadMode};
 use crate::plan::{self, Arrival, Callee, Operation};
 use crate::rate::RateLimiter;
-use crate::refusals::Refusals;
+use crate::refusals::{LoadTarget, Refusals};
 use crate::registry::{self, Registry};
 use crate::response::{self, Response};
 use crate::status::NodeStatus;
@@ -272,15 +272,7 @@ impl IngressService {
                 *series = self.metrics.of(&callee.handler.service, callee.mode);
                 let mode = callee.mode;
                 let (body, memory) = self.read(body).await?;
-                // A query can contain a delay.
-                let target = callee.load_target().filter(|_| parts.uri.query().is_none());
-                let target =
-                    target.map(|target| self.refusals.target(target, callee.key.as_deref()));
-                if target.is_some_and(|target| self.refusals.repeats(target, abide_clock::now())) {
-                    return Err(IngressError::Overloaded {
-                        is_congested: false,
-                    });
-                }
+                let target = self.check_refusals(&callee, parts)?;
                 let invoking = {
                     let invocation = self.new_invocation(callee, parts, body, sender)?;
                     Box::pin(self.invoke(mode, invocation, memory))
@@ -336,6 +328,23 @@ impl IngressService {
                 Ok(HandledRequest::completed(response::cluster_stats(&stats)))
             }
         }
+    }
+
+    /// Repeats a recent refusal of a leader, if there is one. Otherwise returns the requests that would share a new one.
+    fn check_refusals(
+        &self,
+        callee: &Callee<'_>,
+        parts: &Parts,
+    ) -> Result<Option<LoadTarget>, IngressError> {
+        // A query can contain a delay.
+        let handler = callee.load_target().filter(|_| parts.uri.query().is_none());
+        let target = handler.map(|handler| self.refusals.target(handler, callee.key.as_deref()));
+        if target.is_some_and(|target| self.refusals.repeats(target, abide_clock::now())) {
+            return Err(IngressError::Overloaded {
+                is_congested: false,
+            });
+        }
+        Ok(target)
     }
 
     fn new_invocation(
