@@ -1,23 +1,102 @@
-//! An HTTP client that keeps its connections, with or without TLS. Start at [`create`].
+//! An HTTP/1.1 client that keeps its connections, with or without TLS. Start at [`Server::post`].
+//!
+//! The caller's task writes and reads the socket itself. A general client needs more CPU for a request than a server needs to
+//! refuse it, and takes that CPU from servers on the same machine.
 
 use std::error::Error;
+use std::io;
 use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
-use rustls::pki_types::CertificateDer;
+use futures::FutureExt as _;
+use http::Uri;
 use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
-/// The client of all calls.
-pub type HttpClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+use crate::response::Response;
 
-/// Creates a client that trusts the authority whose certificate is in a file.
-pub fn create(authority: Option<&Path>) -> Result<HttpClient, Box<dyn Error>> {
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// A server, and the idle connections to it.
+pub struct Server {
+    /// Its host and port.
+    pub address: String,
+    base_path: String,
+    tls: Option<(TlsConnector, ServerName<'static>)>,
+    idle: Mutex<Vec<Box<dyn Stream>>>,
+}
+
+impl Server {
+    /// The server at a base URL. With `https`, the client trusts the authority whose certificate is in a file.
+    pub fn new(url: &str, authority: Option<&Path>) -> Result<Self, Box<dyn Error>> {
+        let uri: Uri = url.parse()?;
+        let (host, port, tls) = match (uri.scheme_str(), uri.host()) {
+            (Some("http"), Some(host)) => (host, 80, None),
+            (Some("https"), Some(host)) => {
+                let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?;
+                (host, 443, Some((connector(authority)?, name)))
+            }
+            _ => return Err(format!("{url} must begin with http:// or https://").into()),
+        };
+        Ok(Self {
+            address: format!("{host}:{}", uri.port_u16().unwrap_or(port)),
+            base_path: uri.path().trim_end_matches('/').to_owned(),
+            tls,
+            idle: Mutex::default(),
+        })
+    }
+
+    /// Sends JSON. Each line of `headers` ends with `\r\n`.
+    pub async fn post(&self, path: &str, headers: &str, body: &str) -> io::Result<Response> {
+        let (host, base, length) = (&self.address, &self.base_path, body.len());
+        let request = format!(
+            "POST {base}{path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: application/json\r\n\
+             content-length: {length}\r\n{headers}\r\n{body}"
+        );
+        let mut stream = match self.take_idle() {
+            Some(stream) => stream,
+            None => Box::pin(self.connect()).await?,
+        };
+        stream.write_all(request.as_bytes()).await?;
+        stream.flush().await?;
+        let response = Response::read(&mut stream).await?;
+        if !response.closes {
+            self.idle().push(stream);
+        }
+        Ok(response)
+    }
+
+    /// The most recent connection that the server has not closed.
+    fn take_idle(&self) -> Option<Box<dyn Stream>> {
+        loop {
+            let mut stream = self.idle().pop()?;
+            if stream.read_u8().now_or_never().is_none() {
+                return Some(stream);
+            }
+        }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Box<dyn Stream>>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+        let stream = TcpStream::connect(&self.address).await?;
+        stream.set_nodelay(true)?;
+        Ok(match &self.tls {
+            Some((connector, name)) => Box::new(connector.connect(name.clone(), stream).await?),
+            None => Box::new(stream),
+        })
+    }
+}
+
+fn connector(authority: Option<&Path>) -> Result<TlsConnector, Box<dyn Error>> {
     let mut roots = RootCertStore::empty();
     if let Some(authority) = authority {
         for certificate in CertificateDer::pem_file_iter(authority)? {
@@ -25,17 +104,9 @@ pub fn create(authority: Option<&Path>) -> Result<HttpClient, Box<dyn Error>> {
         }
     }
     let provider = rustls::crypto::ring::default_provider();
-    let tls = ClientConfig::builder_with_provider(provider.into())
+    let config = ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
-    let mut tcp = HttpConnector::new();
-    tcp.set_nodelay(true);
-    tcp.enforce_http(false);
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(tls)
-        .https_or_http()
-        .enable_http1()
-        .wrap_connector(tcp);
-    Ok(Client::builder(TokioExecutor::new()).build(connector))
+    Ok(Arc::new(config).into())
 }

@@ -9,6 +9,7 @@
 mod client;
 mod process;
 mod report;
+mod response;
 mod run;
 mod workload;
 
@@ -65,7 +66,8 @@ struct Arguments {
     label: String,
 }
 
-#[tokio::main]
+// Wake-ups between threads would cost more than the requests.
+#[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let load = Load {

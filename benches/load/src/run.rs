@@ -6,14 +6,12 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use hdrhistogram::Histogram;
-use http::{HeaderValue, Method, Request, StatusCode};
-use http_body_util::{BodyExt, Full};
+use http::HeaderValue;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::client::{self, HttpClient};
+use crate::client::Server;
 use crate::process::{self, Usage};
 use crate::workload::{Parameters, Workload};
 
@@ -70,9 +68,9 @@ pub struct Outcome {
 }
 
 struct Shared {
-    client: HttpClient,
-    authorization: Option<HeaderValue>,
-    urls: Vec<String>,
+    servers: Vec<Server>,
+    /// The line of that header, or nothing.
+    authorization: String,
     workload: Workload,
     parameters: Parameters,
     /// The number of calls that still have to succeed.
@@ -80,7 +78,7 @@ struct Shared {
     deadline: Duration,
     count_from: Instant,
     stop_at: Instant,
-    next_url: AtomicUsize,
+    next_server: AtomicUsize,
     results: Mutex<Results>,
 }
 
@@ -101,21 +99,25 @@ enum Answer {
 
 /// Runs a load.
 pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
-    let authorization = load.token.as_ref().map(|token| format!("Bearer {token}"));
+    let authorization = match &load.token {
+        Some(token) if HeaderValue::from_str(token).is_err() => {
+            return Err("the token contains control characters".into());
+        }
+        Some(token) => format!("authorization: Bearer {token}\r\n"),
+        None => String::new(),
+    };
+    let servers = (load.urls.iter()).map(|url| Server::new(url, load.authority.as_deref()));
     let count_from = Instant::now() + load.warmup;
     let shared = Arc::new(Shared {
-        client: client::create(load.authority.as_deref())?,
-        authorization: (authorization.as_deref())
-            .map(HeaderValue::from_str)
-            .transpose()?,
-        urls: load.urls.clone(),
+        servers: servers.collect::<Result<_, _>>()?,
+        authorization,
         workload: load.workload,
         parameters: load.parameters,
         left: AtomicU64::new(load.count.unwrap_or(u64::MAX)),
         deadline: load.deadline,
         count_from,
         stop_at: count_from + load.duration,
-        next_url: AtomicUsize::new(0),
+        next_server: AtomicUsize::new(0),
         results: Mutex::new(Results {
             latencies: Histogram::new_with_bounds(1, 600_000_000, 3)?,
             refusals: Histogram::new_with_bounds(1, 600_000_000, 3)?,
@@ -227,43 +229,21 @@ impl Shared {
 
     async fn call(&self) -> Result<Answer, String> {
         let (path, body) = self.workload.request(&mut rand::rng(), self.parameters);
-        let url = &self.urls[self.next_url.fetch_add(1, Ordering::Relaxed) % self.urls.len()];
-        let mut request = Request::builder()
-            .method(Method::POST)
-            .uri(format!("{url}{path}"))
-            .header("content-type", "application/json")
-            .body(Full::new(Bytes::from(body)))
-            .map_err(|error| error.to_string())?;
-        if let Some(authorization) = &self.authorization {
-            let headers = request.headers_mut();
-            headers.insert("authorization", authorization.clone());
-        }
+        let turn = self.next_server.fetch_add(1, Ordering::Relaxed);
+        let server = &self.servers[turn % self.servers.len()];
+        let mut headers = self.authorization.clone();
         if self.parameters.idempotent {
-            let headers = request.headers_mut();
-            headers.insert("idempotency-key", rand::random::<u64>().into());
+            headers += &format!("idempotency-key: {}\r\n", rand::random::<u64>());
         }
-        let response = self
-            .client
-            .request(request)
-            .await
-            .map_err(|error| format!("{url}: {error:?}"))?;
-        let status = response.status();
-        let can_retry = response.headers().contains_key("retry-after");
-        let body = response
-            .into_body()
-            .collect()
-            .await
-            .map_err(|error| format!("{url}: {error:?}"))?
-            .to_bytes();
-        match status {
-            StatusCode::OK | StatusCode::ACCEPTED => Ok(Answer::Done),
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE if can_retry => {
-                Ok(Answer::Refused)
+        let response = server.post(&path, &headers, &body).await;
+        let response = response.map_err(|error| format!("{}: {error}", server.address))?;
+        match response.status {
+            200 | 202 => Ok(Answer::Done),
+            429 | 503 if response.can_retry => Ok(Answer::Refused),
+            status => {
+                let body = String::from_utf8_lossy(&response.body);
+                Err(format!("{}: {status}: {body}", server.address))
             }
-            _ => Err(format!(
-                "{url}: {status}: {}",
-                String::from_utf8_lossy(&body)
-            )),
         }
     }
 }
