@@ -19,7 +19,7 @@ use clap::{ArgAction, Parser, ValueEnum};
 pub(crate) struct Arguments {
     /// Read the configuration from this TOML file
     #[arg(short = 'c', long, value_name = "FILE", env = CONFIG_VARIABLE, hide_env_values = true)]
-    config_file: Option<PathBuf>,
+    pub(crate) config_file: Option<PathBuf>,
     /// Accept `RESTATE_` environment variables, which test harnesses set for containers
     #[arg(long, env = RESTATE_VARIABLE, hide_env_values = true)]
     restate_variables: bool,

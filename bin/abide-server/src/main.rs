@@ -2,14 +2,14 @@
 //!
 //! It loads the configuration, starts logging and runs [`abide_node::Node`]. Start at [`main`].
 
-mod arguments;
 #[cfg(target_os = "linux")]
-mod huge_pages;
+mod allocators;
+mod arguments;
 mod logging;
+mod restart;
 
 use std::error::Error;
-use std::os::unix::process::CommandExt as _;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 use abide_config::Config;
 use abide_node::{LogFilter, NodeError};
@@ -50,11 +50,11 @@ fn main() -> ExitCode {
             return ExitCode::from(MISUSED);
         }
     };
+    #[cfg(target_os = "linux")]
+    allocators::fit(&config, arguments.config_file.as_deref());
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    #[cfg(target_os = "linux")]
-    huge_pages::fit(&config);
     match run(config, log_filter) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -87,8 +87,7 @@ fn run(config: Config, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {
     if let Err(error @ NodeError::Outdated(_)) = &reason {
         tracing::warn!("{error}");
         // Not every node has a service manager.
-        let mut again = Command::new(std::env::current_exe()?);
-        return Err(again.args(std::env::args_os().skip(1)).exec().into());
+        return Err(restart::restart(&[]).into());
     }
     let reason = reason?;
     tracing::info!(%reason, "node stopped");

@@ -1,7 +1,9 @@
 //! Lowers the defaults of memory budgets on nodes with little memory. Start at [`Config::fit_into`].
 
 use std::num::NonZeroU32;
+use std::path::Path;
 
+use crate::cgroup::available_memory;
 use crate::root::Config;
 use crate::text::ByteCount;
 use crate::validate::DATABASE_MEMORY_MIN;
@@ -24,6 +26,12 @@ const RATIO_KEYS: [&str; 3] = [
 ];
 
 impl Config {
+    /// The memory of this node: `memory-limit`, or else what the system allows.
+    #[must_use]
+    pub fn memory(&self) -> Option<ByteCount> {
+        (self.memory_limit).or_else(|| available_memory(Path::new("/")))
+    }
+
     /// Lowers the options whose key `is_set` does not know to their share of `memory`. The shares add up to less than two
     /// thirds, which leaves room for connections, queues and the allocator.
     pub(crate) fn fit_into(&mut self, memory: ByteCount, is_set: impl Fn(&str) -> bool) {

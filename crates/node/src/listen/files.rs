@@ -3,10 +3,9 @@
 //! Each user of many descriptors has a limit, and the limits add up to less than that of the process. Start at
 //! [`budget`].
 
-use std::path::Path;
 use std::sync::OnceLock;
 
-use abide_config::{ByteCount, Config, available_memory};
+use abide_config::{ByteCount, Config};
 use abide_listener::{ConnectionLimit, raise_file_limit};
 
 /// With fewer descriptors, the minimum shares can exceed the limit.
@@ -42,8 +41,7 @@ pub(crate) fn budget(config: &Config) -> &'static FileBudget {
     static BUDGET: OnceLock<FileBudget> = OnceLock::new();
     BUDGET.get_or_init(|| {
         let wanted = (config.ingress.max_connections).map(|max| max.get() as usize);
-        let memory = (config.memory_limit).or_else(|| available_memory(Path::new("/")));
-        let budget = FileBudget::new(raise_file_limit(), memory, wanted);
+        let budget = FileBudget::new(raise_file_limit(), config.memory(), wanted);
         let (limit, connections) = (budget.limit, budget.ingress.max());
         if limit < LIMIT_MIN || wanted.is_some_and(|wanted| connections < wanted) {
             tracing::warn!(

@@ -227,7 +227,7 @@ async fn a_node_stays_within_a_low_memory_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_node_with_little_memory_turns_off_huge_pages() {
+async fn only_a_node_with_little_memory_changes_its_allocators() {
     let has_huge_pages = |process: u32| {
         let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap();
         let mut lines = status.lines();
@@ -235,12 +235,16 @@ async fn only_a_node_with_little_memory_turns_off_huge_pages() {
         value.unwrap().trim() == "1"
     };
     let inherited = has_huge_pages(std::process::id());
-    for (limit, expected) in [("1023 MiB", false), ("1 GiB", inherited)] {
+    for (limit, is_small) in [("1023 MiB", true), ("1 GiB", false)] {
         let options = Options {
             config: format!("memory-limit = \"{limit}\"\n"),
             ..Options::small()
         };
         let (cluster, _services) = start("4096:", options).await;
-        assert_eq!(has_huge_pages(cluster.id(0).unwrap()), expected, "{limit}");
+        let process = cluster.id(0).unwrap();
+        assert_eq!(has_huge_pages(process), inherited && !is_small, "{limit}");
+        let environment = fs::read_to_string(format!("/proc/{process}/environ")).unwrap();
+        let purges_early = environment.contains("MIMALLOC_PURGE_DELAY=10\0");
+        assert_eq!(purges_early, is_small, "{limit}");
     }
 }
