@@ -213,8 +213,10 @@ async fn replicas_spread_over_zones_and_leaders_stay_pinned() {
         assert!(attempt < 600, "{rows:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+    let replicas = placement(&cluster).await.remove(0);
+    let other = replicas.iter().find(|name| *name != "N4").unwrap();
     let pinned = cluster
-        .try_operator(&["partitions", "move", "0", "--to", "N1"])
+        .try_operator(&["partitions", "move", "0", "--to", other])
         .await
         .unwrap_err();
     assert!(pinned.contains("pinned to N4"), "{pinned}");
