@@ -140,6 +140,11 @@ pub(crate) enum IngressError {
         /// Whether a congested leader has refused this request.
         is_congested: bool,
     },
+    /// An earlier request with the same key may have been accepted.
+    #[error(
+        "the cluster is at its capacity and has not looked up the request's key: retry later with the same key"
+    )]
+    NotForwarded,
     #[error("internal routing error: {cause}. {}", .attempted.advice())]
     Routing {
         attempted: Attempted,
@@ -195,6 +200,7 @@ impl IngressError {
             Self::NotReady => StatusCode::from_u16(NOT_READY).expect("470 is in range"),
             Self::BodyBroken(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Self::TooManyConnections
+            | Self::NotForwarded
             | Self::NoStats(_)
             | Self::NoInstances(_)
             | Self::Routing { .. } => StatusCode::SERVICE_UNAVAILABLE,
@@ -204,7 +210,10 @@ impl IngressError {
     /// The value of `retry-after` in seconds, if a retry can succeed.
     pub(crate) fn retry_after(&self) -> Option<u32> {
         match self {
-            Self::TooManyRequests | Self::Overloaded { .. } | Self::TooManyConnections => Some(1),
+            Self::TooManyRequests
+            | Self::Overloaded { .. }
+            | Self::NotForwarded
+            | Self::TooManyConnections => Some(1),
             // The header has whole seconds. A retry must not be early.
             Self::RateLimited { retry_after } => {
                 let seconds = retry_after.as_millis().div_ceil(1_000).max(1);

@@ -272,7 +272,7 @@ impl IngressService {
                 *series = self.metrics.of(&callee.handler.service, callee.mode);
                 let mode = callee.mode;
                 let (body, memory) = self.read(body).await?;
-                let target = self.check_refusals(&callee, parts)?;
+                let forwarded = self.check_refusals(&callee, parts)?;
                 let invoking = {
                     let invocation = self.new_invocation(callee, parts, body, sender)?;
                     Box::pin(self.invoke(mode, invocation, memory))
@@ -281,10 +281,8 @@ impl IngressService {
                 drop(schema);
                 series.admitted.increment(1);
                 let handled = invoking.await;
-                if let (Err(IngressError::Overloaded { is_congested }), Some(target)) =
-                    (&handled, target)
-                {
-                    self.refusals.add(target, *is_congested, abide_clock::now());
+                if let Some((target, since)) = forwarded {
+                    self.on_answer(target, since, handled.as_ref().err());
                 }
                 handled
             }
@@ -330,21 +328,42 @@ impl IngressService {
         }
     }
 
-    /// Repeats a recent refusal of a leader, if there is one. Otherwise returns the requests that would share a new one.
+    /// Repeats a recent refusal of a leader, if there is one. Otherwise returns the requests that would share a new one, and the time.
     fn check_refusals(
         &self,
         callee: &Callee<'_>,
         parts: &Parts,
-    ) -> Result<Option<LoadTarget>, IngressError> {
+    ) -> Result<Option<(LoadTarget, abide_clock::Instant)>, IngressError> {
         // A query can contain a delay.
-        let handler = callee.load_target().filter(|_| parts.uri.query().is_none());
-        let target = handler.map(|handler| self.refusals.target(handler, callee.key.as_deref()));
-        if target.is_some_and(|target| self.refusals.repeats(target, abide_clock::now())) {
-            return Err(IngressError::Overloaded {
-                is_congested: false,
-            });
+        if parts.uri.query().is_some() {
+            return Ok(None);
         }
-        Ok(target)
+        let (key, is_new) = (callee.key.as_deref(), callee.is_new());
+        let target = self.refusals.target(callee.load_target(), key, is_new);
+        let now = abide_clock::now();
+        match self.refusals.repeats(target, now) {
+            false => Ok(Some((target, now))),
+            true if is_new => Err(IngressError::Overloaded {
+                is_congested: false,
+            }),
+            true => Err(IngressError::NotForwarded),
+        }
+    }
+
+    /// Notes how a leader has answered a request that was forwarded at `since`.
+    fn on_answer(
+        &self,
+        target: LoadTarget,
+        since: abide_clock::Instant,
+        error: Option<&IngressError>,
+    ) {
+        let now = abide_clock::now();
+        match error {
+            Some(IngressError::Overloaded { is_congested }) => {
+                self.refusals.add(target, *is_congested, since, now);
+            }
+            _ => self.refusals.on_served(target, now),
+        }
     }
 
     fn new_invocation(

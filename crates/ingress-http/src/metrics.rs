@@ -30,7 +30,10 @@ pub(crate) enum RequestOutcome {
 impl RequestOutcome {
     pub(crate) fn of_error(error: &IngressError) -> Self {
         match error {
-            IngressError::TooManyRequests | IngressError::RateLimited { .. } => Self::RateLimited,
+            IngressError::TooManyRequests
+            | IngressError::Overloaded { .. }
+            | IngressError::NotForwarded
+            | IngressError::RateLimited { .. } => Self::RateLimited,
             error if error.status().is_server_error() => Self::IngressError,
             _ => Self::RequestError,
         }

@@ -69,15 +69,16 @@ pub(crate) struct Callee<'a> {
 
 impl Callee<'_> {
     /// What decides whether a leader refuses the request, apart from its key.
-    /// `None` if it may repeat an accepted one, which is never refused.
-    pub(crate) fn load_target(&self) -> Option<impl Hash> {
+    pub(crate) fn load_target(&self) -> impl Hash {
         let ResolvedHandler {
             service, handler, ..
         } = self.handler;
-        let is_new =
-            self.idempotency_key.is_none() && self.handler.service_kind != ServiceKind::Workflow;
-        let handler = (service, handler, &self.scope, self.mode == Mode::Call);
-        is_new.then_some(handler)
+        (service, handler, &self.scope, self.mode == Mode::Call)
+    }
+
+    /// Whether the request cannot repeat an accepted one.
+    pub(crate) fn is_new(&self) -> bool {
+        self.idempotency_key.is_none() && self.handler.service_kind != ServiceKind::Workflow
     }
 
     /// Whether only the generated idempotency key determines the partition.

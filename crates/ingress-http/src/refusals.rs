@@ -1,8 +1,8 @@
 //! Repeats the refusals of leaders, so that most requests of an overload cost little more than their parsing.
 //!
-//! Each refusal of a leader lets the ingress refuse a few more requests for the same target by itself. The others still reach
-//! the leader, so the refusals end with the overload. If congested leaders refuse many keys of a handler, their refusals apply
-//! to all its keys. Start at [`Refusals::repeats`].
+//! After a refusal, the ingress forwards about one request for the same target whenever another has been served, and refuses the
+//! others by itself. It forwards slightly more, so leaders keep refusing some until the overload ends. If congested leaders refuse
+//! many keys of a handler, their refusals apply to all its keys. Start at [`Refusals::repeats`].
 
 use std::hash::{BuildHasher as _, Hash};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,9 +12,15 @@ use abide_clock::Instant;
 use abide_clock::random::{HashKeys, HashMap};
 use parking_lot::Mutex;
 
-/// The repetitions of one refusal, and how long they are valid.
-const REPETITIONS: u32 = 16;
+/// The credit that it takes to forward a request, and the credit that a served and a refused one add.
+const FORWARD_COST: u64 = 64;
+const SERVED_CREDIT: u64 = 68;
+const REFUSED_CREDIT: u64 = 1;
+/// A refusal is valid for this long, and for some of its round trips. Otherwise it would expire before a slow node has the next.
 const VALID_FOR: Duration = Duration::from_millis(100);
+const VALID_ROUND_TRIPS: u32 = 4;
+/// Not longer than `Retry-After` says.
+const VALID_FOR_MAX: Duration = Duration::from_secs(1);
 /// Refusals of more keys in one period show that the cause is not a few busy keys.
 const BUSY_KEYS_MAX: usize = 32;
 const KEYS_PERIOD: Duration = Duration::from_secs(1);
@@ -26,6 +32,8 @@ const TARGETS_MAX: usize = 4096;
 pub(crate) struct LoadTarget {
     handler: u64,
     key: Option<u64>,
+    /// Whether they cannot repeat accepted requests.
+    is_new: bool,
 }
 
 impl LoadTarget {
@@ -34,14 +42,19 @@ impl LoadTarget {
     }
 }
 
-/// The refusals that are left to repeat.
+/// The recent refusals of leaders.
 #[derive(Default)]
 pub(crate) struct Refusals {
     keys: HashKeys,
-    /// Whether `left` has entries. Saves the lock without an overload.
+    /// Whether `recent` has entries. Saves the lock without an overload.
     has_any: AtomicBool,
-    left: Mutex<HashMap<LoadTarget, (u32, Instant)>>,
+    recent: Mutex<HashMap<LoadTarget, Refusal>>,
     refused_keys: Mutex<RefusedKeys>,
+}
+
+struct Refusal {
+    until: Instant,
+    credit: u64,
 }
 
 /// The first keys of each handler that congested leaders have refused in this period.
@@ -67,52 +80,77 @@ impl RefusedKeys {
 }
 
 impl Refusals {
-    pub(crate) fn target(&self, handler: impl Hash, key: Option<&str>) -> LoadTarget {
+    pub(crate) fn target(&self, handler: impl Hash, key: Option<&str>, is_new: bool) -> LoadTarget {
         LoadTarget {
-            handler: self.keys.hash_one(handler),
+            handler: self.keys.hash_one((handler, is_new)),
             key: key.map(|key| self.keys.hash_one(key)),
+            is_new,
         }
     }
 
-    /// A leader has refused a request.
-    pub(crate) fn add(&self, mut target: LoadTarget, is_congested: bool, now: Instant) {
+    /// A leader has refused a request that was forwarded at `since`.
+    pub(crate) fn add(
+        &self,
+        mut target: LoadTarget,
+        is_congested: bool,
+        since: Instant,
+        now: Instant,
+    ) {
+        // Only the leader recognizes a repeated request. It gets them all while it has the time.
+        if !target.is_new && !is_congested {
+            return;
+        }
         if is_congested
             && let Some(key) = target.key
             && self.refused_keys.lock().add(target.handler, key, now)
         {
             target = target.any_key();
         }
-        let mut left = self.left.lock();
-        if TARGETS_MAX <= left.len() {
-            left.clear();
+        let until = now + VALID_FOR_MAX.min(VALID_FOR + (now - since) * VALID_ROUND_TRIPS);
+        let mut recent = self.recent.lock();
+        if TARGETS_MAX <= recent.len() {
+            recent.clear();
         }
-        let (count, until) = left.entry(target).or_insert((0, now));
-        if *until <= now {
-            (*count, *until) = (0, now + VALID_FOR);
-        }
-        *count += REPETITIONS;
+        let refusal = recent.entry(target).or_insert(Refusal { until, credit: 0 });
+        refusal.until = refusal.until.max(until);
         self.has_any.store(true, Ordering::Relaxed);
+    }
+
+    /// A forwarded request has ended without a refusal.
+    pub(crate) fn on_served(&self, target: LoadTarget, now: Instant) {
+        self.with_credit(target, now, |credit| *credit += SERVED_CREDIT);
     }
 
     /// Whether to refuse a request without asking its leader.
     pub(crate) fn repeats(&self, target: LoadTarget, now: Instant) -> bool {
-        self.has_any.load(Ordering::Relaxed)
-            && (self.take(target, now) || target.key.is_some() && self.take(target.any_key(), now))
+        let refuses = |credit: &mut u64| {
+            let left = credit.checked_sub(FORWARD_COST);
+            *credit = left.unwrap_or(*credit + REFUSED_CREDIT);
+            left.is_none()
+        };
+        self.with_credit(target, now, refuses).unwrap_or(false)
     }
 
-    /// Uses up one repetition. Returns whether there was a valid one.
-    fn take(&self, target: LoadTarget, now: Instant) -> bool {
-        let mut left = self.left.lock();
-        let Some((count, until)) = left.get_mut(&target) else {
-            return false;
-        };
-        *count -= 1;
-        let is_valid = now < *until;
-        if *count == 0 || !is_valid {
-            left.remove(&target);
-            self.has_any.store(!left.is_empty(), Ordering::Relaxed);
+    /// Returns `None` if no valid refusal applies to the target.
+    fn with_credit<T>(
+        &self,
+        target: LoadTarget,
+        now: Instant,
+        change: impl FnOnce(&mut u64) -> T,
+    ) -> Option<T> {
+        if !self.has_any.load(Ordering::Relaxed) {
+            return None;
         }
-        is_valid
+        let mut recent = self.recent.lock();
+        for target in [target.any_key(), target] {
+            match recent.get_mut(&target) {
+                Some(refusal) if now < refusal.until => return Some(change(&mut refusal.credit)),
+                Some(_) => _ = recent.remove(&target),
+                None => {}
+            }
+        }
+        self.has_any.store(!recent.is_empty(), Ordering::Relaxed);
+        None
     }
 }
 
@@ -120,16 +158,39 @@ impl Refusals {
 mod tests {
     use super::*;
 
+    const MS: Duration = Duration::from_millis(1);
+
     #[test]
-    fn a_refusal_is_repeated_a_few_times_for_its_target_and_not_for_long() {
+    fn after_a_refusal_requests_are_forwarded_a_little_faster_than_they_are_served() {
         let (refusals, now) = (Refusals::default(), abide_clock::now());
-        let target = refusals.target("greet", None);
-        refusals.add(target, false, now);
-        assert!(!refusals.repeats(refusals.target("other", None), now));
-        let repeated = (0..100).filter(|_| refusals.repeats(target, now)).count();
-        assert_eq!(repeated, REPETITIONS as usize);
-        refusals.add(target, false, now);
-        assert!(!refusals.repeats(target, now + VALID_FOR));
+        let target = refusals.target("greet", None, true);
+        let forwarded = |of| (0..of).filter(|_| !refusals.repeats(target, now)).count();
+        refusals.add(target, false, now, now);
+        assert!(!refusals.repeats(refusals.target("other", None, true), now));
+        assert_eq!(forwarded(650), 10);
+        (0..160).for_each(|_| refusals.on_served(target, now));
+        assert_eq!(forwarded(200), 170);
+    }
+
+    #[test]
+    fn a_slow_refusal_lasts_longer_but_at_most_a_second() {
+        for (took, lasts) in [(0, 100), (100, 500), (5000, 1000)] {
+            let (refusals, since) = (Refusals::default(), abide_clock::now());
+            let (target, now) = (refusals.target("greet", None, true), since + took * MS);
+            refusals.add(target, false, since, now);
+            assert!(refusals.repeats(target, now + (lasts - 1) * MS), "{took}");
+            assert!(!refusals.repeats(target, now + lasts * MS), "{took}");
+        }
+    }
+
+    #[test]
+    fn requests_that_may_be_repetitions_reach_a_leader_unless_it_is_congested() {
+        let (refusals, now) = (Refusals::default(), abide_clock::now());
+        let target = refusals.target("greet", None, false);
+        for is_congested in [false, true] {
+            refusals.add(target, is_congested, now, now);
+            assert_eq!(refusals.repeats(target, now), is_congested);
+        }
     }
 
     /// Whether another key is refused after 200 refusals of `keys` keys in turn, one in each `interval`.
@@ -137,11 +198,11 @@ mod tests {
         let (refusals, mut now) = (Refusals::default(), abide_clock::now());
         for key in (0..keys).cycle().take(200) {
             now += interval;
-            let target = refusals.target("add", Some(&key.to_string()));
-            refusals.add(target, is_congested, now);
+            let target = refusals.target("add", Some(&key.to_string()), true);
+            refusals.add(target, is_congested, now, now);
         }
-        assert!(!refusals.repeats(refusals.target("get", Some("0")), now));
-        refusals.repeats(refusals.target("add", Some("another")), now)
+        assert!(!refusals.repeats(refusals.target("get", Some("0"), true), now));
+        refusals.repeats(refusals.target("add", Some("another"), true), now)
     }
 
     #[test]

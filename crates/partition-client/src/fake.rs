@@ -35,6 +35,8 @@ pub type Headers = Vec<(String, String)>;
 
 /// A call to an object with this key waits for [`FakePartitions::finish_one`].
 pub const WAITING_KEY: &str = "wait";
+/// A congested leader refuses calls to objects whose keys begin with this.
+pub const OVERLOADED_KEYS: &str = "overloaded";
 
 /// When all instances of services sent their last heartbeat.
 const HEARTBEAT: Timestamp = Timestamp(2_000);
@@ -203,6 +205,9 @@ impl FakePartitions {
     /// Answers with the input of the call. The call ends early if the client stops waiting.
     fn call(&self, invoke: state::Invoke, responder: Responder) {
         let target = InvocationTarget::from(&invoke.target.clone().unwrap_or_default());
+        if (target.key.as_ref()).is_some_and(|key| key.starts_with(OVERLOADED_KEYS)) {
+            return responder.answer(Response::Refused { is_congested: true });
+        }
         let waits = target.key.as_deref() == Some(WAITING_KEY);
         let response = Response::Finished(Finished {
             outcome: Outcome::Value(input_of(&invoke).1),

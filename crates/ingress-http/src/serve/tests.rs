@@ -31,6 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 mod connections;
 mod grants;
 mod ingestion;
+mod overload;
 mod registry;
 
 struct Running {
