@@ -13,6 +13,7 @@ resources:
   - statefulset.yaml
   - policies.yaml
   - provision.yaml
+# No image is published. Build deploy/docker/Dockerfile, push it to your own registry, and name it here.
 images:
   - name: abide
     newName: abide

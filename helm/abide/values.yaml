@@ -3,6 +3,7 @@
 replicaCount: 3
 
 image:
+  # No image is published. Build deploy/docker/Dockerfile and push it to your own registry.
   repository: abide
   # [default: appVersion of the chart]
   tag: ""
