@@ -24,6 +24,7 @@ mod object_state;
 mod packing;
 mod random;
 mod recovery;
+mod released;
 mod restart;
 mod retention;
 mod schedules;

@@ -15,7 +15,7 @@ fn entry(ty: MessageType, message: &impl prost::Message) -> state::Entry {
     }
 }
 
-fn command(ty: MessageType, message: &impl prost::Message) -> state::AttemptEffect {
+pub fn command(ty: MessageType, message: &impl prost::Message) -> state::AttemptEffect {
     state::AttemptEffect {
         kind: Some(attempt_effect::Kind::Command(entry(ty, message))),
         ..Default::default()

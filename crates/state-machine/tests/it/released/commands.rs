@@ -1,0 +1,419 @@
+//! Random commands of all kinds. Start at [`random`].
+
+use abide_service_protocol::RawEntry;
+use abide_state_machine::keys::{self, Table, TimerKind};
+use abide_state_machine::proto::{self as state, Operation, Status, command::Kind};
+use abide_state_machine::{OutboxPosition, schedule_id, state_version};
+use abide_types::{InvocationId, QueueId};
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::effects::attempt;
+use super::proposer::Proposer;
+
+/// Returns `None` if the partition has no row for the command.
+type Propose = fn(&Proposer) -> Option<Kind>;
+
+/// Each command with the version since which leaders propose it, and its weight.
+const COMMANDS: &[(Propose, u32, usize)] = &[
+    (|leader| Some(announce(leader)), 2, 1),
+    (invoke, 2, 36),
+    (attempt, 2, 44),
+    (fire_timer, 2, 10),
+    (signal, 2, 6),
+    (operate, 2, 20),
+    (deliver, 2, 20),
+    (acknowledge, 2, 3),
+    (report_failure, 2, 8),
+    (purge, 2, 6),
+    (pause_queue, 2, 1),
+    (mutate_state, 2, 4),
+    (restart, 2, 3),
+    (change_schedule, 4, 8),
+    (step_schedule, 4, 6),
+    (change_instances, 5, 1),
+    (expire_state, 5, 2),
+    (defer, 6, 8),
+    (move_to, 6, 3),
+];
+
+pub fn random(leader: &Proposer) -> Option<Kind> {
+    let known = COMMANDS
+        .iter()
+        .filter(|(_, since, _)| *since <= leader.version);
+    leader.pick(known.flat_map(|(propose, _, weight)| vec![propose; *weight]))?(leader)
+}
+
+pub fn announce(leader: &Proposer) -> Kind {
+    Kind::AnnounceLeader(state::AnnounceLeader {
+        epoch: leader.now,
+        state_machine_version: leader.version,
+        keeper_leases: leader.one_in(2).then_some(state::KeeperLeases {
+            start_ms: 500,
+            keeper_ms: 900,
+        }),
+        ..Default::default()
+    })
+}
+
+fn invoke(leader: &Proposer) -> Option<Kind> {
+    let (target, scope, key) = (leader.target(), leader.scope(), leader.idempotency_key());
+    let random = u128::from(leader.below(u64::MAX)).pow(2);
+    let id = target.scoped_id(scope.as_deref(), key.as_deref(), random);
+    let label = ("x-abide-label-order".to_owned(), leader.name().to_owned());
+    let headers = Vec::from_iter(leader.one_in(5).then_some(label));
+    let input = vec![b'i'; if leader.one_in(100) { 5000 } else { 2 }];
+    let trace = state::TraceContext {
+        traceparent: format!("00-{:032x}-{:016x}-01", 1, leader.below(2)),
+        ..Default::default()
+    };
+    let producer = state::Producer {
+        id: "topic".into(),
+        position: leader.later(),
+        subscription: "sub_1".to_owned(),
+    };
+    let limit_key = leader.one_in(2).then(|| "user".to_owned());
+    leader.owns(&id).then_some(Kind::Invoke(state::Invoke {
+        id: id.into(),
+        target: Some((&target).into()),
+        input: RawEntry::input(headers, input.into()).payload,
+        idempotency_key: key,
+        execute_at: leader.one_of([0, 0, 0, leader.later()]),
+        completion_retention_ms: leader.retention(),
+        journal_retention_ms: leader.retention(),
+        request_id: leader.request_id(),
+        trace: leader.one_in(8).then(|| trace.into()),
+        flow: scope.map(|scope| state::ConcurrencyScope { scope, limit_key }.into()),
+        producer: leader.one_in(8).then(|| producer.into()),
+        client: leader.one_of(["", "shop"]).to_owned(),
+        ..Default::default()
+    }))
+}
+
+fn fire_timer(leader: &Proposer) -> Option<Kind> {
+    let (key, _) = leader
+        .rows(leader.partition, Table::Timer)
+        .find(|(key, _)| {
+            let timer = keys::parse_timer(key).unwrap();
+            timer.due.0 <= leader.now && timer.kind != TimerKind::Schedule
+        })?;
+    Some(Kind::FireTimer(state::FireTimer {
+        key: key.clone(),
+        ..Default::default()
+    }))
+}
+
+fn signal(leader: &Proposer) -> Option<Kind> {
+    use state::signal::Signal::{Index, Name};
+    let value = state::Outcome {
+        outcome: Some(state::outcome::Outcome::Success("yes".into())),
+    };
+    Some(Kind::Signal(state::Signal {
+        id: subject(leader)?.into(),
+        signal: Some(leader.one_of([Index(1), Index(17), Index(18), Name("go".to_owned())])),
+        outcome: leader.one_of([None, Some(value), Some(state::Outcome::failed(400, "no"))]),
+        request_id: leader.request_id(),
+        ..Default::default()
+    }))
+}
+
+/// An invocation in any status. Each status is equally likely.
+fn subject(leader: &Proposer) -> Option<InvocationId> {
+    let status = leader.below(6) as i32;
+    Some(leader.invocation(|row| row.status == status)?.0)
+}
+
+fn operate(leader: &Proposer) -> Option<Kind> {
+    use Operation::{Cancel, EndCancelled, Kill, Pause, Purge, PurgeJournal, Resume};
+    let ending = if leader.version == 2 {
+        Cancel
+    } else {
+        EndCancelled
+    };
+    let rare = leader.one_of([Purge, PurgeJournal, ending]);
+    Some(Kind::Operate(state::Operate {
+        id: subject(leader)?.into(),
+        operation: leader
+            .one_of([Cancel, Cancel, Kill, Pause, Resume, Resume, rare])
+            .into(),
+        deployment: leader.one_in(5).then(|| leader.deployment().into()),
+        last_failure: leader.one_in(5).then(|| failure(leader).into()),
+        waits: leader.one_in(4),
+        request_id: leader.request_id(),
+        ..Default::default()
+    }))
+}
+
+/// The last message that a partition has received from the other one.
+fn received(leader: &Proposer, by: abide_types::PartitionId) -> Option<OutboxPosition> {
+    OutboxPosition::from_bytes(leader.rows(by, Table::Inbound).next()?.1)
+}
+
+fn deliver(leader: &Proposer) -> Option<Kind> {
+    let (from, last) = (leader.other_partition(), received(leader, leader.partition));
+    leader.rows(from, Table::Outbox).find_map(|(key, message)| {
+        let (_, position) = keys::parse_outbox(key)?;
+        (last < Some(position)).then_some(Kind::Delivery(state::Delivery {
+            from_partition: from.0.into(),
+            position: Some(position.into()),
+            message: Some(state::Message::decode(message.clone()).unwrap()),
+        }))
+    })
+}
+
+fn acknowledge(leader: &Proposer) -> Option<Kind> {
+    let last = received(leader, leader.other_partition())?;
+    let sent = leader.rows(leader.partition, Table::Outbox);
+    let sent = sent.map(|(key, _)| keys::parse_outbox(key).unwrap().1);
+    Some(Kind::OutboxAcked(state::OutboxAcked {
+        to_partition: leader.other_partition().0.into(),
+        positions: sent.filter(|it| *it <= last).map(Into::into).collect(),
+    }))
+}
+
+fn failure(leader: &Proposer) -> state::AttemptFailure {
+    state::AttemptFailure {
+        failure: Some(state::Failure {
+            code: 500,
+            message: leader.one_of(["down", "slow"]).to_owned(),
+            ..Default::default()
+        }),
+        documented_code: "RT0007".to_owned(),
+        ..Default::default()
+    }
+}
+
+fn report_failure(leader: &Proposer) -> Option<Kind> {
+    let (id, row) = leader.invocation(|row| row.status() == Status::Invoked)?;
+    let (id, incarnation, start) = (Bytes::from(id), row.incarnation, row.starts);
+    let last = failure(leader);
+    let failure = last.failure.clone();
+    Some(match leader.below(4) {
+        0 => Kind::Fail(state::Fail {
+            id,
+            incarnation,
+            failure,
+            start,
+            ..Default::default()
+        }),
+        1 => Kind::Pause(state::Pause {
+            id,
+            incarnation,
+            failure,
+            start,
+            last_failure: leader.one_in(2).then_some(last),
+            ..Default::default()
+        }),
+        _ => Kind::RecordEvent(state::RecordEvent {
+            id,
+            incarnation,
+            start,
+            event: Some(state::JournalEvent {
+                kind: Some(state::journal_event::Kind::TransientError(last)),
+                ..Default::default()
+            }),
+            ..Default::default()
+        }),
+    })
+}
+
+fn purge(leader: &Proposer) -> Option<Kind> {
+    let expired = (0..4).filter_map(|_| {
+        let (id, row) = leader.invocation(|row| {
+            row.status() == Status::Completed
+                && row.completed_at + row.completion_retention_ms < leader.now
+        })?;
+        Some(state::Expired {
+            id: id.into(),
+            incarnation: row.incarnation,
+            journal_only: leader.one_in(4),
+        })
+    });
+    Some(Kind::Purge(state::Purge {
+        expired: expired.collect(),
+        rows_max: leader.one_of([0, 0, 3]),
+        completes_names: leader.invocation(abide_state_machine::lacks_name).is_none(),
+    }))
+}
+
+fn pause_queue(leader: &Proposer) -> Option<Kind> {
+    Some(Kind::PauseQueue(state::PauseQueue {
+        id: vec![leader.pick(1..3)?; QueueId::LENGTH].into(),
+        paused: leader.one_in(2),
+    }))
+}
+
+fn mutate_state(leader: &Proposer) -> Option<Kind> {
+    let (_, row) = leader.invocation(|_| true)?;
+    let target = row.target?;
+    Some(Kind::MutateState(state::MutateState {
+        service: target.service,
+        key: target.key?,
+        service_kind: target.service_kind,
+        scope: row.flow.map(|flow| flow.scope),
+        entries: vec![state::StateEntry {
+            key: leader.name().to_owned(),
+            value: "set".into(),
+        }],
+        version: leader.one_in(3).then(|| state_version(&[])),
+        expires: leader.one_in(2),
+        ..Default::default()
+    }))
+}
+
+fn restart(leader: &Proposer) -> Option<Kind> {
+    let (id, row) =
+        leader.invocation(|row| row.status() == Status::Completed && row.journal_length > 0)?;
+    let uuid = u128::from(leader.below(u64::MAX)).pow(2).to_be_bytes();
+    Some(Kind::RestartAsNew(state::RestartAsNew {
+        id: id.into(),
+        new_id: InvocationId::new(id.partition_key(), uuid).into(),
+        from: leader.pick(0..row.journal_length)?,
+        deployment: row.pinned,
+        ..Default::default()
+    }))
+}
+
+fn change_schedule(leader: &Proposer) -> Option<Kind> {
+    use state::change_schedule::Change;
+    let (name, target) = (leader.name(), leader.target());
+    let change = match leader.below(10) {
+        0 => Change::Delete(state::Empty {}),
+        1 => Change::Pause("note".to_owned()),
+        2 | 3 => Change::Resume(state::Empty {}),
+        4..=6 => Change::Backfill(state::Backfill {
+            done_until: leader.now - 2000,
+            until: leader.now - leader.below(1000),
+            ..Default::default()
+        }),
+        _ => Change::Put(state::ScheduleDefinition {
+            service: target.service,
+            key: target.key,
+            handler: target.handler,
+            overlap: leader.below(4) as i32,
+            runs_max: leader.one_of([0, 0, 5]),
+            ..Default::default()
+        }),
+    };
+    let change = state::ChangeSchedule {
+        name: name.to_owned(),
+        expected_version: leader.one_in(5).then(|| leader.below(3)),
+        request_id: leader.request_id(),
+        change: Some(change),
+    };
+    leader
+        .owns(&schedule_id(name))
+        .then(|| Kind::ChangeSchedule(change.into()))
+}
+
+fn step_schedule(leader: &Proposer) -> Option<Kind> {
+    let (_, row) = leader.pick(leader.rows(leader.partition, Table::Schedule))?;
+    let schedule = state::Schedule::decode(row.clone()).unwrap();
+    let run = |nominal: u64| {
+        let (target, key) = (leader.target(), nominal.to_string());
+        state::ScheduledRun {
+            id: target.invocation_id(Some(&key), 0).into(),
+            target: Some((&target).into()),
+            idempotency_key: Some(key),
+            completion_retention_ms: leader.retention(),
+            journal_retention_ms: leader.retention(),
+        }
+    };
+    let backfill = schedule
+        .backfill
+        .as_ref()
+        .filter(|it| it.running == 0)
+        .map(|backfill| {
+            let nominal = Some(backfill.done_until + 500).filter(|it| *it <= backfill.until);
+            state::BackfillStep {
+                nominal: nominal.unwrap_or(0),
+                run: nominal.map(run),
+            }
+        });
+    let nominal = leader.one_of([leader.now, leader.now, schedule.queued]);
+    Some(Kind::StepSchedule(Box::new(state::StepSchedule {
+        id: schedule_id(&schedule.name).into(),
+        position: schedule.position,
+        done_until: leader.now - leader.one_of([0, 0, 0, 900]),
+        nominal,
+        run: (nominal > 0 && !leader.one_in(5)).then(|| run(nominal)),
+        next: leader.now + 500,
+        due: leader.now + 500,
+        backfill,
+        rewinds: leader.one_in(4),
+        ..Default::default()
+    })))
+}
+
+fn change_instances(leader: &Proposer) -> Option<Kind> {
+    let known = leader.pick(leader.rows(leader.partition, Table::Instance));
+    let removed = known.filter(|_| leader.one_in(2)).map(|(_, row)| {
+        let instance = state::Instance::decode(row.clone()).unwrap();
+        state::RemovedInstance {
+            id: instance.id,
+            position: instance.position - leader.below(2),
+        }
+    });
+    Some(Kind::ChangeInstances(Box::new(state::ChangeInstances {
+        service: "payments".to_owned(),
+        register: Some(state::Instance {
+            id: leader.name().to_owned(),
+            port: leader.pick(80..83)?,
+            ..Default::default()
+        }),
+        remove: Vec::from_iter(removed),
+    })))
+}
+
+fn expire_state(leader: &Proposer) -> Option<Kind> {
+    let (key, _) = leader.pick(leader.rows(leader.partition, Table::StateUse))?;
+    let object = keys::parse_object(key)?;
+    Some(Kind::ExpireState(state::ExpireState {
+        objects: vec![state::UnusedObject {
+            service: object.service.to_owned(),
+            key: object.key.to_owned(),
+            used_before: leader.now - 300,
+        }],
+        rows_max: leader.one_of([1, 100]),
+    }))
+}
+
+fn defer(leader: &Proposer) -> Option<Kind> {
+    let (id, row) = leader.invocation(|row| row.status() == Status::Invoked)?;
+    let (target, retries) = (row.target?, leader.one_in(2));
+    Some(Kind::Defer(Box::new(state::Defer {
+        id: id.into(),
+        incarnation: row.incarnation,
+        start: row.starts,
+        lane: Some(state::Lane {
+            service: target.service,
+            handler: target.handler,
+            retries,
+            flow: row.flow.map(|flow| *flow),
+            ..Default::default()
+        }),
+        due: leader.later(),
+        attempts: retries.then(|| state::PastAttempts {
+            started: 3,
+            failures: 2,
+            not_started: 1,
+            last_failure: Some(failure(leader)),
+            ..Default::default()
+        }),
+        ..Default::default()
+    })))
+}
+
+fn move_to(leader: &Proposer) -> Option<Kind> {
+    let (id, row) =
+        leader.invocation(|row| row.pinned.is_some() && row.status() != Status::Completed)?;
+    Some(Kind::Move(state::Move {
+        id: id.into(),
+        incarnation: row.incarnation,
+        journal_length: row.journal_length + u32::from(leader.one_in(5)),
+        from: row.pinned?.deployment,
+        to: leader.deployment().deployment,
+        runs: leader.one_in(4),
+        ..Default::default()
+    }))
+}
