@@ -511,7 +511,7 @@ missing_copies() {
     # Zero stands for a majority of the replicas.
     if ((${quorum:-1} == 1 || (quorum == 0 && nodes < 3))); then
         echo "the cluster is not replicated"
-    elif grep -qE '"code":"(replicas-rebuilding|replicas-behind|replica-stopped|log-copies-behind)"' <<<"$stats"; then
+    elif grep -qE '"code":"(replicas-rebuilding|restore-failed|replicas-behind|replica-stopped|log-copies-behind)"' <<<"$stats"; then
         echo "another node does not have all data yet, see \`abidectl status\`"
     fi
 }

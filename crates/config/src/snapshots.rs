@@ -26,7 +26,8 @@ pub struct SnapshotsConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_key_file: Option<PathBuf>,
     /// Interval between two snapshots of a partition. Higher values upload less. Lower values
-    /// shorten the logs that new replicas read. [default: no time-based snapshots]
+    /// shorten the logs that new replicas read. [default: `10m`, unless
+    /// `snapshot-interval-num-records` is set]
     #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]
     pub snapshot_interval: Option<Duration>,
     /// Number of records between two snapshots of a partition. If `snapshot-interval` is set as

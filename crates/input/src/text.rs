@@ -35,6 +35,15 @@ pub fn unquoted(text: &str) -> &str {
     inner('"').or(inner('\'')).unwrap_or(text)
 }
 
+/// The text as one argument of a command that users copy into a shell.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "+-./:@_".contains(letter);
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
 /// A token that may have been copied with the scheme of its header.
 pub fn token(text: &str) -> &str {
     let text = unquoted(text);

@@ -155,6 +155,9 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
     }
 }
 
+/// The default of `worker.snapshots.snapshot-interval`.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
 /// Snapshots are assembled in `<node>/exports`, which is on the same disk as the partition stores.
 pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
     let (worker, snapshots) = (&config.worker, &config.worker.snapshots);
@@ -163,6 +166,10 @@ pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
         Some(_) => abide_config::DurabilityMode::Balanced,
         None => abide_config::DurabilityMode::ReplicaSetOnly,
     };
+    // Trimming waits for snapshots, so a destination needs a schedule.
+    let needs_interval =
+        snapshots.destination.is_some() && snapshots.snapshot_interval_num_records.is_none();
+    let default_interval = needs_interval.then_some(SNAPSHOT_INTERVAL);
     let defaults = ArchiveOptions::default();
     ArchiveOptions {
         destination: snapshots.destination.clone(),
@@ -180,7 +187,7 @@ pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
                 max_attempts: retry.max_attempts as usize,
             },
         },
-        interval: snapshots.snapshot_interval,
+        interval: snapshots.snapshot_interval.or(default_interval),
         records: snapshots.snapshot_interval_num_records.map(Into::into),
         num_retained: (snapshots.num_retained)
             .map_or(defaults.num_retained, |it| it.get() as usize),
@@ -470,5 +477,21 @@ pub(crate) fn kafka(
         batch_bytes_max: ingestion.request_batch_size.as_usize(),
         secret_headers,
         tracer,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_destination_for_snapshots_always_has_a_schedule() {
+        let mut config = Config::default();
+        assert_eq!(snapshots(&config).interval, None);
+        config.worker.snapshots.destination = Some("file:///snapshots".to_owned());
+        assert_eq!(snapshots(&config).interval, Some(Duration::from_secs(600)));
+        // Both conditions would have to be met.
+        config.worker.snapshots.snapshot_interval_num_records = 40.try_into().ok();
+        assert_eq!(snapshots(&config).interval, None);
     }
 }

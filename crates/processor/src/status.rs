@@ -32,6 +32,8 @@ pub struct PartitionStatus {
     pub rule_book_version: Option<u64>,
     /// Why it stopped or is being rebuilt, if so.
     pub stopped: Option<String>,
+    /// Why no snapshot or backup could be restored, while no other replica sends its state either.
+    pub restore_failure: Option<String>,
     /// What waits in its queues.
     pub load: PartitionLoad,
     /// When the partition last updated its status.
@@ -203,6 +205,7 @@ impl Statuses {
                 invoked: 0,
                 rule_book_version: None,
                 stopped: None,
+                restore_failure: None,
                 load: PartitionLoad::default(),
                 said_at: now,
             });

@@ -1,11 +1,14 @@
 //! Access to a destination for snapshots: a directory, or a bucket of an object store.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_types::Timestamp;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -31,6 +34,8 @@ const DOCUMENT_BYTES_MAX: u64 = 64 << 20;
 const CHUNK_BYTES: usize = 8 << 20;
 /// The maximum number of concurrent chunk uploads per file.
 const CHUNKS_UNDER_WAY_MAX: usize = 2;
+/// The maximum number of objects that a listing or a check of backups reads concurrently.
+pub(crate) const READS_MAX: usize = 8;
 
 /// A destination for snapshots. Cheap to clone. Objects in it have relative paths with slashes.
 #[derive(Clone)]
@@ -46,6 +51,15 @@ enum Backend {
         store: Arc<dyn ObjectStore>,
         prefix: ObjectPath,
     },
+}
+
+/// What a listing says about an object.
+#[derive(Hash)]
+pub(crate) struct Object {
+    pub bytes: u64,
+    pub modified_at: Timestamp,
+    /// Changes when the object is written with other content.
+    tag: String,
 }
 
 /// A document, with the version for a conditional write.
@@ -329,20 +343,28 @@ impl Destination {
         }
     }
 
-    /// Lists the paths of all objects below a path.
-    pub(crate) async fn list(&self, path: &str) -> Result<Vec<String>, RepositoryError> {
+    /// Lists all objects below a path, by their paths.
+    pub(crate) async fn list(
+        &self,
+        path: &str,
+    ) -> Result<BTreeMap<String, Object>, RepositoryError> {
         match &self.backend {
             Backend::Directory(root) => {
                 let base = Arc::clone(root);
                 let list = move |dir: &Path| {
                     let mut found = Vec::new();
                     directory::list(dir, &mut found)?;
-                    let below = found
-                        .iter()
-                        .filter_map(|path| path.strip_prefix(&base).ok());
-                    Ok(below
-                        .map(|path| path.to_string_lossy().into_owned())
-                        .collect())
+                    let mut objects = BTreeMap::new();
+                    for (path, file) in found {
+                        let path = path.strip_prefix(&base).map_err(std::io::Error::other)?;
+                        let object = Object {
+                            bytes: file.len(),
+                            modified_at: Timestamp::from_system(file.modified()?),
+                            tag: format!("{} {} {}", file.ino(), file.ctime(), file.ctime_nsec()),
+                        };
+                        objects.insert(path.to_string_lossy().into_owned(), object);
+                    }
+                    Ok(objects)
                 };
                 self.on_disk("list", root.join(path), list).await
             }
@@ -352,9 +374,15 @@ impl Destination {
                 let paths = listed.map_ok(|found| {
                     let parts: Vec<_> = found.location.parts().skip(depth).collect();
                     let names: Vec<&str> = parts.iter().map(AsRef::as_ref).collect();
-                    names.join("/")
+                    let modified_at = found.last_modified.timestamp_millis();
+                    let object = Object {
+                        bytes: found.size,
+                        modified_at: Timestamp(modified_at.try_into().unwrap_or(0)),
+                        tag: found.e_tag.unwrap_or_default(),
+                    };
+                    (names.join("/"), object)
                 });
-                let paths: Result<Vec<_>, _> = paths.try_collect().await;
+                let paths: Result<BTreeMap<_, _>, _> = paths.try_collect().await;
                 paths.map_err(|source| self.store_error("list", path, source))
             }
         }

@@ -64,7 +64,7 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], expected: Option<&[u8]>) -> io:
 }
 
 /// Lists all files below a directory. Empty if the directory does not exist.
-pub(crate) fn list(dir: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {
+pub(crate) fn list(dir: &Path, found: &mut Vec<(PathBuf, fs::Metadata)>) -> io::Result<()> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
@@ -76,7 +76,11 @@ pub(crate) fn list(dir: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {
         }
         match entry.file_type()?.is_dir() {
             true => list(&entry.path(), found)?,
-            false => found.push(entry.path()),
+            false => match fs::metadata(entry.path()) {
+                // The file was deleted meanwhile.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                metadata => found.push((entry.path(), metadata?)),
+            },
         }
     }
     Ok(())

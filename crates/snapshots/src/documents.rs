@@ -3,6 +3,7 @@
 use abide_types::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use ulid::Ulid;
 
@@ -10,6 +11,8 @@ use crate::error::RepositoryError;
 
 /// The format that this version writes, and the latest that it supports.
 pub(crate) const FORMAT: u32 = 1;
+/// The field with the SHA-256 of all other fields. Documents of version 0.2.0 and earlier lack it.
+const CHECKSUM: &str = "checksum";
 
 /// Identifies a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,7 +150,7 @@ pub struct BackupManifest {
 
 /// The marker of a running operation on backups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Marker {
+pub(crate) struct MarkerDocument {
     /// The format of the document.
     pub format: u32,
     /// When the operation started, in milliseconds since 1970.
@@ -181,27 +184,55 @@ pub fn new_id() -> String {
 }
 
 pub(crate) fn encode<T: Serialize>(document: &T) -> Vec<u8> {
-    serde_json::to_vec_pretty(document).expect("documents always serialize")
+    let mut document = serde_json::to_value(document).expect("documents always serialize");
+    document[CHECKSUM] = checksum(&mut document).into();
+    format!("{document:#}").into_bytes()
 }
 
-/// Decodes a document, if this version supports its format.
+/// Decodes a document, if it is intact and this version supports its format.
 pub(crate) fn decode<T: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T, RepositoryError> {
-    #[derive(Deserialize)]
-    struct Head {
-        format: u32,
-    }
-    let malformed = |reason: String| RepositoryError::Malformed {
+    let damaged = |error: serde_json::Error| RepositoryError::Damaged {
         path: path.to_owned(),
-        reason,
+        problem: error.to_string(),
     };
-    let head: Head = serde_json::from_slice(bytes).map_err(|error| malformed(error.to_string()))?;
-    if FORMAT < head.format {
-        let format = head.format;
-        return Err(malformed(format!(
-            "unsupported format {format}, this version supports up to {FORMAT}"
-        )));
+    let mut document: Value = serde_json::from_slice(bytes).map_err(damaged)?;
+    if let Some(expected) = document.as_object_mut().and_then(|it| it.remove(CHECKSUM)) {
+        compare_checksum(
+            path,
+            expected.as_str().unwrap_or_default(),
+            &checksum(&mut document),
+        )?;
     }
-    serde_json::from_slice(bytes).map_err(|error| malformed(error.to_string()))
+    if let Some(format) = document["format"]
+        .as_u64()
+        .filter(|it| u64::from(FORMAT) < *it)
+    {
+        return Err(RepositoryError::Malformed {
+            path: path.to_owned(),
+            reason: format!("unsupported format {format}, this version supports up to {FORMAT}"),
+        });
+    }
+    serde_json::from_value(document).map_err(damaged)
+}
+
+/// Depends neither on spaces nor on the order of fields.
+fn checksum(document: &mut Value) -> String {
+    document.sort_all_objects();
+    sha256(document.to_string().as_bytes())
+}
+
+pub(crate) fn compare_checksum(
+    path: &str,
+    expected: &str,
+    found: &str,
+) -> Result<(), RepositoryError> {
+    match expected == found {
+        true => Ok(()),
+        false => Err(RepositoryError::Damaged {
+            path: path.to_owned(),
+            problem: format!("its SHA-256 is {found} instead of {expected}"),
+        }),
+    }
 }
 
 pub(crate) fn sha256(bytes: &[u8]) -> String {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Why an operation on a repository failed.
 #[derive(Debug, thiserror::Error)]
@@ -77,7 +78,9 @@ pub enum RepositoryError {
         id: String,
     },
     /// A conflicting operation is in progress. Nothing was changed.
-    #[error("another operation has been {what} a backup in {url} for {seconds} s")]
+    #[error(
+        "another operation has been {what} a backup in {url} for {seconds} s; if it has stopped, delete {marker} there"
+    )]
     Busy {
         /// `making` or `deleting`.
         what: &'static str,
@@ -85,7 +88,12 @@ pub enum RepositoryError {
         seconds: u64,
         /// The destination.
         url: String,
+        /// The marker of the other operation.
+        marker: String,
     },
+    /// A deletion exceeded its time limit.
+    #[error("the deletion took longer than {0:?}")]
+    TimedOut(Duration),
     /// A file operation failed.
     #[error("cannot {doing} {}", path.display())]
     Io {
@@ -96,4 +104,17 @@ pub enum RepositoryError {
         /// The error of the operating system.
         source: io::Error,
     },
+}
+
+impl RepositoryError {
+    /// Whether the store has answered, but an object is missing or unusable. A retry does not help then.
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Missing { .. }
+                | Self::Damaged { .. }
+                | Self::Malformed { .. }
+                | Self::OtherCluster { .. }
+        )
+    }
 }

@@ -2,28 +2,41 @@
 
 use std::collections::HashMap;
 use std::fs::File;
+use std::hash::{BuildHasher as _, Hash};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::Duration;
 
+use abide_clock::Instant;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 use crate::blocking;
 use crate::destination::Destination;
-use crate::documents::hex;
+use crate::documents::{compare_checksum, hex};
 use crate::error::RepositoryError;
 
 /// The maximum number of cached checksums. When it is reached, the cache is cleared.
 const KNOWN_MAX: usize = 65_536;
+/// The maximum number of stored files that are remembered as intact.
+const INTACT_MAX: usize = 400_000;
+/// A stored file is read again after this time, because it can decay without a change in listings.
+const INTACT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The checksums of files that were read before. Table files are immutable and keep their identity
 /// in hard links, so a snapshot reads only new files.
 #[derive(Default)]
 pub struct KnownFiles {
     known: Mutex<HashMap<Inode, String>>,
+    /// When stored files were read and had the right checksum.
+    intact: Mutex<HashMap<FileVersion, Instant>>,
 }
+
+/// A hash of the place of a stored file and of everything that a listing says about it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct FileVersion(u64);
 
 #[derive(PartialEq, Eq, Hash)]
 struct Inode {
@@ -55,6 +68,26 @@ impl KnownFiles {
         }
         known.insert(inode, hash.clone());
         Ok((hash, bytes))
+    }
+
+    pub(crate) fn version_of(&self, listed: &impl Hash) -> FileVersion {
+        FileVersion(self.intact.lock().hasher().hash_one(listed))
+    }
+
+    pub(crate) fn is_intact(&self, version: FileVersion) -> bool {
+        let read_at = self.intact.lock().get(&version).copied();
+        read_at.is_some_and(|at| abide_clock::now() < at + INTACT_FOR)
+    }
+
+    pub(crate) fn set_intact(&self, version: FileVersion, is_intact: bool) {
+        let (mut intact, now) = (self.intact.lock(), abide_clock::now());
+        intact.remove(&version);
+        if INTACT_MAX <= intact.len() {
+            intact.clear();
+        } else if intact.len() == intact.capacity() {
+            intact.retain(|_, at| now < *at + INTACT_FOR);
+        }
+        intact.extend(is_intact.then_some((version, now)));
     }
 }
 
@@ -94,36 +127,29 @@ pub(crate) async fn download(
         file = blocking::run(move || written.write_all(&piece).map(|()| written)).await;
     }
     file.map_err(io_error)?;
-    compare(from, (bytes, sha256), (got, &hex(&hasher.finalize())))
+    compare_size(from, bytes, got)?;
+    compare_checksum(from, sha256, &hex(&hasher.finalize()))
 }
 
-/// Downloads an object only to verify its checksum.
-pub(crate) async fn verify(
+/// Downloads an object only to compute its SHA-256.
+pub(crate) async fn stored_checksum(
     destination: &Destination,
     object: &str,
-    bytes: u64,
-    sha256: &str,
-) -> Result<(), RepositoryError> {
+) -> Result<String, RepositoryError> {
     let mut content = destination.content(object).await?;
-    let (mut hasher, mut got) = (Sha256::new(), 0);
+    let mut hasher = Sha256::new();
     while let Some(piece) = content.next().await {
-        let piece = piece?;
-        hasher.update(&piece);
-        got += piece.len() as u64;
+        hasher.update(&piece?);
     }
-    compare(object, (bytes, sha256), (got, &hex(&hasher.finalize())))
+    Ok(hex(&hasher.finalize()))
 }
 
-fn compare(path: &str, expected: (u64, &str), found: (u64, &str)) -> Result<(), RepositoryError> {
-    if expected == found {
-        return Ok(());
+pub(crate) fn compare_size(path: &str, expected: u64, found: u64) -> Result<(), RepositoryError> {
+    match expected == found {
+        true => Ok(()),
+        false => Err(RepositoryError::Damaged {
+            path: path.to_owned(),
+            problem: format!("it has {found} bytes instead of {expected}"),
+        }),
     }
-    let problem = match expected.0 == found.0 {
-        true => format!("its SHA-256 is {} instead of {}", found.1, expected.1),
-        false => format!("it has {} bytes instead of {}", found.0, expected.0),
-    };
-    Err(RepositoryError::Damaged {
-        path: path.to_owned(),
-        problem,
-    })
 }

@@ -18,11 +18,12 @@ mod directory;
 mod documents;
 mod error;
 mod files;
+mod inventory;
 mod partition_snapshots;
 mod s3;
 mod settings;
 
-pub use backup::{Backups, DELETED_WITHIN, MADE_WITHIN};
+pub use backup::{Backups, Check, History, ListedBackup, MADE_WITHIN, Marker, Retention};
 pub use destination::Destination;
 pub use documents::{
     BackedUpDocument, BackedUpPartition, BackupManifest, ClusterId, Pointer, SnapshotFile,
@@ -30,5 +31,6 @@ pub use documents::{
 };
 pub use error::RepositoryError;
 pub use files::KnownFiles;
+pub use inventory::Depth;
 pub use partition_snapshots::{LocalFile, NewSnapshot, PartitionSnapshots, Saved};
 pub use settings::{RetryPolicy, StoreSettings};

@@ -24,15 +24,16 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use crate::blocking;
 use crate::destination::{Destination, Version};
 use crate::documents::{
-    ClusterId, FORMAT, Pointer, SnapshotFile, SnapshotMetadata, SnapshotRef, decode, encode,
-    new_id, sha256,
+    ClusterId, FORMAT, Pointer, SnapshotFile, SnapshotMetadata, SnapshotRef, compare_checksum,
+    decode, encode, new_id, sha256,
 };
 use crate::error::RepositoryError;
 use crate::files::{self, KnownFiles};
+use crate::inventory::{Depth, Inventory, note_damage};
 
 const POINTER: &str = "latest.json";
-const METADATA: &str = "metadata.json";
-const FILES: &str = "files";
+pub(crate) const METADATA: &str = "metadata.json";
+pub(crate) const FILES: &str = "files";
 
 /// The snapshots of one partition at a destination.
 #[derive(Debug, Clone)]
@@ -82,7 +83,7 @@ pub struct Saved {
 
 /// The pointer, with its version for a conditional write.
 struct Read {
-    pointer: Option<Pointer>,
+    pointer: Result<Option<Pointer>, RepositoryError>,
     version: Option<Version>,
 }
 
@@ -118,23 +119,25 @@ impl PartitionSnapshots {
     /// Returns the pointer, or `None` before the first snapshot.
     ///
     /// # Errors
-    /// The store failed, or the destination belongs to another cluster.
+    /// The store failed, the pointer is damaged, or the destination belongs to another cluster.
     pub async fn pointer(&self) -> Result<Option<Pointer>, RepositoryError> {
-        self.read().await.map(|read| read.pointer)
+        self.read().await?.pointer
     }
 
     async fn read(&self) -> Result<Read, RepositoryError> {
         let path = self.path(&[POINTER]);
         let Some(stored) = self.destination.document(&path).await? else {
             return Ok(Read {
-                pointer: None,
+                pointer: Ok(None),
                 version: None,
             });
         };
-        let pointer: Pointer = decode(&path, &stored.bytes)?;
-        self.check_owner(&path, &pointer.cluster, pointer.partition)?;
+        let pointer = decode::<Pointer>(&path, &stored.bytes);
+        if let Ok(pointer) = &pointer {
+            self.check_owner(&path, &pointer.cluster, pointer.partition)?;
+        }
         Ok(Read {
-            pointer: Some(pointer),
+            pointer: pointer.map(Some),
             version: Some(stored.version),
         })
     }
@@ -178,6 +181,13 @@ impl PartitionSnapshots {
     ) -> Result<Saved, RepositoryError> {
         let path = self.path(&[POINTER]);
         let Read { pointer, version } = self.read().await?;
+        let pointer = match pointer {
+            Err(error @ RepositoryError::Damaged { .. }) => {
+                tracing::warn!(partition = %self.partition, %error, "replacing a damaged list of snapshots");
+                None
+            }
+            pointer => pointer?,
+        };
         let epoch = new.epoch;
         if let Some(pointer) = &pointer
             && epoch.0 < pointer.epoch
@@ -191,8 +201,11 @@ impl PartitionSnapshots {
         // snapshots.
         let retained = pointer.map_or_else(Vec::new, |pointer| pointer.retained);
         let (mut kept, present) = self.valid_snapshots(retained).await?;
-        let prefix = format!("{:020}-", epoch.0);
-        let (snapshot, sent_bytes) = self.store(new, known, &present, &prefix).await?;
+        let key_of = |sha256: &str| match present.get(sha256) {
+            Some(key) => key.clone(),
+            None => format!("{:020}-{sha256}", epoch.0),
+        };
+        let (snapshot, sent_bytes) = self.store(new, known, key_of).await?;
         kept.push(snapshot.clone());
         let surplus = kept.len().saturating_sub(num_retained.max(1));
         kept.drain(..surplus);
@@ -239,11 +252,7 @@ impl PartitionSnapshots {
                     files.extend(stored.map(|file| (file.sha256, file.key)));
                     valid.push(snapshot);
                 }
-                Err(
-                    error @ (RepositoryError::Missing { .. }
-                    | RepositoryError::Damaged { .. }
-                    | RepositoryError::Malformed { .. }),
-                ) => {
+                Err(error) if error.is_damage() => {
                     tracing::warn!(partition = %self.partition, %error, "ignoring an invalid snapshot");
                 }
                 Err(error) => return Err(error),
@@ -252,42 +261,41 @@ impl PartitionSnapshots {
         Ok((valid, files))
     }
 
-    /// Stores the missing files and the metadata document. Also returns the number of uploaded
-    /// bytes.
+    /// Stores the files that are missing or damaged, and the metadata document. `key_of` names a file after its checksum.
+    /// Also returns the number of uploaded bytes.
     pub(crate) async fn store(
         &self,
         new: NewSnapshot,
         known: &Arc<KnownFiles>,
-        present: &BTreeMap<String, String>,
-        prefix: &str,
+        key_of: impl Fn(&str) -> String,
     ) -> Result<(SnapshotRef, u64), RepositoryError> {
         let (mut files, mut bytes, mut sent) = (Vec::new(), 0, 0);
+        let mut inventory = self.inventory().await?;
         for file in &new.files {
-            let (known, path) = (Arc::clone(known), file.path.clone());
-            let hashed = blocking::run(move || known.of(&path)).await;
+            let (cache, path) = (Arc::clone(known), file.path.clone());
+            let hashed = blocking::run(move || cache.of(&path)).await;
             let (sha256, length) = hashed.map_err(|source| RepositoryError::Io {
                 doing: "read",
                 path: file.path.clone(),
                 source,
             })?;
             bytes += length;
-            let key = match present.get(&sha256) {
-                Some(key) => key.clone(),
-                None => {
-                    let key = format!("{prefix}{sha256}");
-                    self.destination
-                        .upload(&file.path, &self.path(&[FILES, &key]))
-                        .await?;
-                    sent += length;
-                    key
-                }
-            };
-            files.push(SnapshotFile {
+            let stored = SnapshotFile {
                 name: file.name.clone(),
                 bytes: length,
+                key: key_of(&sha256),
                 sha256,
-                key,
-            });
+            };
+            if let Err(error) = inventory.check(&stored, Depth::Changed, known).await {
+                if !matches!(error, RepositoryError::Missing { .. }) {
+                    tracing::warn!(partition = %self.partition, %error, "uploading a stored file again");
+                }
+                // The key stays, so this also repairs older snapshots with this file.
+                let to = self.path(&[FILES, &stored.key]);
+                self.destination.upload(&file.path, &to).await?;
+                sent += length;
+            }
+            files.push(stored);
         }
         let id = new_id();
         let folder = format!("lsn_{:020}-snap_{id}", new.lsn.0);
@@ -331,16 +339,7 @@ impl PartitionSnapshots {
         let Some(stored) = self.destination.document(&path).await? else {
             return Err(self.destination.missing(&path));
         };
-        let found = sha256(&stored.bytes);
-        if found != snapshot.metadata_sha256 {
-            return Err(RepositoryError::Damaged {
-                path: path.to_string(),
-                problem: format!(
-                    "its SHA-256 is {found} instead of {}",
-                    snapshot.metadata_sha256
-                ),
-            });
-        }
+        compare_checksum(&path, &snapshot.metadata_sha256, &sha256(&stored.bytes))?;
         let metadata: SnapshotMetadata = decode(&path, &stored.bytes)?;
         self.check_owner(&path, &metadata.cluster, metadata.partition)?;
         let plain = |file: &SnapshotFile| {
@@ -371,7 +370,12 @@ impl PartitionSnapshots {
         for file in &metadata.files {
             let from = self.path(&[FILES, &file.key]);
             let to = to.join(&file.name);
-            files::download(&self.destination, &from, &to, file.bytes, &file.sha256).await?;
+            let downloaded =
+                files::download(&self.destination, &from, &to, file.bytes, &file.sha256).await;
+            if let Err(RepositoryError::Damaged { .. }) = downloaded {
+                note_damage(&self.destination, &from).await;
+            }
+            downloaded?;
         }
         Ok(metadata)
     }
@@ -382,45 +386,15 @@ impl PartitionSnapshots {
     /// A file is missing or damaged.
     pub async fn verify(&self, snapshot: &SnapshotRef) -> Result<u64, RepositoryError> {
         let metadata = self.metadata(snapshot).await?;
-        for file in &metadata.files {
-            let object = self.path(&[FILES, &file.key]);
-            files::verify(&self.destination, &object, file.bytes, &file.sha256).await?;
-        }
+        let (mut inventory, known) = (self.inventory().await?, KnownFiles::default());
+        inventory
+            .check_all(&metadata.files, Depth::All, &known)
+            .await?;
         Ok(metadata.files.iter().map(|file| file.bytes).sum())
     }
 
-    /// The stored files, by checksum. Only valid while nothing is deleted.
-    pub(crate) async fn present(&self) -> Result<BTreeMap<String, String>, RepositoryError> {
-        let listed = self.destination.list(&self.path(&[FILES])).await?;
-        let names = listed.iter().filter_map(|found| found.rsplit('/').next());
-        Ok(names
-            .map(|name| (name.to_owned(), name.to_owned()))
-            .collect())
-    }
-
-    /// Deletes all objects that `kept` does not use, and returns their number. There must be no
-    /// concurrent writers.
-    ///
-    /// # Errors
-    /// The metadata of a kept snapshot is invalid, and nothing was deleted. Or the store failed.
-    pub(crate) async fn keep_only(&self, kept: &[&SnapshotRef]) -> Result<usize, RepositoryError> {
-        let mut needed = BTreeSet::new();
-        for snapshot in kept {
-            needed.insert(self.path(&[&snapshot.folder, METADATA]));
-            for file in self.metadata(snapshot).await?.files {
-                needed.insert(self.path(&[FILES, &file.key]));
-            }
-        }
-        let found = self.destination.list(&self.path(&[])).await?;
-        let surplus: Vec<String> = found
-            .into_iter()
-            .filter(|found| !needed.contains(found))
-            .collect();
-        let count = surplus.len();
-        if count > 0 {
-            self.destination.delete(surplus).await?;
-        }
-        Ok(count)
+    pub(crate) async fn inventory(&self) -> Result<Inventory, RepositoryError> {
+        Inventory::list(&self.destination, self.path(&[FILES])).await
     }
 
     async fn clean_up(&self, pointer: &Pointer) -> Result<(), RepositoryError> {
@@ -437,7 +411,7 @@ impl PartitionSnapshots {
         let newest = pointer.latest().map_or(0, |latest| latest.lsn);
         let mut surplus = Vec::new();
         let own = format!("{}/", self.root);
-        for found in self.destination.list(&self.path(&[])).await? {
+        for found in self.destination.list(&self.path(&[])).await?.into_keys() {
             let names: Vec<&str> = found
                 .strip_prefix(&own)
                 .unwrap_or_default()

@@ -75,6 +75,9 @@ pub(crate) enum Backup {
         /// Call no service until `abidectl backup resume`
         #[arg(long)]
         paused: bool,
+        /// Create the cluster without reading the backup first; damage then shows in `abidectl status`
+        #[arg(long)]
+        no_verify: bool,
     },
     /// Let a cluster that was restored with `--paused` call services
     Resume,
@@ -94,7 +97,7 @@ pub(crate) struct BackupSchedule {
     /// Create a backup at this interval, such as `5m`
     #[arg(long, value_name = "DURATION", requires = "to", value_parser = duration::explained)]
     pub(crate) every: Option<Duration>,
-    /// Keep this many scheduled backups, and delete older ones
+    /// Keep this many intact scheduled backups, and delete older ones
     #[arg(long, value_name = "COUNT", requires = "to", default_value = "48")]
     pub(crate) keep: NonZeroU32,
     /// Destination, as for `create`

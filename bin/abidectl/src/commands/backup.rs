@@ -1,5 +1,6 @@
 //! `abidectl backup`: creates, lists, verifies and deletes backups.
 
+use abide_input::text::shell_word;
 use abide_rpc::proto::snapshots::{
     Backup, BackupProgress, CreateBackupRequest, DeleteBackupRequest, ListBackupsRequest,
     VerifyBackupRequest, backup_progress::Step,
@@ -12,13 +13,13 @@ use crate::cli::Cli;
 use crate::client::Node;
 use crate::confirm::{Answer, confirm};
 use crate::failure::Failure;
-use crate::output::{count, json_lines, size, table, time};
+use crate::output::{count, json_lines, or_dash, size, table, time};
 
 pub(crate) async fn create(node: &Node, to: &str, json: bool) -> Result<String, Failure> {
     let request = CreateBackupRequest { url: to.to_owned() };
     let answer = node.snapshots().create_backup(request).await;
     let steps = answer.map_err(|status| node.failure(&status))?.into_inner();
-    let (backup, held_micros) = follow(node, steps, "stored").await?;
+    let (backup, held_micros) = follow(node, steps, "stored", &mut None).await?;
     if json {
         let mut object = object(&backup);
         object["held_micros"] = json!(held_micros);
@@ -40,14 +41,18 @@ pub(crate) async fn delete(node: &Node, at: &str, id: &str, cli: &Cli) -> Result
         dry_run: true,
     };
     let (backup, _) = send_delete(node, request.clone()).await?;
-    let plan = format!(
-        "Backup {} of cluster {} ({}, {}, created at {}) will be deleted. Files that other backups need are kept.",
-        backup.id,
-        backup.cluster,
-        count(backup.partitions as usize, "partition"),
-        size(backup.bytes),
-        time(backup.created_at)
-    );
+    let details = match backup.problem.as_str() {
+        "" => format!(
+            "of cluster {} ({}, {}, created at {})",
+            backup.cluster,
+            count(backup.partitions as usize, "partition"),
+            size(backup.bytes),
+            time(backup.created_at)
+        ),
+        problem => format!("({problem})"),
+    };
+    let plan =
+        format!("Backup {id} {details} will be deleted. Files that other backups need are kept.");
     confirm(&[plan], &Answer::Word(id.to_owned()), cli.yes)?;
     request.dry_run = false;
     send_delete(node, request).await?;
@@ -63,7 +68,7 @@ async fn send_delete(
 ) -> Result<(Backup, Option<u64>), Failure> {
     let answer = node.snapshots().delete_backup(request).await;
     let steps = answer.map_err(|status| node.failure(&status))?.into_inner();
-    follow(node, steps, "deleted").await
+    follow(node, steps, "deleted", &mut None).await
 }
 
 pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Failure> {
@@ -74,7 +79,12 @@ pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Fa
         .into_inner()
         .backups;
     if json {
-        return Ok(json_lines(found.iter().map(object)));
+        return Ok(json_lines(found.iter().map(|backup| {
+            let mut object = object(backup);
+            object["problem"] = json!(Some(&backup.problem).filter(|it| !it.is_empty()));
+            object["unchecked"] = json!(backup.unchecked);
+            object
+        })));
     }
     let header = [
         "BACKUP",
@@ -83,17 +93,24 @@ pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Fa
         "FINGERPRINT",
         "PARTITIONS",
         "SIZE",
+        "PROBLEM",
     ];
     Ok(table(
         &header,
         found.into_iter().map(|backup| {
+            let known = |text: String| or_dash((0 < backup.partitions).then_some(text));
+            let problem = match backup.unchecked {
+                true => Some("not checked".to_owned()),
+                false => Some(backup.problem).filter(|it| !it.is_empty()),
+            };
             vec![
                 backup.id,
                 time(backup.created_at),
-                backup.cluster,
-                backup.fingerprint,
-                backup.partitions.to_string(),
-                size(backup.bytes),
+                known(backup.cluster),
+                known(backup.fingerprint),
+                known(backup.partitions.to_string()),
+                known(size(backup.bytes)),
+                or_dash(problem),
             ]
         }),
     ))
@@ -105,13 +122,7 @@ pub(crate) async fn verify(
     id: Option<&str>,
     json: bool,
 ) -> Result<String, Failure> {
-    let request = VerifyBackupRequest {
-        url: at.to_owned(),
-        id: id.unwrap_or_default().to_owned(),
-    };
-    let answer = node.snapshots().verify_backup(request).await;
-    let steps = answer.map_err(|status| node.failure(&status))?.into_inner();
-    let (backup, _) = follow(node, steps, "verified").await?;
+    let backup = verified(node, at, id.unwrap_or_default(), None).await?;
     if json {
         return Ok(json_lines([object(&backup)]));
     }
@@ -123,11 +134,47 @@ pub(crate) async fn verify(
     ))
 }
 
+/// Has the node read a backup, the latest one if `id` is empty. If it is damaged, the hint names an intact one.
+/// With `restore_options`, the hint is the command that restores that one.
+pub(super) async fn verified(
+    node: &Node,
+    at: &str,
+    id: &str,
+    restore_options: Option<&str>,
+) -> Result<Backup, Failure> {
+    let request = VerifyBackupRequest {
+        url: at.to_owned(),
+        id: id.to_owned(),
+    };
+    let answer = node.snapshots().verify_backup(request).await;
+    let steps = answer.map_err(|status| node.failure(&status))?.into_inner();
+    let mut intact = None;
+    match (follow(node, steps, "verified", &mut intact).await, intact) {
+        (Err(Failure::Refused { detail, .. }), Some(intact)) => {
+            let (id, cluster, created_at) = (intact.id, intact.cluster, time(intact.created_at));
+            let mut hint =
+                format!("use the intact backup {id} of cluster {cluster}, created at {created_at}");
+            if let Some(options) = restore_options {
+                let from = shell_word(at);
+                hint += &format!(": run `abidectl backup restore {id} --from {from}{options}`");
+            }
+            Err(Failure::Operation {
+                detail,
+                hint,
+                misused: false,
+            })
+        }
+        (outcome, _) => outcome.map(|(backup, _)| backup),
+    }
+}
+
 /// Prints the progress to stderr. Returns the backup and how long the partitions were paused.
+/// Sets `intact` if the node names a replacement for a damaged backup.
 async fn follow(
     node: &Node,
     mut steps: Streaming<BackupProgress>,
     done: &str,
+    intact: &mut Option<Backup>,
 ) -> Result<(Backup, Option<u64>), Failure> {
     let mut held = None;
     let mut partitions = 0;
@@ -148,6 +195,7 @@ async fn follow(
             }
             Some(Step::Done(backup)) => return Ok((backup, held)),
             Some(Step::Failed(reason)) => return Err(node.refused(reason)),
+            Some(Step::Intact(backup)) => *intact = Some(backup),
             None => {}
         }
     }

@@ -37,6 +37,10 @@ pub(crate) async fn run(
 
 fn object(schedule: &BackupSchedule) -> serde_json::Value {
     let has_last = !schedule.last_id.is_empty();
+    let damaged = schedule
+        .damaged
+        .iter()
+        .map(|it| json!({ "id": it.id, "problem": it.problem }));
     json!({
         "to": schedule.url,
         "every_ms": schedule.every_ms,
@@ -44,6 +48,8 @@ fn object(schedule: &BackupSchedule) -> serde_json::Value {
         "last_backup": has_last.then_some(&schedule.last_id),
         "last_backup_age_ms": has_last.then_some(schedule.age_ms),
         "failure": Some(&schedule.failure).filter(|failure| !failure.is_empty()),
+        "damaged": damaged.collect::<Vec<_>>(),
+        "damaged_count": schedule.damaged_count,
     })
 }
 
@@ -64,6 +70,18 @@ fn text(schedule: &BackupSchedule) -> String {
     };
     if !failure.is_empty() {
         text += &format!("the last run has failed: {failure}\n");
+    }
+    for damaged in &schedule.damaged {
+        text += &format!(
+            "backup {} cannot be restored: {}\n",
+            damaged.id, damaged.problem
+        );
+    }
+    let more = schedule
+        .damaged_count
+        .saturating_sub(schedule.damaged.len() as u64);
+    if 0 < more {
+        text += &format!("and {more} more\n");
     }
     text
 }

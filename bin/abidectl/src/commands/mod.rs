@@ -221,6 +221,7 @@ async fn backup(node: &Node, command: &cli::Backup, cli: &Cli) -> Result<String,
             replication,
             before,
             paused,
+            no_verify,
         } => {
             let restored = restore::Restored {
                 url: from,
@@ -228,6 +229,7 @@ async fn backup(node: &Node, command: &cli::Backup, cli: &Cli) -> Result<String,
                 replication: *replication,
                 before: *before,
                 is_paused: *paused,
+                verifies: !no_verify,
             };
             restore::restore(node, &restored, cli.yes, cli.json).await
         }

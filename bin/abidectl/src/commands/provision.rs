@@ -24,6 +24,7 @@ pub(crate) async fn provision(
             replication: settings.replication,
             before: None,
             is_paused: false,
+            verifies: true,
         };
         return restore(node, &restored, yes, json).await;
     }

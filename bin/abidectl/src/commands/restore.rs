@@ -1,15 +1,17 @@
 //! `abidectl backup restore` and `resume`: create a cluster from a backup.
 
+use abide_input::text::shell_word;
 use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
 use abide_rpc::proto::operations::Replication;
 use abide_rpc::proto::snapshots::{
     Backup, ListBackupsRequest, PlanRestoreReply, PlanRestoreRequest, ResumeRequest,
 };
+use abide_terminal::note;
 use abide_types::ReplicationSpec;
 use serde_json::json;
 
 use crate::client::Node;
-use crate::commands::replication;
+use crate::commands::{backup, replication};
 use crate::confirm::{Answer, confirm};
 use crate::failure::Failure;
 use crate::output::{json_lines, time};
@@ -28,6 +30,18 @@ pub(crate) struct Restored<'a> {
     /// Selects the latest backup before this time.
     pub(crate) before: Option<jiff::Timestamp>,
     pub(crate) is_paused: bool,
+    /// Whether the node reads the whole backup before it creates the cluster.
+    pub(crate) verifies: bool,
+}
+
+impl Restored<'_> {
+    /// The options that also apply to another backup, as a user types them.
+    fn options(&self) -> String {
+        let replication = self
+            .replication
+            .map(|it| format!(" --replication {}", shell_word(&it.to_string())));
+        replication.unwrap_or_default() + if self.is_paused { " --paused" } else { "" }
+    }
 }
 
 /// Creates a cluster from a backup.
@@ -86,6 +100,7 @@ pub(crate) async fn restore(
         documents: plan.documents.into_iter().map(document).collect(),
     };
     let fingerprint = node.provision(spec).await?;
+    remind_of_schedule(from.url);
     if json {
         return Ok(json_lines([json!({
             "fingerprint": format!("{fingerprint:016x}"),
@@ -134,12 +149,26 @@ async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Fail
         };
         request.id = found.ok_or_else(missing)?.id;
     }
+    if from.verifies {
+        // A cluster that was created from a damaged backup has to be wiped before the next attempt.
+        let options = from.options();
+        request.id = backup::verified(node, from.url, &request.id, Some(&options))
+            .await?
+            .id;
+    }
     let plan = node.snapshots().plan_restore(request).await;
     let plan = plan.map_err(|status| node.failure(&status))?.into_inner();
     match from.is_paused && !has_document(&plan, PAUSED) {
         true => Err(node.refused("its version does not support `--paused`".to_owned())),
         false => Ok(plan),
     }
+}
+
+fn remind_of_schedule(url: &str) {
+    note!(
+        "no backups are scheduled; to schedule them, run `abidectl backup schedule --every 1h --to {}`",
+        shell_word(url)
+    );
 }
 
 fn has_document(plan: &PlanRestoreReply, key: &str) -> bool {
@@ -170,6 +199,15 @@ pub(crate) async fn resume(node: &Node, json: bool) -> Result<String, Failure> {
         .map_err(|status| node.failure(&status))?
         .into_inner()
         .was_paused;
+    // The cluster has resumed, even if its status is unavailable.
+    let restored = node
+        .describe()
+        .await
+        .ok()
+        .and_then(|cluster| cluster.restored);
+    if let Some(restored) = restored.filter(|it| it.lacks_schedule) {
+        remind_of_schedule(&restored.url);
+    }
     Ok(match (json, was_paused) {
         (true, _) => json_lines([json!({ "was_paused": was_paused })]),
         (false, true) => "resumed the cluster\n".to_owned(),

@@ -1,5 +1,8 @@
 //! `abidectl status`: the health of the cluster, its problems and their fixes.
 
+use std::time::Duration;
+
+use abide_input::duration;
 use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 use serde_json::{Value, json};
 
@@ -75,6 +78,9 @@ fn objects(cluster: &ClusterStatus, extra: bool) -> Vec<Value> {
         "metadata_version": cluster.metadata_version,
         "problems": problems.collect::<Vec<_>>(),
     });
+    if let Some(age) = cluster.last_backup_age_ms {
+        object["last_backup_age_ms"] = age.into();
+    }
     if extra {
         object["node_list"] = nodes::objects(cluster).into();
         object["partition_list"] = partitions::objects(cluster).into();
@@ -106,11 +112,16 @@ fn page(cluster: &ClusterStatus, extra: bool) -> String {
         _ => "has an unknown state: the node runs an older version",
     };
     let mut text = format!(
-        "cluster {} {verdict}\n{alive} of {} nodes alive, {active} of {total} partitions active, metadata leader {}\n\n",
+        "cluster {} {verdict}\n{alive} of {} nodes alive, {active} of {total} partitions active, metadata leader {}\n",
         cluster.cluster_name,
         cluster.nodes.len(),
         or_dash(leader),
     );
+    if let Some(age) = cluster.last_backup_age_ms {
+        let age = duration::format(Duration::from_secs(age / 1000));
+        text.push_str(&format!("last backup {age} ago\n"));
+    }
+    text.push('\n');
     for Problem {
         severity,
         code,

@@ -1,7 +1,7 @@
-//! Creates the backups that are due, and deletes old ones.
+//! Creates the backups that are due, checks them, and deletes old ones.
 //!
 //! The metadata leader claims a run in the schedule's document and renews the claim while it works. A run that cannot renew it
-//! stops. A later leader can therefore remove the markers of a claim that has not changed for long. Start at [`run`].
+//! stops. A later run can therefore remove the markers of all earlier ones. Start at [`run`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,9 @@ use std::time::Duration;
 use abide_metadata::{Metadata, Txn};
 use abide_processor::SnapshotRepository;
 use abide_processor::backup::{Order, back_up};
-use abide_snapshots::{Backups, DELETED_WITHIN, new_id};
+use abide_snapshots::{
+    Backups, ClusterId, Destination, History, RepositoryError, Retention, new_id,
+};
 use abide_types::{Timestamp, error_chain};
 use futures::FutureExt as _;
 use tokio::sync::mpsc;
@@ -27,6 +29,8 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 const LEASE: Duration = Duration::from_secs(10);
 /// Longer than the lease, because requests may still be on their way to the store.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
+/// A check may take one interval, or this time if that is longer. The next one skips the files that it has read.
+const CHECKED_WITHIN: Duration = Duration::from_secs(10 * 60);
 
 struct Runner<'a> {
     state: &'a NodeState,
@@ -70,11 +74,7 @@ impl Runner<'_> {
                 continue;
             };
             let (id, begun) = (new_id(), (Instant::now(), now()));
-            let abandoned = schedule.claim.replace(Claim {
-                id: id.clone(),
-                url: settings.url.clone(),
-                renewals: 0,
-            });
+            let abandoned = schedule.begin(&id, &settings.url);
             let claimed = commit::commit(self.metadata, Txn::new().replace(&schedule));
             if !claimed.await.is_ok_and(|is_claimed| is_claimed) {
                 continue;
@@ -82,7 +82,7 @@ impl Runner<'_> {
             tokio::select! {
                 biased;
                 () = self.keep_claim(&id, begun.0).boxed() => tracing::warn!(id, "a scheduled backup has lost its claim"),
-                outcome = self.work(&id, &settings, abandoned).boxed() => {
+                outcome = self.work(&id, &schedule, &settings, abandoned).boxed() => {
                     self.change_claimed(&id, |it| it.finish(begun.1, &outcome)).await;
                 }
             }
@@ -117,39 +117,84 @@ impl Runner<'_> {
         changed.await.is_ok() && has_claim
     }
 
-    async fn work(&self, id: &str, settings: &Settings, abandoned: Option<Claim>) -> Outcome {
-        if let Some(Claim { id, url, .. }) = abandoned
-            && let Ok(destination) = self.repository.destination(&url)
-            && let Err(error) = Backups::at(destination).abandon(&id).await
-        {
-            tracing::warn!(
-                id,
-                error = error_chain(&error),
-                "cannot remove the markers of an interrupted backup"
-            );
-        }
-        let mut outcome = Outcome::default();
-        let done = self.back_up_and_prune(id, settings, &mut outcome.created_at);
-        outcome.failure = done.await.err();
-        match &outcome.failure {
-            None => tracing::info!(id, "created a scheduled backup"),
-            Some(error) => tracing::warn!(id, error, "a scheduled backup has failed"),
-        }
-        outcome
-    }
-
-    async fn back_up_and_prune(
+    async fn work(
         &self,
         id: &str,
+        schedule: &Schedule,
         settings: &Settings,
-        created_at: &mut Option<u64>,
-    ) -> Result<(), String> {
+        abandoned: Option<Claim>,
+    ) -> Outcome {
+        let mut history = None;
+        let steps = async {
+            let cluster = self
+                .metadata
+                .view()
+                .cluster
+                .clone()
+                .ok_or("the node is starting")?;
+            let cluster = ClusterId::new(&cluster.name, cluster.fingerprint);
+            if let Some(claim) = abandoned {
+                self.remove_markers(&claim.url, &cluster, Some(&claim.id))
+                    .await;
+            } else if !schedule.failure.is_empty() {
+                self.remove_markers(&settings.url, &cluster, None).await;
+            }
+            let destination = self.repository.destination(&settings.url);
+            let destination = destination.map_err(|error| error_chain(&error))?;
+            let mut latest = schedule.last_id.as_str();
+            if schedule.needs_backup(now()) {
+                self.create(id, destination.clone()).await?;
+                latest = id;
+            }
+            let backups = Backups::at(destination);
+            let within = CHECKED_WITHIN.max(Duration::from_millis(settings.every_ms));
+            let read = History::read(&backups, &cluster, latest, self.repository.known_files());
+            let read = timeout(within, read.boxed()).await;
+            let read = read.map_err(|_| format!("cannot check all backups within {within:?}"))?;
+            let history = history.insert(read.map_err(failed("check the backups"))?);
+            self.prune(&backups, history, &settings.url).await?;
+            // Fails the run if one of its markers has stayed, so that it does not block operators for an hour.
+            backups
+                .abandon(&cluster, None)
+                .await
+                .map_err(failed("remove markers"))?;
+            // Damage to an older backup is a problem of its own, and a retry would not repair it.
+            match history
+                .problems
+                .iter()
+                .find(|(other, error)| *other == id || !error.is_damage())
+            {
+                Some((id, error)) => {
+                    Err(format!("cannot verify backup {id}: {}", error_chain(error)))
+                }
+                None => Ok(()),
+            }
+        };
+        let failure = steps.await.err();
+        if let Some(error) = &failure {
+            tracing::warn!(id, error, "a scheduled backup has failed");
+        }
+        Outcome { history, failure }
+    }
+
+    /// A failure does not prevent a backup: the store may only refuse deletions.
+    async fn remove_markers(&self, url: &str, cluster: &ClusterId, interrupted: Option<&str>) {
+        if let Ok(destination) = self.repository.destination(url)
+            && let Err(error) = Backups::at(destination).abandon(cluster, interrupted).await
+        {
+            tracing::warn!(
+                error = error_chain(&error),
+                "cannot remove the markers of earlier backups"
+            );
+        }
+    }
+
+    async fn create(&self, id: &str, destination: Destination) -> Result<(), String> {
         let processors = (self.state.member.get()).and_then(|member| member.processors.get());
         let router = processors.ok_or("the node is starting")?.router();
-        let destination = self.repository.destination(&settings.url);
         let order = Order {
             id: id.to_owned(),
-            destination: destination.map_err(|error| error_chain(&error))?,
+            destination,
             key: read_key(&self.state.config)?,
             is_scheduled: true,
         };
@@ -158,14 +203,33 @@ impl Runner<'_> {
             made = back_up(self.metadata, &router, &order, &progress).boxed() => made,
             () = async { while steps.recv().await.is_some() {} } => unreachable!("the sender exists"),
         };
-        let manifest = made.map_err(|error| error_chain(&error))?;
-        *created_at = Some(manifest.created_at);
-        let backups = Backups::at(order.destination);
-        let pruned = backups.prune(&manifest, settings.keep as usize, now().0);
-        let pruned = timeout(DELETED_WITHIN, pruned)
-            .await
-            .map_err(|error| error_chain(&error));
-        let pruned = pruned.and_then(|pruned| pruned.map_err(|error| error_chain(&error)));
-        pruned.map_err(|reason| format!("cannot delete old backups: {reason}"))
+        let created_at = made.map_err(|error| error_chain(&error))?.created_at;
+        tracing::info!(id, "created a scheduled backup");
+        // At once, so that the next leader does not repeat the backup if this one fails.
+        self.change_claimed(id, |it| it.backed_up(created_at)).await;
+        Ok(())
     }
+
+    async fn prune(
+        &self,
+        backups: &Backups,
+        history: &mut History,
+        url: &str,
+    ) -> Result<(), String> {
+        // An operator may have changed the schedule during the run, in order to keep the old backups.
+        let settings = Schedule::of(&self.metadata.view()).and_then(|it| it.settings);
+        let Some(Settings { keep, every_ms, .. }) = settings.filter(|it| it.url == url) else {
+            return Ok(());
+        };
+        let retention = Retention {
+            keep: keep as usize,
+            every_ms,
+        };
+        let pruned = history.prune(backups, retention, now().0).boxed().await;
+        pruned.map_err(failed("delete old backups"))
+    }
+}
+
+fn failed(step: &'static str) -> impl Fn(RepositoryError) -> String {
+    move |error| format!("cannot {step}: {}", error_chain(&error))
 }

@@ -1,15 +1,22 @@
 //! The document with the schedule of backups and their state.
+//!
+//! A *run* creates a backup if the last good one is an interval old. Then it checks the backups and deletes old ones.
 
 use std::time::Duration;
 
 use abide_metadata::{Document, View, keys};
 use abide_partition_client::millis;
-use abide_rpc::proto::cluster::BackupSchedule;
-use abide_types::Timestamp;
+use abide_rpc::proto::cluster::{BackupSchedule, DamagedBackup};
+use abide_snapshots::{History, RepositoryError};
+use abide_types::{Timestamp, error_chain};
 use serde::{Deserialize, Serialize};
 
-/// A failed backup is repeated after this time, unless the next one is due earlier.
+/// A failed run is repeated after this time, unless the next backup is due earlier.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// The longest time between two runs.
+const CHECK_AFTER: Duration = Duration::from_secs(60 * 60);
+/// The number of damaged backups that the document names.
+const DAMAGED_MAX: usize = 8;
 
 /// The metadata document [`keys::BACKUPS`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,12 +28,22 @@ pub(crate) struct Schedule {
     /// Set while a node creates a backup, or has stopped in the middle of one.
     pub(super) claim: Option<Claim>,
     /// When the last run began that has ended.
+    ran_at: Option<u64>,
+    /// When the last backup was created. A leader of version 0.2.0 counts the interval from it.
     tried_at: Option<u64>,
+    /// Whether an operator has changed the settings or the backups since the last run began.
+    is_run_wanted: bool,
     /// The last backup at the destination that has succeeded.
-    last_id: String,
+    pub(super) last_id: String,
     /// When it was created, or else when the destination was set.
     good_at: u64,
-    failure: String,
+    pub(super) failure: String,
+    /// The ids and problems of the latest damaged backups, and the number of all.
+    damaged: Vec<(String, String)>,
+    damaged_count: usize,
+    /// The id and the time of the last backup of an operator or of a former schedule.
+    unscheduled: Option<(String, u64)>,
+    is_turned_off: bool,
 }
 
 /// What an operator has ordered.
@@ -46,11 +63,22 @@ pub(super) struct Claim {
     pub(super) renewals: u64,
 }
 
+/// What an operator has done with a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Event {
+    Created {
+        at: u64,
+    },
+    Verified,
+    /// Deleted it, or found it damaged.
+    Lost,
+}
+
 /// How a run has ended.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
-    /// The time of the backup, if it was created.
-    pub(super) created_at: Option<u64>,
+    /// The backups at the destination, if they were checked.
+    pub(super) history: Option<History>,
     pub(super) failure: Option<String>,
 }
 
@@ -75,41 +103,133 @@ impl Schedule {
     /// Changes the settings. The first backup at a new destination is due at once.
     pub(crate) fn set(&mut self, settings: Option<Settings>, now: Timestamp) {
         if settings.as_ref().map(|it| &it.url) != self.url() {
-            (self.tried_at, self.good_at) = (None, now.0);
-            self.last_id.clear();
-            self.failure.clear();
+            *self = Self {
+                version: self.version,
+                claim: self.claim.take(),
+                good_at: now.0,
+                unscheduled: self.last_backup(),
+                ..Self::default()
+            };
         }
+        (self.is_run_wanted, self.is_turned_off) = (true, settings.is_none());
         self.settings = settings;
+    }
+
+    /// Notes what an operator has done with a backup at `url`. Returns whether the document has changed.
+    pub(crate) fn note(&mut self, url: &str, id: &str, event: Event) -> bool {
+        let before = self.clone();
+        match event {
+            Event::Created { at } => self.unscheduled = Some((id.to_owned(), at)),
+            Event::Lost => _ = self.unscheduled.take_if(|(last, _)| last == id),
+            Event::Verified => {}
+        }
+        let is_here = self
+            .url()
+            .is_some_and(|own| own.trim_end_matches('/') == url.trim_end_matches('/'));
+        // A new backup can repair others.
+        self.is_run_wanted |= is_here && (event == Event::Lost || 0 < self.damaged_count);
+        *self != before
+    }
+
+    /// The time of the last backup at any destination.
+    pub(crate) fn last_backup_at(&self) -> Option<u64> {
+        self.last_backup().map(|(_, at)| at)
+    }
+
+    fn last_backup(&self) -> Option<(String, u64)> {
+        let scheduled = (!self.last_id.is_empty()).then(|| (self.last_id.clone(), self.good_at));
+        scheduled
+            .into_iter()
+            .chain(self.unscheduled.clone())
+            .max_by_key(|(_, at)| *at)
+    }
+
+    /// Whether no operator has set the schedule or turned it off.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.settings.is_none() && !self.is_turned_off
     }
 
     fn url(&self) -> Option<&String> {
         self.settings.as_ref().map(|settings| &settings.url)
     }
 
+    /// Whether a run is due.
     pub(super) fn is_due(&self, now: Timestamp) -> bool {
         self.settings.as_ref().is_some_and(|settings| {
             let pause = match self.failure.is_empty() {
-                true => settings.every_ms,
+                _ if self.is_run_wanted || self.claim.is_some() => 0,
+                true if self.needs_backup(now) => 0,
+                true => millis(CHECK_AFTER),
                 false => settings.every_ms.min(millis(RETRY_AFTER)),
             };
             // In both directions, because a clock may have been ahead.
-            self.tried_at.is_none_or(|at| pause <= at.abs_diff(now.0))
+            self.ran_at.is_none_or(|at| pause <= at.abs_diff(now.0))
         })
+    }
+
+    /// Whether a run has to create a backup.
+    pub(super) fn needs_backup(&self, now: Timestamp) -> bool {
+        let is_old = |settings: &Settings| settings.every_ms <= self.good_at.abs_diff(now.0);
+        self.last_id.is_empty() || self.settings.as_ref().is_some_and(is_old)
+    }
+
+    /// Claims a run. Returns the claim of the last one, if that was interrupted.
+    pub(super) fn begin(&mut self, id: &str, url: &str) -> Option<Claim> {
+        self.is_run_wanted = false;
+        self.claim.replace(Claim {
+            id: id.to_owned(),
+            url: url.to_owned(),
+            renewals: 0,
+        })
+    }
+
+    /// Notes the backup of the current run.
+    pub(super) fn backed_up(&mut self, at: u64) {
+        if let Some(claim) = self
+            .claim
+            .clone()
+            .filter(|claim| Some(&claim.url) == self.url())
+        {
+            (self.last_id, self.good_at, self.tried_at) = (claim.id, at, Some(at));
+        }
     }
 
     /// Ends the claim of a run that began at `begun`.
     pub(super) fn finish(&mut self, begun: Timestamp, outcome: &Outcome) {
-        let Some(claim) = self
+        if self
             .claim
             .take()
-            .filter(|claim| Some(&claim.url) == self.url())
-        else {
+            .is_none_or(|claim| Some(&claim.url) != self.url())
+        {
+            return;
+        }
+        self.ran_at = Some(begun.0);
+        self.failure = outcome.failure.clone().unwrap_or_default();
+        let Some(history) = &outcome.history else {
             return;
         };
-        self.tried_at = Some(begun.0);
-        self.failure = outcome.failure.clone().unwrap_or_default();
-        if let Some(at) = outcome.created_at {
-            (self.last_id, self.good_at) = (claim.id, at);
+        let damaged = history
+            .problems
+            .iter()
+            .rev()
+            .filter(|(_, error)| error.is_damage());
+        self.damaged = damaged
+            .map(|(id, error)| (id.clone(), error_chain(error)))
+            .collect();
+        self.unscheduled
+            .take_if(|(last, _)| self.damaged.iter().any(|(id, _)| id == last));
+        self.damaged_count = self.damaged.len();
+        self.damaged.truncate(DAMAGED_MAX);
+        // A damaged or deleted backup is replaced without waiting for the interval. A failed read says nothing about it.
+        if history
+            .problems
+            .get(&self.last_id)
+            .is_none_or(RepositoryError::is_damage)
+        {
+            (self.last_id, self.good_at) = history
+                .latest()
+                .cloned()
+                .unwrap_or((String::new(), self.good_at));
         }
     }
 
@@ -127,6 +247,12 @@ impl Schedule {
             last_id: self.last_id,
             age_ms: now.0.saturating_sub(self.good_at),
             failure: self.failure,
+            damaged: self
+                .damaged
+                .into_iter()
+                .map(|(id, problem)| DamagedBackup { id, problem })
+                .collect(),
+            damaged_count: self.damaged_count as u64,
         })
     }
 }
@@ -148,20 +274,47 @@ mod tests {
     }
 
     fn run(schedule: &mut Schedule, url: &str, at: u64, failure: Option<&str>) {
-        let (id, url) = (format!("at{at}"), url.to_owned());
-        schedule.claim = Some(Claim {
-            id,
-            url,
-            renewals: 0,
-        });
-        let (created_at, failure) = (failure.is_none().then_some(at), failure.map(str::to_owned));
-        schedule.finish(
-            Timestamp(at),
-            &Outcome {
-                created_at,
-                failure,
-            },
+        schedule.begin(&format!("at{at}"), url);
+        if failure.is_none_or(|step| step == "pruning") {
+            schedule.backed_up(at);
+        }
+        let (history, failure) = (None, failure.map(str::to_owned));
+        schedule.finish(Timestamp(at), &Outcome { history, failure });
+    }
+
+    #[test]
+    fn a_failed_or_interrupted_pruning_is_repeated_without_a_backup() {
+        let mut schedule = Schedule::default();
+        schedule.set(hourly("a"), Timestamp(0));
+        run(&mut schedule, "a", 0, Some("pruning"));
+        let next = |schedule: &Schedule, at| {
+            (
+                schedule.is_due(Timestamp(at)),
+                schedule.needs_backup(Timestamp(at)),
+            )
+        };
+        assert_eq!(next(&schedule, 59_999), (false, false));
+        assert_eq!(next(&schedule, 60_000), (true, false));
+        assert_eq!(next(&schedule, HOUR), (true, true));
+        run(&mut schedule, "a", HOUR, None);
+        schedule.begin("interrupted", "a");
+        schedule.backed_up(2 * HOUR);
+        assert_eq!(next(&schedule, 2 * HOUR + 1), (true, false));
+    }
+
+    #[test]
+    fn daily_backups_are_checked_each_hour() {
+        let mut schedule = Schedule::default();
+        schedule.set(
+            hourly("a").map(|it| Settings {
+                every_ms: 24 * HOUR,
+                ..it
+            }),
+            Timestamp(0),
         );
+        run(&mut schedule, "a", 0, None);
+        assert!(!schedule.is_due(Timestamp(HOUR - 1)));
+        assert!(schedule.is_due(Timestamp(HOUR)) && !schedule.needs_backup(Timestamp(HOUR)));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use abide_rpc::proto::snapshots::{
     snapshot_outcome::Outcome,
 };
 use abide_snapshots::{
-    BackupManifest, Backups, DELETED_WITHIN, Destination, RepositoryError, new_id,
+    BackupManifest, Backups, Destination, ListedBackup, RepositoryError, new_id,
 };
 use abide_types::{PartitionId, Timestamp, error_chain};
 use futures::{Stream, StreamExt as _};
@@ -25,8 +25,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::backups::read_key;
-use crate::backups::schedule::{Schedule, Settings};
+use crate::backups::schedule::{Event, Schedule, Settings};
+use crate::backups::{read_key, verify};
 use crate::operations::{commit, snapshots};
 use crate::state::NodeState;
 
@@ -107,7 +107,7 @@ impl Snapshots for SnapshotsService {
         let order = Order {
             id: new_id(),
             destination: self.destination(&url)?,
-            key: read_key(&self.state.config).map_err(Status::failed_precondition)?,
+            key: read_key(&self.state.config).map_err(Status::unknown)?,
             is_scheduled: false,
         };
         let state = Arc::clone(&self.state);
@@ -117,6 +117,8 @@ impl Snapshots for SnapshotsService {
                 let made = backup::back_up(&member.metadata, &router, &order, &progress);
                 let manifest = made.await;
                 let manifest = manifest.map_err(|error| error_chain(&error))?;
+                let at = manifest.created_at;
+                note(&state, &url, &manifest.id, Event::Created { at }).await;
                 Ok(backup::summary(&manifest))
             })
         }))
@@ -126,11 +128,10 @@ impl Snapshots for SnapshotsService {
         &self,
         request: Request<ListBackupsRequest>,
     ) -> Result<Response<ListBackupsReply>, Status> {
-        let found = self.backups(&request.into_inner().url)?.list().await;
-        let found = found.map_err(|error| to_status(&error))?;
-        Ok(Response::new(ListBackupsReply {
-            backups: found.iter().map(backup::summary).collect(),
-        }))
+        let backups = self.backups(&request.into_inner().url)?;
+        let listed = verify::list(&backups, self.repository.known_files()).await;
+        let backups = listed.map_err(|error| to_status(&error))?;
+        Ok(Response::new(ListBackupsReply { backups }))
     }
 
     async fn verify_backup(
@@ -138,20 +139,19 @@ impl Snapshots for SnapshotsService {
         request: Request<VerifyBackupRequest>,
     ) -> Result<Response<Self::VerifyBackupStream>, Status> {
         let VerifyBackupRequest { url, id } = request.into_inner();
-        let manifest = self.manifest(&url, &id).await?;
-        let backups = self.backups(&url)?;
+        let (found, backups) = (self.find(&url, &id).await?, self.backups(&url)?);
+        let (state, repository) = (Arc::clone(&self.state), Arc::clone(&self.repository));
         Ok(run_with_progress(|progress| {
             Box::pin(async move {
-                for found in &manifest.snapshots {
-                    let partition = PartitionId(found.partition);
-                    let snapshots = backups.shelf(&manifest.cluster, partition);
-                    let verified = snapshots.verify(&found.snapshot).await;
-                    verified.map_err(|error| error_chain(&error))?;
-                    let step = Step::Partition(found.partition.into());
-                    let sent = backup::notify(&progress, step).await;
-                    sent.map_err(|error| error.to_string())?;
+                let verified = verify::verify(&backups, found, repository.known_files(), &progress);
+                let backup = verified.await.map_err(|error| error_chain(&error))?;
+                let Backup { id, problem, .. } = &backup;
+                if !problem.is_empty() {
+                    note(&state, &url, id, Event::Lost).await;
+                    return Err(format!("backup {id} is damaged: {problem}"));
                 }
-                Ok(backup::summary(&manifest))
+                note(&state, &url, id, Event::Verified).await;
+                Ok(backup)
             })
         }))
     }
@@ -166,9 +166,9 @@ impl Snapshots for SnapshotsService {
                 "the request lacks the id of the backup",
             ));
         }
-        let manifest = self.manifest(&url, &id).await?;
-        let backups = self.backups(&url)?;
-        let is_restored_from_it = self.is_restored_from(&manifest);
+        let (found, backups) = (self.find(&url, &id).await?, self.backups(&url)?);
+        let (state, summary) = (Arc::clone(&self.state), verify::summary(&found));
+        let is_restored_from_it = found.manifest.is_ok_and(|it| self.is_restored_from(&it));
         Ok(run_with_progress(move |progress| {
             Box::pin(async move {
                 let notify = async |text: String| {
@@ -181,14 +181,12 @@ impl Snapshots for SnapshotsService {
                 if !dry_run {
                     tracing::warn!(id, url, "an operator deletes a backup");
                     let now = Timestamp::from_system(abide_clock::time_of_day());
-                    let deletion = tokio::time::timeout(DELETED_WITHIN, backups.delete(&id, now.0));
-                    let deleted = deletion
-                        .await
-                        .map_err(|_| format!("the deletion took longer than {DELETED_WITHIN:?}"))?
-                        .map_err(|error| error_chain(&error))?;
+                    let deleted = backups.delete(&id, now.0).await;
+                    let deleted = deleted.map_err(|error| error_chain(&error))?;
+                    note(&state, &url, &id, Event::Lost).await;
                     notify(format!("deleted {deleted} objects")).await?;
                 }
-                Ok(backup::summary(&manifest))
+                Ok(summary)
             })
         }))
     }
@@ -198,8 +196,9 @@ impl Snapshots for SnapshotsService {
         request: Request<PlanRestoreRequest>,
     ) -> Result<Response<PlanRestoreReply>, Status> {
         let PlanRestoreRequest { url, id, paused } = request.into_inner();
-        let manifest = self.manifest(&url, &id).await?;
-        let key = read_key(&self.state.config).map_err(Status::failed_precondition)?;
+        let manifest = self.find(&url, &id).await?.manifest;
+        let manifest = manifest.map_err(|error| to_status(&error))?;
+        let key = read_key(&self.state.config).map_err(Status::unknown)?;
         let plan = backup::plan_restore(&url, manifest, key.as_ref());
         let mut plan = plan.map_err(|error| Status::data_loss(error_chain(&error)))?;
         plan.documents.extend(paused.then(|| Document {
@@ -295,8 +294,8 @@ impl SnapshotsService {
         destination.map_err(|error| to_status(&error))
     }
 
-    /// Reads a backup's manifest. An empty id means the latest backup.
-    async fn manifest(&self, url: &str, id: &str) -> Result<BackupManifest, Status> {
+    /// An empty id means the latest backup.
+    async fn find(&self, url: &str, id: &str) -> Result<ListedBackup, Status> {
         let found = self.backups(url)?.get((!id.is_empty()).then_some(id)).await;
         found.map_err(|error| to_status(&error))
     }
@@ -308,12 +307,27 @@ impl SnapshotsService {
         };
         let view = member.metadata.view();
         manifest.snapshots.iter().any(|found| {
-            let stored = view.raw(&keys::origin(PartitionId(found.partition)));
-            // An invalid document is reported when a replica needs it.
-            let origin =
-                stored.and_then(|stored| serde_json::from_slice::<Origin>(&stored.value).ok());
+            let origin = Origin::of(&view, PartitionId(found.partition));
             origin.is_some_and(|origin| origin.snapshot.id == found.snapshot.id)
         })
+    }
+}
+
+/// Updates the status of backups after a command, whose result does not depend on it.
+async fn note(state: &NodeState, url: &str, id: &str, event: Event) {
+    let change = |schedule: &mut Schedule| Ok(schedule.note(url, id, event));
+    // The view comes first, so that most commands do not wait for metadata servers without a quorum.
+    if let Some(member) = state.member.get()
+        && Schedule::of(&member.metadata.view())
+            .unwrap_or_default()
+            .note(url, id, event)
+        && let Err(error) = commit::change(&member.metadata, change).await
+    {
+        tracing::warn!(
+            id,
+            error = error_chain(&error),
+            "cannot update the status of backups"
+        );
     }
 }
 

@@ -3,11 +3,12 @@
 //! [`current`] asks the nodes and looks for problems; `abidectl status` and the admin API show its result.
 
 use abide_metadata::{NodeEntry, NodeState as MembershipState, Replication, View, keys};
+use abide_processor::Origin;
 use abide_rpc::CallError;
 use abide_rpc::proto::cluster::{
-    BrokenLink, ClusterStatus, NodeEntry as NodeReport, NodeStatus, PartitionEntry,
+    BrokenLink, ClusterStatus, NodeEntry as NodeReport, NodeStatus, PartitionEntry, Restored,
 };
-use abide_types::{NodeId, Role, Timestamp};
+use abide_types::{NodeId, PartitionId, Role, Timestamp};
 
 use super::node_order::NodeOrder;
 use super::problems::{find, partitions};
@@ -43,6 +44,12 @@ pub(crate) fn describe(
     let mut nodes: Vec<NodeReport> = nodes.collect();
     nodes.sort_by_cached_key(|node| NodeOrder::of(&node.name));
     let document = view.cluster.clone().unwrap_or_default();
+    let now = Timestamp::from_system(abide_clock::time_of_day());
+    let schedule = Schedule::of(&view).unwrap_or_default();
+    let origin = Origin::of(&view, PartitionId(0));
+    let backed_up_at = schedule
+        .last_backup_at()
+        .or(origin.as_ref().map(|it| it.snapshot.created_at));
     ClusterStatus {
         node: member.joined.node.0,
         cluster_name: document.name.clone(),
@@ -60,9 +67,13 @@ pub(crate) fn describe(
         regions: document.replication.regions.into(),
         problems: Vec::new(),
         judged: false,
-        backups: Schedule::of(&view).and_then(|schedule| {
-            schedule.status(Timestamp::from_system(abide_clock::time_of_day()))
+        last_backup_age_ms: backed_up_at.map(|at| now.0.saturating_sub(at)),
+        restored: origin.map(|origin| Restored {
+            url: origin.url,
+            backup: origin.backup,
+            lacks_schedule: schedule.is_undecided(),
         }),
+        backups: schedule.status(now),
         paused: view.raw(keys::PAUSED).is_some(),
         broken_links: (member.controller.connectivity().broken.iter())
             .map(|(one, other)| BrokenLink {

@@ -61,6 +61,7 @@ fn replica(
         snapshots: status.snapshots.map(snapshots),
         tail: tail.0,
         problem: status.stopped.unwrap_or_default(),
+        restore_failure: status.restore_failure.unwrap_or_default(),
         rule_book_version: status.rule_book_version,
         uncommitted_ms: (status.load.oldest_uncommitted).map_or(0, |since| millis(since.elapsed())),
         log_copies: match status.role {
@@ -113,6 +114,7 @@ mod tests {
             invoked: 0,
             rule_book_version: None,
             stopped: None,
+            restore_failure: None,
             load: PartitionLoad::default(),
             said_at: Instant::now(),
         }

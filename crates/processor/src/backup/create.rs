@@ -24,6 +24,8 @@ use abide_types::{PartitionId, Timestamp};
 use futures::future::join_all;
 use tokio::sync::mpsc;
 
+use crate::snapshots::cluster_id;
+
 /// Time that a leader has to pause or to cut its snapshot.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A paused partition resumes on its own after this time, in case this node fails.
@@ -77,6 +79,9 @@ pub enum BackupError {
     /// The destination failed.
     #[error(transparent)]
     Repository(#[from] RepositoryError),
+    /// This node does not find a file that a leader has stored.
+    #[error("the backup is incomplete; check that all nodes share the destination")]
+    Incomplete(#[source] RepositoryError),
     /// The time limit was exceeded.
     #[error("the backup took longer than {0:?}")]
     TimedOut(Duration),
@@ -112,14 +117,15 @@ pub async fn back_up(
     order: &Order,
     progress: &Progress,
 ) -> Result<BackupManifest, BackupError> {
-    let (backups, id) = (Backups::at(order.destination.clone()), &order.id);
+    let backups = Backups::at(order.destination.clone());
+    let cluster = cluster_id(&metadata.view()).ok_or(BackupError::NoCluster)?;
     let begun = Timestamp::from_system(time_of_day());
-    backups.begin(id, begun.0).await?;
+    let marker = backups
+        .begin(order.is_scheduled.then_some(&cluster), begun.0)
+        .await?;
     let making: Attempt<'_> = Box::pin(attempts(metadata, router, &backups, order, progress));
     let made = timeout(MADE_WITHIN, making).await;
-    if let Err(error) = backups.end(id).await {
-        tracing::warn!(id, %error, "cannot remove the marker of the running backup; backups at this destination cannot be deleted for a while");
-    }
+    marker.remove().await;
     made.unwrap_or(Err(BackupError::TimedOut(MADE_WITHIN)))
 }
 
@@ -201,8 +207,10 @@ async fn one_attempt(
         secrets,
         scheduled: order.is_scheduled,
     };
-    backups.finish(&manifest).await?;
-    Ok(manifest)
+    match backups.finish(&manifest).await {
+        Err(error @ RepositoryError::Missing { .. }) => Err(BackupError::Incomplete(error)),
+        finished => Ok(finished.map(|()| manifest)?),
+    }
 }
 
 fn request(kind: Ask) -> ArchiveRequest {

@@ -56,6 +56,7 @@ pub fn plan_restore(
         let key = keys::origin(PartitionId(found.partition));
         let origin = Origin {
             url: url.to_owned(),
+            backup: manifest.id.clone(),
             cluster: manifest.cluster.clone(),
             partitions: manifest.partitions,
             snapshot: found.snapshot,
@@ -86,5 +87,6 @@ pub fn summary(manifest: &BackupManifest) -> Backup {
         version: manifest.version.clone(),
         has_secrets: !manifest.secrets.is_empty(),
         scheduled: manifest.scheduled,
+        ..Backup::default()
     }
 }

@@ -241,6 +241,7 @@ async fn rebuild_store(
         status.role = PartitionRole::Follower;
         status.applied = applied;
         status.stopped = None;
+        status.restore_failure = None;
     });
     Ok(())
 }

@@ -128,6 +128,7 @@ pub(super) async fn rebuild(
         if restore::restore_latest(context, store, cause.first(), &mut failures).await? {
             return Ok(());
         }
+        let restore_failure = (!failures.is_empty()).then(|| failures.join("; "));
         let sources = Assignment::of(context, partition)
             .map_or_else(Vec::new, |assignment| assignment.others(context.node.node));
         if fetch_from_any(context, store, &sources, cause.first(), &mut failures).await? {
@@ -142,6 +143,9 @@ pub(super) async fn rebuild(
                 first: cause.first(),
             });
         }
+        context
+            .statuses
+            .report(partition, |status| status.restore_failure = restore_failure);
         if warn_at <= abide_clock::now() {
             warn_at = abide_clock::now() + WARN_INTERVAL;
             tracing::warn!(%partition, ?failures, "no state from a snapshot or another replica; trying again");

@@ -1,7 +1,6 @@
-//! Fills an empty store from a snapshot: the latest one, or the backup that the cluster was restored from.
+//! Fills an empty store from a snapshot: the latest intact one, or the backup that the cluster was restored from.
 
 use abide_clock::probe::{self, Probe};
-use abide_metadata::keys;
 use abide_partition_store::{ExportError, Exported, PartitionStore};
 use abide_snapshots::{Backups, PartitionSnapshots, SnapshotRef};
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
@@ -26,12 +25,7 @@ enum Log {
 
 /// The initial state of a partition, if the cluster was restored from a backup.
 pub(super) fn origin(context: &Context, partition: PartitionId) -> Option<Origin> {
-    let view = context.view();
-    let stored = view.raw(&keys::origin(partition))?;
-    let origin = serde_json::from_slice(&stored.value);
-    origin
-        .inspect_err(|error| tracing::error!(%partition, %error, "invalid origin document"))
-        .ok()
+    Origin::of(&context.view(), partition)
 }
 
 /// Fills the empty store from the first usable snapshot that contains the record before `first`. Returns whether there
@@ -82,8 +76,8 @@ async fn sources(
     if let Some(snapshots) = repository.snapshots_of(&context.view(), partition) {
         match read_pointer(&snapshots).await {
             Ok(pointer) => {
-                let latest = pointer.and_then(|pointer| pointer.latest().cloned());
-                sources.extend(latest.map(|latest| (snapshots, latest, Log::Own)));
+                let retained = pointer.into_iter().flat_map(|pointer| pointer.retained);
+                sources.extend(retained.rev().map(|it| (snapshots.clone(), it, Log::Own)));
             }
             Err(error) => failures.push(format!("the latest snapshot: {}", error_chain(&error))),
         }

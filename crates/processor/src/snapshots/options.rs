@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use abide_metadata::{View, keys};
 use abide_snapshots::{ClusterId, SnapshotRef, StoreSettings};
+use abide_types::PartitionId;
 use serde::{Deserialize, Serialize};
 
 use crate::log_trim::DurabilityMode;
@@ -65,10 +67,23 @@ impl Default for ArchiveOptions {
 pub struct Origin {
     /// The URL of the backup.
     pub url: String,
+    /// Its id; empty if version 0.2.0 or an earlier one has restored it.
+    #[serde(default)]
+    pub backup: String,
     /// The cluster that was backed up.
     pub cluster: ClusterId,
     /// The number of partitions of both clusters.
     pub partitions: u16,
     /// The state. The log of the partition begins after it.
     pub snapshot: SnapshotRef,
+}
+
+impl Origin {
+    /// The initial state of a partition, if the cluster was restored from a backup.
+    pub fn of(view: &View, partition: PartitionId) -> Option<Self> {
+        let stored = view.raw(&keys::origin(partition))?;
+        serde_json::from_slice(&stored.value)
+            .inspect_err(|error| tracing::error!(%partition, %error, "invalid origin document"))
+            .ok()
+    }
 }

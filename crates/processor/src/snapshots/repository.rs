@@ -58,6 +58,11 @@ impl SnapshotRepository {
         self.destination.as_ref().map(Destination::url)
     }
 
+    /// The files that this node has read.
+    pub fn known_files(&self) -> &KnownFiles {
+        &self.known
+    }
+
     /// Another destination, with the same access settings.
     ///
     /// # Errors

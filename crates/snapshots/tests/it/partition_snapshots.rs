@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use abide_snapshots::{
-    BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, KnownFiles, LocalFile,
-    NewSnapshot, PartitionSnapshots, RepositoryError, StoreSettings,
+    BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, History, KnownFiles,
+    LocalFile, NewSnapshot, PartitionSnapshots, RepositoryError, Retention, StoreSettings,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use tempfile::TempDir;
@@ -358,6 +358,11 @@ async fn stored(
     (manifest, sent)
 }
 
+async fn listed(backups: &Backups) -> Vec<BackupManifest> {
+    let listed = backups.list().await.unwrap().into_iter();
+    listed.map(|backup| backup.manifest.unwrap()).collect()
+}
+
 #[tokio::test]
 async fn backups_share_files_and_exist_once_their_manifest_is_written() {
     let world = World::new();
@@ -371,14 +376,14 @@ async fn backups_share_files_and_exist_once_their_manifest_is_written() {
             "there is no manifest yet"
         );
         backups.finish(&manifest).await.unwrap();
-        assert_eq!(backups.get(None).await.unwrap(), manifest);
+        assert_eq!(backups.get(None).await.unwrap().manifest.unwrap(), manifest);
         assert!(
             backups.finish(&manifest).await.is_err(),
             "a backup never changes"
         );
         ids.push(manifest);
     }
-    assert_eq!(backups.list().await.unwrap(), ids);
+    assert_eq!(listed(&backups).await, ids);
     for manifest in ids {
         let snapshot = &manifest.snapshots[0].snapshot;
         let snapshots = backups.shelf(&manifest.cluster, PartitionId(0));
@@ -390,19 +395,24 @@ async fn backups_share_files_and_exist_once_their_manifest_is_written() {
 async fn pruning_keeps_the_latest_backup_and_those_of_operators() {
     let world = World::new();
     let backups = Backups::at(world.destination());
-    let mut manifests = Vec::new();
     // The clock was set back before the last one.
     for (id, at) in [("manual", 10), ("old", 20), ("kept", 30), ("latest", 5)] {
         let (mut manifest, _) = stored(&world, &backups, id, at, &["shared", &id[..1]]).await;
         manifest.scheduled = id != "manual";
         backups.finish(&manifest).await.unwrap();
-        manifests.push(manifest);
     }
-    backups.begin("crashed", 1000).await.unwrap();
-    assert!(backups.prune(&manifests[3], 2, 2000).await.is_err());
-    backups.abandon("crashed").await.unwrap();
-    backups.prune(&manifests[3], 2, 2000).await.unwrap();
-    let left = backups.list().await.unwrap();
+    let _crashed = backups.begin(Some(&cluster()), 1000).await.unwrap();
+    let mut history = History::read(&backups, &cluster(), "latest", &world.known)
+        .await
+        .unwrap();
+    let retention = Retention {
+        keep: 2,
+        every_ms: 0,
+    };
+    assert!(history.prune(&backups, retention, 2000).await.is_err());
+    backups.abandon(&cluster(), None).await.unwrap();
+    history.prune(&backups, retention, 2000).await.unwrap();
+    let left = listed(&backups).await;
     let ids: Vec<&str> = left.iter().map(|it| &*it.id).collect();
     assert_eq!(ids, ["latest", "manual", "kept"]);
     for manifest in left {
@@ -418,14 +428,15 @@ async fn deleting_a_backup_keeps_shared_files_and_waits_for_running_backups() {
     let backups = Backups::at(world.destination());
     let mut manifests = Vec::new();
     for (id, lsn, contents) in [("one", 10, ["a", "b"]), ("two", 20, ["b", "c"])] {
-        backups.begin(id, 1000).await.unwrap();
+        let marker = backups.begin(None, 1000).await.unwrap();
         let (manifest, _) = stored(&world, &backups, id, lsn, &contents).await;
         backups.finish(&manifest).await.unwrap();
-        backups.end(id).await.unwrap();
+        marker.remove().await;
         manifests.push(manifest);
     }
     // A third backup is in progress and reuses existing files.
-    backups.begin("three", 2000).await.unwrap();
+    let marker = backups.begin(None, 2000).await.unwrap();
+    backups.abandon(&cluster(), None).await.unwrap();
     let refused = backups.delete("one", 32_000).await.unwrap_err();
     assert!(
         matches!(
@@ -438,14 +449,14 @@ async fn deleting_a_backup_keeps_shared_files_and_waits_for_running_backups() {
         ),
         "{refused}"
     );
-    backups.end("three").await.unwrap();
+    marker.remove().await;
     // The marker of a crashed operation remains until it expires.
-    backups.begin("four", 2000).await.unwrap();
+    let _crashed = backups.begin(None, 2000).await.unwrap();
     assert!(backups.delete("one", 80_000_000).await.is_err());
 
     // The manifest, the metadata of the snapshot, and the file that only this backup uses.
     assert_eq!(backups.delete("one", 100_000_000).await.unwrap(), 3);
-    assert_eq!(backups.list().await.unwrap(), manifests[1..]);
+    assert_eq!(listed(&backups).await, manifests[1..]);
     let snapshots = backups.shelf(&cluster(), PartitionId(0));
     let kept = &manifests[1].snapshots[0].snapshot;
     assert_eq!(snapshots.verify(kept).await.unwrap(), 2000);
@@ -462,25 +473,20 @@ async fn deleting_a_backup_keeps_shared_files_and_waits_for_running_backups() {
         assert!(matches!(refused, RepositoryError::Id { .. }), "{refused}");
     }
     // Only the marker of the crashed operation remains.
-    assert_eq!(world.objects(), ["backup-marks/making-four.json"]);
+    let left = world.objects();
+    assert!(
+        matches!(&left[..], [only] if only.starts_with("backup-marks/making-")),
+        "{left:?}"
+    );
 }
 
 #[tokio::test]
-async fn nothing_is_deleted_if_a_remaining_backup_is_unreadable() {
-    let world = World::new();
+async fn a_backup_fails_if_a_leader_has_written_to_another_directory() {
+    let (world, other) = (World::new(), World::new());
+    let (manifest, _) = stored(&other, &Backups::at(other.destination()), "one", 10, &["a"]).await;
     let backups = Backups::at(world.destination());
-    for (id, lsn) in [("one", 10), ("two", 20)] {
-        let (manifest, _) = stored(&world, &backups, id, lsn, &["a"]).await;
-        backups.finish(&manifest).await.unwrap();
-    }
-    let manifest = world
-        .directory
-        .path()
-        .join("below/backups/two/manifest.json");
-    fs::write(&manifest, "{}").unwrap();
-    let before = world.objects();
-    assert!(backups.delete("one", 1).await.is_err());
-    assert_eq!(world.objects(), before);
+    assert!(backups.finish(&manifest).await.unwrap_err().is_damage());
+    assert_eq!(listed(&backups).await, []);
 }
 
 #[test]

@@ -65,7 +65,7 @@ async fn s3() {
         aws_region: Some("us-east-1".to_owned()),
         aws_endpoint_url: Some(server.url.clone()),
         aws_access_key_id: Some("key".to_owned()),
-        aws_secret_access_key: Some("secret".to_owned()),
+        aws_secret_access_key: Some("not-secret".to_owned()),
         aws_allow_http: true,
         ..StoreSettings::default()
     };
@@ -180,7 +180,7 @@ async fn check_snapshots(destination: &Destination, dir: &Path) {
 
 async fn check_backups(destination: Destination, dir: &Path) {
     let backups = Backups::at(destination);
-    backups.begin("first", 1000).await.unwrap();
+    let marker = backups.begin(None, 1000).await.unwrap();
     let busy = backups.delete("first", 1000).await.unwrap_err();
     assert!(matches!(busy, RepositoryError::Busy { .. }), "{busy}");
     let files = [("large.sst", 20 << 20), ("other.sst", 200)];
@@ -189,7 +189,7 @@ async fn check_backups(destination: Destination, dir: &Path) {
     let files = [("large.sst", 20 << 20), ("small.sst", 100)];
     let sent = back_up(&backups, "second", snapshot(dir, 31, 2, &files)).await;
     assert_eq!(sent, 100, "the large file is already stored");
-    backups.end("first").await.unwrap();
+    marker.remove().await;
 
     // The manifest, the metadata of the snapshot, and the file that only this backup uses.
     assert_eq!(backups.delete("first", 1000).await.unwrap(), 3);
@@ -197,6 +197,7 @@ async fn check_backups(destination: Destination, dir: &Path) {
     let [second] = &left[..] else {
         panic!("{left:?}");
     };
+    let second = second.manifest.as_ref().unwrap();
     assert_eq!(second.id, "second");
     let snapshots = backups.shelf(&second.cluster, PartitionId(0));
     let verified = snapshots

@@ -2,7 +2,7 @@
 
     store.py s3|azure
 
-It ends when its input is closed.
+It ends when its input is closed. The server for S3 is moto, or the MinIO whose path is in ABIDE_TEST_MINIO.
 """
 
 import base64
@@ -10,6 +10,7 @@ import email.utils
 import hashlib
 import hmac
 import logging
+import os
 import pathlib
 import socket
 import subprocess
@@ -20,7 +21,7 @@ import urllib.error
 import urllib.request
 
 
-def s3():
+def moto():
     from moto.server import ThreadedMotoServer
 
     # Do not log every request.
@@ -34,6 +35,42 @@ def s3():
     server.stop()
 
 
+def minio():
+    with tempfile.TemporaryDirectory() as folder:
+        os.makedirs(f"{folder}/data/abide")
+        address = f"127.0.0.1:{free_port()}"
+        settings = {"HOME": folder, "MINIO_ROOT_USER": "key", "MINIO_ROOT_PASSWORD": "not-secret"}
+        settings |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
+        command = [os.environ["ABIDE_TEST_MINIO"], "server", "--quiet", "--address", address, f"{folder}/data"]
+        serve(command, f"http://{address}", wait_for_minio, settings)
+
+
+def wait_for_minio(server, url):
+    while server.poll() is None:
+        try:
+            return urllib.request.urlopen(f"{url}/minio/health/cluster", timeout=30).close()
+        except OSError:
+            time.sleep(0.1)
+    raise SystemExit("the server exited")
+
+
+def free_port():
+    with socket.socket() as free:
+        free.bind(("127.0.0.1", 0))
+        return free.getsockname()[1]
+
+
+def serve(command, url, prepare, environment=None):
+    server = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=environment)
+    try:
+        prepare(server, url)
+        print(url, flush=True)
+        sys.stdin.read()
+    finally:
+        server.terminate()
+        server.wait()
+
+
 # The default account of the emulator, as documented.
 ACCOUNT = "devstoreaccount1"
 KEY = "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw=="
@@ -41,21 +78,11 @@ KEY = "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr
 
 def azure():
     here = pathlib.Path(__file__).parent
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
+    port = free_port()
     with tempfile.TemporaryDirectory() as folder:
         command = [here / "node_modules/.bin/azurite-blob", "--silent", "--location", folder]
         command += ["--blobHost", "127.0.0.1", "--blobPort", str(port), "--skipApiVersionCheck", "--disableTelemetry"]
-        server = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr)
-        try:
-            url = f"http://127.0.0.1:{port}"
-            create_container(server, url)
-            print(url, flush=True)
-            sys.stdin.read()
-        finally:
-            server.terminate()
-            server.wait()
+        serve(command, f"http://127.0.0.1:{port}", create_container)
 
 
 def create_container(server, url):
@@ -82,4 +109,5 @@ def create_container(server, url):
 
 
 if __name__ == "__main__":
+    s3 = minio if "ABIDE_TEST_MINIO" in os.environ else moto
     {"s3": s3, "azure": azure}[sys.argv[1]]()

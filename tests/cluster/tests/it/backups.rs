@@ -1,5 +1,8 @@
 //! The cluster creates backups by itself, through failures of nodes and of the store.
 
+mod damage;
+mod outage;
+
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -22,6 +25,20 @@ async fn printed(
             return line.clone();
         }
         assert!(Instant::now() < deadline, "{arguments:?}: {lines:?}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Waits until the output of `status` has a property, and returns it.
+async fn status(cluster: &Cluster, is_wanted: impl Fn(&str) -> bool) -> String {
+    let deadline = Instant::now() + WITHIN;
+    loop {
+        let output = cluster.tool(0, &["status"]).await;
+        let output = output.stdout + &output.stderr;
+        if is_wanted(&output) {
+            return output;
+        }
+        assert!(Instant::now() < deadline, "{output}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -1,6 +1,7 @@
-//! Checks that scheduled backups succeed, and that a restored cluster is not forgotten in its pause.
+//! Checks that scheduled backups succeed, and that a restored cluster is left neither paused nor without backups.
 
-use abide_rpc::proto::cluster::ClusterStatus;
+use abide_input::text::shell_word;
+use abide_rpc::proto::cluster::{BackupSchedule, ClusterStatus};
 
 use super::report::{Report, Severity, duration};
 
@@ -8,29 +9,53 @@ use super::report::{Report, Severity, duration};
 const SLACK_MS: u64 = 10 * 60 * 1000;
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
-    let mut warn = |code, message, advice: &str| {
-        report.add(
-            Severity::Warning,
-            code,
-            vec!["cluster".to_owned()],
-            message,
-            advice,
-        );
+    let mut add = |severity, code: &str, message, advice: &str| {
+        report.add(severity, code, vec!["cluster".to_owned()], message, advice);
     };
     if cluster.paused {
         let message = "the cluster was restored with `--paused`, and calls no service".to_owned();
-        warn("cluster-paused", message, "run `abidectl backup resume`");
+        add(
+            Severity::Warning,
+            "cluster-paused",
+            message,
+            "run `abidectl backup resume`",
+        );
     }
-    let Some(backups) = &cluster.backups else {
-        return;
-    };
+    if let Some(restored) = cluster.restored.as_ref().filter(|it| it.lacks_schedule) {
+        let message = "no backups are scheduled since the cluster was restored".to_owned();
+        let advice = format!(
+            "run `abidectl backup schedule --every 1h --to {}`, or `abidectl backup schedule --off` if this cluster needs none",
+            shell_word(&restored.url)
+        );
+        add(Severity::Notice, "backups-off", message, &advice);
+    }
+    if let Some(backups) = &cluster.backups {
+        check_schedule(backups, |code, message, advice| {
+            add(Severity::Warning, code, message, advice)
+        });
+    }
+}
+
+fn check_schedule(backups: &BackupSchedule, mut warn: impl FnMut(&str, String, &str)) {
+    if let Some(damaged) = backups.damaged.first() {
+        let (id, problem) = (&damaged.id, &damaged.problem);
+        let message = match backups.damaged_count {
+            0 | 1 => format!("backup {id} cannot be restored: {problem}"),
+            count => format!("{count} backups cannot be restored, the latest is {id}: {problem}"),
+        };
+        let advice = format!(
+            "put an intact copy of the file back, or run `abidectl backup delete {id} --at {}`",
+            shell_word(&backups.url)
+        );
+        warn("backup-damaged", message, &advice);
+    }
     let last = match backups.last_id.as_str() {
         "" => "no backup has succeeded yet".to_owned(),
         _ => format!("the last good backup is {} old", duration(backups.age_ms)),
     };
     if !backups.failure.is_empty() {
         let message = format!(
-            "a scheduled backup has failed, and {last}: {}",
+            "a run of the backup schedule has failed, and {last}: {}",
             backups.failure
         );
         let advice = format!(

@@ -1,13 +1,14 @@
 //! Checks the state of each node's replicas.
 
-use abide_rpc::proto::cluster::ClusterStatus;
+use abide_input::text::shell_word;
+use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, ReplicaStatus};
 
 use super::report::{Report, Severity, is_reachable, list_partitions, node_name, node_subject};
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     for node in cluster.nodes.iter().filter(|node| is_reachable(node)) {
         let replicas = node.status.iter().flat_map(|status| &status.replicas);
-        let (mut behind, mut rebuilding) = (Vec::new(), Vec::new());
+        let (mut behind, mut rebuilding, mut failing) = (Vec::new(), Vec::new(), Vec::new());
         for replica in replicas {
             match replica.state.as_str() {
                 "stopped" => report.add(
@@ -17,18 +18,20 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
                     format!("partition {} stopped on {}: {}", replica.partition, node_name(node), replica.problem),
                     "report this as a bug and keep the node's data directory and log; the other replicas continue to serve the partition",
                 ),
+                "rebuilding" if !replica.restore_failure.is_empty() => failing.push(replica),
                 "rebuilding" => rebuilding.push(replica.partition),
                 "catching-up" => behind.push(replica.partition),
                 _ => {}
             }
         }
+        report_failed_restores(cluster, node, &failing, report);
         if !rebuilding.is_empty() {
             report.add(
                 Severity::Warning,
                 "replicas-rebuilding",
                 vec![node_subject(node.node)],
                 format!(
-                    "{} is copying {} from other replicas",
+                    "{} is copying {} from a snapshot, a backup or other replicas",
                     node_name(node),
                     list_partitions(&rebuilding)
                 ),
@@ -45,4 +48,37 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             );
         }
     }
+}
+
+fn report_failed_restores(
+    cluster: &ClusterStatus,
+    node: &NodeEntry,
+    failing: &[&ReplicaStatus],
+    report: &mut Report,
+) {
+    let Some(first) = failing.first() else {
+        return;
+    };
+    let partitions: Vec<_> = failing.iter().map(|replica| replica.partition).collect();
+    let message = format!(
+        "{} cannot restore {}: {}",
+        node_name(node),
+        list_partitions(&partitions),
+        first.restore_failure
+    );
+    let mut advice = "start the other replicas, or make an intact copy of the file readable for the node; it tries again".to_owned();
+    if let Some(restored) = &cluster.restored {
+        advice += &format!(
+            ". If the cluster has not served yet, `abidectl backup verify {} --at {}` names an intact backup; restore that to empty data directories",
+            restored.backup,
+            shell_word(&restored.url)
+        );
+    }
+    report.add(
+        Severity::Critical,
+        "restore-failed",
+        vec![node_subject(node.node)],
+        message,
+        advice,
+    );
 }

@@ -10,7 +10,7 @@ use abide_clock::probe::{self, Probe};
 use abide_rpc::proto::partition::{
     ArchiveStatus, Begun, TakeSnapshot, archive_reply::Kind as Answer,
 };
-use abide_snapshots::{Pointer, Saved, SnapshotRef};
+use abide_snapshots::{Pointer, RepositoryError, Saved, SnapshotRef};
 use abide_types::{Lsn, Timestamp, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
@@ -229,6 +229,11 @@ impl SnapshotSchedule {
                 }
                 self.retained = Some(retained);
                 self.problem = None;
+            }
+            // The next snapshot replaces the pointer.
+            Err(SnapshotError::Repository(error @ RepositoryError::Damaged { .. })) => {
+                self.retained.get_or_insert_default();
+                self.problem = Some(error_chain(&error));
             }
             Err(error) => self.on_failure(state, &error, "cannot read the snapshot repository"),
         }

@@ -1,0 +1,106 @@
+//! Tells operators whether backups can be restored.
+
+use std::time::Duration;
+
+use abide_processor::backup::{self, BackupError, Progress, notify};
+use abide_rpc::proto::snapshots::{Backup, backup_progress::Step};
+use abide_snapshots::{Backups, Check, Depth, KnownFiles, ListedBackup, RepositoryError};
+use abide_types::error_chain;
+use futures::TryStreamExt as _;
+use tokio::time::{Instant, timeout_at};
+
+/// A listing looks for the files of backups for this time, which is well below the timeout of `abidectl`.
+const LISTED_WITHIN: Duration = Duration::from_secs(5);
+
+/// All backups, oldest first, with the damage that shows without reading all files.
+pub(crate) async fn list(
+    backups: &Backups,
+    known: &KnownFiles,
+) -> Result<Vec<Backup>, RepositoryError> {
+    let (check, deadline) = (backups.check(known), Instant::now() + LISTED_WITHIN);
+    let listed = backups.list().await?;
+    let mut summaries: Vec<_> = listed.iter().map(summary).collect();
+    for (backup, summary) in listed.iter().zip(&mut summaries).rev() {
+        let Ok(manifest) = &backup.manifest else {
+            continue;
+        };
+        summary.unchecked = true;
+        if Instant::now() < deadline
+            && let Ok(checked) = timeout_at(deadline, check.backup(manifest, Depth::Noted)).await
+        {
+            summary.unchecked = false;
+            summary.problem = checked.err().map(|it| error_chain(&it)).unwrap_or_default();
+        }
+    }
+    if summaries.iter().any(|it| !it.problem.is_empty()) {
+        // A backup that was deleted meanwhile lacks its files, but is not damaged.
+        let remaining = backups.list().await?;
+        summaries.retain(|summary| remaining.iter().any(|it| it.id == summary.id));
+    }
+    Ok(summaries)
+}
+
+/// A backup as `abidectl` shows it.
+pub(crate) fn summary(backup: &ListedBackup) -> Backup {
+    match &backup.manifest {
+        Ok(manifest) => backup::summary(manifest),
+        Err(error) => Backup {
+            id: backup.id.clone(),
+            created_at: backup.created_at,
+            problem: error_chain(error),
+            ..Backup::default()
+        },
+    }
+}
+
+/// Reads a whole backup. If it is damaged, the result has the problem, and `progress` gets an intact backup.
+pub(crate) async fn verify(
+    backups: &Backups,
+    backup: ListedBackup,
+    known: &KnownFiles,
+    progress: &Progress,
+) -> Result<Backup, BackupError> {
+    let (check, mut summary) = (backups.check(known), summary(&backup));
+    match read(&check, backup, progress).await {
+        Err(BackupError::Repository(error)) if error.is_damage() => {
+            summary.problem = error_chain(&error)
+        }
+        read => return read.map(|()| summary),
+    }
+    // The damage is reported even if the other backups cannot be listed.
+    let mut others = backups.list().await.unwrap_or_default();
+    // Older ones first, because a newer one may contain the mistake that the restore is to undo.
+    let at = summary.created_at;
+    others.sort_by_key(|it| (at < it.created_at, at.abs_diff(it.created_at)));
+    // Its listings must be newer than these backups.
+    let check = backups.check(known);
+    for other in others {
+        let Ok(other) = other.manifest else {
+            continue;
+        };
+        if other.id == summary.id || !["", &other.cluster.name].contains(&summary.cluster.as_str())
+        {
+            continue;
+        }
+        let step = format!("looking for an intact backup: verifying {}", other.id);
+        notify(progress, Step::Doing(step)).await?;
+        if check.backup(&other, Depth::All).await.is_ok() {
+            notify(progress, Step::Intact(backup::summary(&other))).await?;
+            break;
+        }
+    }
+    Ok(summary)
+}
+
+async fn read(
+    check: &Check<'_>,
+    backup: ListedBackup,
+    progress: &Progress,
+) -> Result<(), BackupError> {
+    let manifest = backup.manifest?;
+    let mut partitions = check.partitions(&manifest, Depth::All);
+    while let Some(partition) = partitions.try_next().await? {
+        notify(progress, Step::Partition(partition.0.into())).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,222 @@
+//! Creates, lists and deletes the backups at a destination.
+
+use std::sync::Arc;
+
+use abide_types::PartitionId;
+use futures::{StreamExt as _, stream};
+use ulid::Ulid;
+
+use super::check::Check;
+use super::layout::{self, BACKUPS, backup_id, manifest_path};
+use super::markers::{self, DELETED_WITHIN, Marker, Operation};
+use super::sweep::Sweep;
+use crate::destination::{Destination, READS_MAX};
+use crate::documents::{BackupManifest, ClusterId, SnapshotRef, decode, encode};
+use crate::error::RepositoryError;
+use crate::files::KnownFiles;
+use crate::inventory::Depth;
+use crate::partition_snapshots::{NewSnapshot, PartitionSnapshots};
+
+/// The backups at a destination. Times are in milliseconds since 1970.
+#[derive(Debug, Clone)]
+pub struct Backups {
+    destination: Destination,
+}
+
+/// A backup whose manifest exists.
+#[derive(Debug)]
+pub struct ListedBackup {
+    /// Its id.
+    pub id: String,
+    /// The time in the manifest, or else that in the id.
+    pub created_at: u64,
+    /// The manifest, or why it cannot be read.
+    pub manifest: Result<BackupManifest, RepositoryError>,
+}
+
+impl Backups {
+    /// Returns the backups at `destination`.
+    pub fn at(destination: Destination) -> Self {
+        Self { destination }
+    }
+
+    /// The snapshots of one partition of `cluster`.
+    pub fn shelf(&self, cluster: &ClusterId, partition: PartitionId) -> PartitionSnapshots {
+        layout::snapshots(&self.destination, cluster, partition)
+    }
+
+    /// Marks the start of a backup, which is required before storing anything for it. `schedule` is the cluster, if its
+    /// schedule creates the backup.
+    ///
+    /// # Errors
+    /// A backup is being deleted, or the store failed.
+    pub async fn begin(
+        &self,
+        schedule: Option<&ClusterId>,
+        now: u64,
+    ) -> Result<Marker, RepositoryError> {
+        Marker::write(&self.destination, Operation::Making, schedule, now).await
+    }
+
+    /// Removes the markers of all runs of a cluster's schedule, which must have stopped. `interrupted` is the id of the last
+    /// run, if it did not end.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn abandon(
+        &self,
+        cluster: &ClusterId,
+        interrupted: Option<&str>,
+    ) -> Result<(), RepositoryError> {
+        markers::remove_scheduled(&self.destination, cluster, interrupted).await
+    }
+
+    /// Stores one partition of a backup. Also returns the number of uploaded bytes.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn store(
+        &self,
+        cluster: &ClusterId,
+        partition: PartitionId,
+        new: NewSnapshot,
+        known: &Arc<KnownFiles>,
+    ) -> Result<(SnapshotRef, u64), RepositoryError> {
+        let shelf = self.shelf(cluster, partition);
+        shelf.store(new, known, |sha256| sha256.to_owned()).await
+    }
+
+    /// Writes the manifest, which completes the backup.
+    ///
+    /// # Errors
+    /// The store failed or lacks a file of the backup, or the backup already exists.
+    pub async fn finish(&self, manifest: &BackupManifest) -> Result<(), RepositoryError> {
+        let path = manifest_path(&manifest.id)?;
+        // The leaders may have written to directories that only have the same name.
+        let known = KnownFiles::default();
+        self.check(&known).backup(manifest, Depth::Sizes).await?;
+        match self
+            .destination
+            .replace(&path, encode(manifest), None)
+            .await?
+        {
+            true => Ok(()),
+            false => Err(RepositoryError::Malformed {
+                path,
+                reason: "the backup already exists".to_owned(),
+            }),
+        }
+    }
+
+    /// Lists all backups, oldest first.
+    ///
+    /// # Errors
+    /// The store cannot list its objects.
+    pub async fn list(&self) -> Result<Vec<ListedBackup>, RepositoryError> {
+        let objects = self.destination.list(BACKUPS).await?;
+        let ids = objects.keys().filter_map(|path| backup_id(path));
+        let reads: Vec<_> = ids.map(|id| self.read(id)).collect();
+        let found: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
+        // The others were deleted meanwhile.
+        let mut found: Vec<_> = found.into_iter().flatten().collect();
+        found.sort_by(|a, b| (a.created_at, &a.id).cmp(&(b.created_at, &b.id)));
+        Ok(found)
+    }
+
+    /// Returns a backup, or the latest one if `id` is `None`, even if it is damaged.
+    ///
+    /// # Errors
+    /// The backup does not exist, or the store cannot list its objects.
+    pub async fn get(&self, id: Option<&str>) -> Result<ListedBackup, RepositoryError> {
+        let (path, found) = match id {
+            None => ("backup".to_owned(), self.list().await?.pop()),
+            Some(id) => (manifest_path(id)?, self.read(id).await),
+        };
+        found.ok_or_else(|| self.destination.missing(&path))
+    }
+
+    async fn read(&self, id: &str) -> Option<ListedBackup> {
+        let manifest = self.manifest(id).await.transpose()?;
+        let created_at = match &manifest {
+            Ok(manifest) => manifest.created_at,
+            Err(_) => Ulid::from_string(id).map_or(0, |id| id.timestamp_ms()),
+        };
+        Some(ListedBackup {
+            id: id.to_owned(),
+            created_at,
+            manifest,
+        })
+    }
+
+    async fn manifest(&self, id: &str) -> Result<Option<BackupManifest>, RepositoryError> {
+        let path = manifest_path(id)?;
+        let Some(stored) = self.destination.document(&path).await? else {
+            return Ok(None);
+        };
+        let manifest: BackupManifest = decode(&path, &stored.bytes)?;
+        let partitions = manifest.snapshots.iter().map(|found| found.partition);
+        let problem = if manifest.id != id {
+            "it belongs to another backup"
+        } else if manifest.partitions == 0 || !partitions.eq(0..manifest.partitions) {
+            "it must have one snapshot per partition"
+        } else {
+            return Ok(Some(manifest));
+        };
+        Err(RepositoryError::Damaged {
+            path,
+            problem: problem.to_owned(),
+        })
+    }
+
+    /// Prepares to check backups that exist by now.
+    pub fn check<'a>(&'a self, known: &'a KnownFiles) -> Check<'a> {
+        Check::new(&self.destination, known)
+    }
+
+    /// Deletes a backup, also a damaged one, and all objects that no other backup needs. Returns the number of deleted
+    /// objects.
+    ///
+    /// # Errors
+    /// The backup does not exist or another one is being created, and nothing was deleted. Or the store failed, and the
+    /// next deletion deletes what is left over.
+    pub async fn delete(&self, id: &str, now: u64) -> Result<usize, RepositoryError> {
+        let path = manifest_path(id)?;
+        match self
+            .delete_selected(None, now, |_| vec![id.to_owned()])
+            .await?
+        {
+            0 => Err(self.destination.missing(&path)),
+            count => Ok(count),
+        }
+    }
+
+    /// Deletes the backups whose ids `select` returns, given all that exist.
+    pub(super) async fn delete_selected(
+        &self,
+        schedule: Option<&ClusterId>,
+        now: u64,
+        select: impl FnOnce(&[ListedBackup]) -> Vec<String>,
+    ) -> Result<usize, RepositoryError> {
+        let marker = Marker::write(&self.destination, Operation::Deleting, schedule, now).await?;
+        let deletion = async {
+            let all = self.list().await?;
+            let ids = select(&all);
+            let (mut sweep, mut manifests) = (Sweep::new(&self.destination), Vec::new());
+            for backup in &all {
+                if ids.contains(&backup.id) {
+                    manifests.push(manifest_path(&backup.id)?);
+                    sweep.release(backup.manifest.as_ref().ok());
+                } else {
+                    sweep.keep(backup.manifest.as_ref().ok());
+                }
+            }
+            let count = manifests.len();
+            // First, so that no listed backup lacks a file.
+            self.destination.delete(manifests).await?;
+            Ok(count + sweep.run().await?)
+        };
+        let deleted = abide_clock::timeout(DELETED_WITHIN, deletion).await;
+        marker.remove().await;
+        deleted.unwrap_or(Err(RepositoryError::TimedOut(DELETED_WITHIN)))
+    }
+}

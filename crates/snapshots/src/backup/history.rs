@@ -1,0 +1,171 @@
+//! Decides which scheduled backups are kept. Start at [`History::read`].
+
+use std::collections::BTreeMap;
+
+use super::backups::{Backups, ListedBackup};
+use crate::documents::ClusterId;
+use crate::error::RepositoryError;
+use crate::files::KnownFiles;
+use crate::inventory::Depth;
+
+/// What a schedule promises: `keep` intact backups, of which the oldest is `keep - 1` intervals older than the latest.
+#[derive(Debug, Clone, Copy)]
+pub struct Retention {
+    /// The number of backups.
+    pub keep: usize,
+    /// The interval in milliseconds.
+    pub every_ms: u64,
+}
+
+/// The checked backups of a cluster.
+#[derive(Debug)]
+pub struct History {
+    cluster: ClusterId,
+    /// The ids and times of the scheduled backups, oldest first.
+    scheduled: Vec<(String, u64)>,
+    /// Why backups cannot be restored now, by their ids. Includes those of operators, and all unreadable manifests.
+    pub problems: BTreeMap<String, RepositoryError>,
+}
+
+impl History {
+    /// Checks the backups of a cluster. The backup `latest` counts as the latest, even if a wrong clock makes it look old.
+    ///
+    /// # Errors
+    /// The store cannot list the backups.
+    pub async fn read(
+        backups: &Backups,
+        cluster: &ClusterId,
+        latest: &str,
+        known: &KnownFiles,
+    ) -> Result<Self, RepositoryError> {
+        let (mut scheduled, mut problems) = (Vec::new(), BTreeMap::new());
+        let check = backups.check(known);
+        for backup in backups.list().await? {
+            let checked = match backup.manifest {
+                Ok(manifest) if manifest.cluster != *cluster => continue,
+                Ok(manifest) if manifest.scheduled => {
+                    scheduled.push((backup.id.clone(), backup.created_at));
+                    check.backup(&manifest, Depth::Changed).await
+                }
+                Ok(manifest) => check.backup(&manifest, Depth::Noted).await,
+                Err(error) => Err(error),
+            };
+            problems.extend(checked.err().map(|error| (backup.id, error)));
+        }
+        scheduled.sort_by_key(|(id, _)| id == latest);
+        Ok(Self {
+            cluster: cluster.clone(),
+            scheduled,
+            problems,
+        })
+    }
+
+    /// The id and the time of the latest intact scheduled backup.
+    pub fn latest(&self) -> Option<&(String, u64)> {
+        self.scheduled
+            .iter()
+            .rfind(|(id, _)| !self.problems.contains_key(id))
+    }
+
+    /// Deletes the scheduled backups that `retention` does not need.
+    ///
+    /// # Errors
+    /// As for [`Backups::delete`].
+    pub async fn prune(
+        &mut self,
+        backups: &Backups,
+        retention: Retention,
+        now: u64,
+    ) -> Result<(), RepositoryError> {
+        if self.surplus(retention).is_empty() {
+            return Ok(());
+        }
+        let (cluster, mut surplus) = (self.cluster.clone(), Vec::new());
+        let select = |listed: &[ListedBackup]| {
+            // An operator may have deleted backups since the check.
+            self.scheduled
+                .retain(|(id, _)| listed.iter().any(|it| it.id == *id));
+            surplus = self.surplus(retention);
+            surplus.clone()
+        };
+        backups.delete_selected(Some(&cluster), now, select).await?;
+        self.scheduled.retain(|(id, _)| !surplus.contains(id));
+        self.problems.retain(|id, _| !surplus.contains(id));
+        Ok(())
+    }
+
+    /// **Invariant:** deleting these takes neither the number nor the span of the intact backups below the promise.
+    fn surplus(&self, retention: Retention) -> Vec<String> {
+        let Some((_, latest)) = self.latest() else {
+            return Vec::new();
+        };
+        let (keep, every) = (retention.keep.max(1), retention.every_ms);
+        // Without the tolerance, a backup that was a moment late would be deleted instead of the oldest.
+        let span = every
+            .saturating_mul(keep as u64 - 1)
+            .saturating_sub(every / 100);
+        let ages = self
+            .scheduled
+            .iter()
+            .map(|(id, at)| (id, latest.saturating_sub(*at)));
+        let (unusable, mut intact): (Vec<_>, Vec<_>) =
+            ages.partition(|(id, _)| self.problems.contains_key(*id));
+        let mut surplus = Vec::new();
+        while keep < intact.len() {
+            // Retries can leave several backups in one interval. They must not displace the oldest one.
+            let closest =
+                || (1..intact.len() - 1).min_by_key(|at| intact[*at].1.abs_diff(intact[at + 1].1));
+            let at = match span <= intact[1].1 {
+                true => 0,
+                false => closest().expect("a span needs two backups, and there are more"),
+            };
+            surplus.push(intact.remove(at));
+        }
+        let oldest = intact[0].1;
+        if intact.len() == keep && span <= oldest {
+            surplus.extend(unusable.into_iter().filter(|(_, age)| oldest < *age));
+        }
+        surplus.into_iter().map(|(id, _)| id.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The hours of the daily backups that stay. Those with `!` are damaged.
+    fn kept(keep: usize, hours: &str) -> String {
+        let mut ids: Vec<_> = hours.split(' ').map(str::to_owned).collect();
+        let time = |id: &str| id.trim_end_matches('!').parse().expect("an hour");
+        let damaged = ids.iter().filter(|id| id.ends_with('!'));
+        let history = History {
+            cluster: ClusterId::new("test", 1),
+            scheduled: ids.iter().map(|id| (id.clone(), time(id))).collect(),
+            problems: damaged
+                .map(|id| (id.clone(), RepositoryError::Id { id: id.clone() }))
+                .collect(),
+        };
+        let surplus = history.surplus(Retention { keep, every_ms: 24 });
+        ids.retain(|id| !surplus.contains(id));
+        ids.join(" ")
+    }
+
+    #[test]
+    fn extra_backups_do_not_displace_old_ones() {
+        assert_eq!(kept(3, "0 24 48 72"), "24 48 72");
+        assert_eq!(kept(3, "0 24 48 72 73 74 75"), "24 48 75");
+        assert_eq!(kept(2, "0 1 2"), "0 2");
+        assert_eq!(kept(1, "0 1 2"), "2");
+        assert_eq!(kept(3, "0 24 48 500"), "24 48 500");
+        assert_eq!(kept(3, "0 24 9000 9024 48"), "0 24 48", "a clock was ahead");
+    }
+
+    #[test]
+    fn damaged_backups_do_not_count_and_stay_until_the_history_is_complete() {
+        assert_eq!(kept(3, "0 24 48! 72"), "0 24 48! 72");
+        assert_eq!(kept(1, "0 24! 48!"), "0 24! 48!");
+        assert_eq!(kept(1, "0! 24!"), "0! 24!");
+        assert_eq!(kept(3, "0! 24 48 49"), "0! 24 48 49");
+        assert_eq!(kept(3, "0! 24 48 72"), "24 48 72");
+    }
+}

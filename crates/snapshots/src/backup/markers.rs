@@ -1,0 +1,174 @@
+//! Keeps the creation and the deletion of backups apart.
+//!
+//! A new backup reuses stored files, so no files may be deleted meanwhile. Both operations first write a marker and then
+//! look for markers of the other one, so that at least one of them aborts. A marker that was left by a crash expires after
+//! twice the time limit of its operation. Start at [`Marker::write`].
+
+use std::time::Duration;
+
+use abide_types::{Timestamp, error_chain};
+
+use crate::destination::Destination;
+use crate::documents::{ClusterId, FORMAT, MarkerDocument, decode, encode, new_id};
+use crate::error::RepositoryError;
+
+/// The time limit for creating a backup, including all retries.
+pub const MADE_WITHIN: Duration = Duration::from_secs(12 * 60 * 60);
+/// The time limit for deleting backups. The next deletion also deletes what is left over.
+pub(super) const DELETED_WITHIN: Duration = Duration::from_secs(60 * 60);
+/// The pause between attempts to remove a marker.
+const REMOVAL_INTERVAL: Duration = Duration::from_secs(3);
+const MARKS: &str = "backup-marks";
+
+/// An operation that excludes the other one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    Making,
+    Deleting,
+}
+
+impl Operation {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Making => "making",
+            Self::Deleting => "deleting",
+        }
+    }
+
+    const fn other(self) -> Self {
+        match self {
+            Self::Making => Self::Deleting,
+            Self::Deleting => Self::Making,
+        }
+    }
+
+    const fn expires_after(self) -> Duration {
+        let within = match self {
+            Self::Making => MADE_WITHIN,
+            Self::Deleting => DELETED_WITHIN,
+        };
+        within.saturating_mul(2)
+    }
+}
+
+/// The marker of a running operation.
+#[derive(Debug)]
+#[must_use = "the marker blocks other operations until it is removed"]
+pub struct Marker {
+    destination: Destination,
+    operation: Operation,
+    path: String,
+    is_scheduled: bool,
+}
+
+impl Marker {
+    /// Begins an operation of an operator, or of the schedule of a cluster.
+    pub(super) async fn write(
+        destination: &Destination,
+        operation: Operation,
+        schedule: Option<&ClusterId>,
+        now: u64,
+    ) -> Result<Self, RepositoryError> {
+        // Each operation has its own name, so that a late removal cannot hit the next one.
+        let owner = schedule.map(owner).unwrap_or_default();
+        let marker = Self {
+            destination: destination.clone(),
+            operation,
+            path: format!("{MARKS}/{}-{}{owner}.json", operation.name(), new_id()),
+            is_scheduled: schedule.is_some(),
+        };
+        let document = encode(&MarkerDocument {
+            format: FORMAT,
+            at: now,
+        });
+        if let Err(error) = destination.put(&marker.path, document).await {
+            // The write may have taken effect.
+            marker.remove_later();
+            return Err(error);
+        }
+        match refuse_if_running(destination, operation.other(), Timestamp(now)).await {
+            Ok(()) => Ok(marker),
+            Err(error) => {
+                marker.remove().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Ends the operation. If the store fails, the marker is removed after it has returned.
+    pub async fn remove(self) {
+        if let Err(error) = self.delete().await {
+            tracing::warn!(
+                marker = self.path,
+                error = error_chain(&error),
+                "cannot remove the marker of a backup; retrying"
+            );
+            self.remove_later();
+        }
+    }
+
+    fn remove_later(self) {
+        // The next run removes the markers of a schedule, also on another node.
+        if self.is_scheduled {
+            return;
+        }
+        let expiry = abide_clock::now() + self.operation.expires_after();
+        tokio::spawn(async move {
+            while abide_clock::now() < expiry {
+                abide_clock::sleep(REMOVAL_INTERVAL).await;
+                if self.delete().await.is_ok() {
+                    break;
+                }
+            }
+        });
+    }
+
+    async fn delete(&self) -> Result<(), RepositoryError> {
+        self.destination.delete(vec![self.path.clone()]).await
+    }
+}
+
+/// Removes the markers of a cluster's schedule. Version 0.2.0 names them after the `run` instead.
+pub(super) async fn remove_scheduled(
+    destination: &Destination,
+    cluster: &ClusterId,
+    run: Option<&str>,
+) -> Result<(), RepositoryError> {
+    let owner = owner(cluster);
+    let mut paths: Vec<_> = destination.list(MARKS).await?.into_keys().collect();
+    paths.retain(|path| path.contains(&owner) || run.is_some_and(|run| path.contains(run)));
+    destination.delete(paths).await
+}
+
+fn owner(cluster: &ClusterId) -> String {
+    format!("-schedule-{}", cluster.fingerprint)
+}
+
+async fn refuse_if_running(
+    destination: &Destination,
+    operation: Operation,
+    now: Timestamp,
+) -> Result<(), RepositoryError> {
+    let prefix = format!("{MARKS}/{}-", operation.name());
+    for (path, object) in destination.list(MARKS).await? {
+        if !path.starts_with(&prefix) {
+            continue;
+        }
+        // The operation ended after the markers were listed.
+        let Some(stored) = destination.document(&path).await.transpose() else {
+            continue;
+        };
+        // A damaged marker can still belong to a running operation.
+        let marker = stored.and_then(|it| decode::<MarkerDocument>(&path, &it.bytes));
+        let age = now.since(marker.map_or(object.modified_at, |marker| Timestamp(marker.at)));
+        if age < operation.expires_after() {
+            return Err(RepositoryError::Busy {
+                what: operation.name(),
+                seconds: age.as_secs(),
+                url: destination.url().to_owned(),
+                marker: path,
+            });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,254 @@
+//! Commands name damaged backups, work with the others, and give advice that works.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::{Cluster, Options, beside_the_test};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{next_backup, printed, status};
+
+/// A folder, and its URL, which a shell needs in quotes.
+fn place() -> (TempDir, String) {
+    let place = TempDir::with_prefix("Ada's backups").unwrap();
+    let url = format!("file://{}", place.path().display());
+    (place, url)
+}
+
+async fn counting_cluster(config: String) -> Cluster {
+    let cluster = Cluster::start(
+        1,
+        Options {
+            config,
+            partitions: Some(1),
+            ..Options::small()
+        },
+    )
+    .await;
+    cluster
+        .register(&drill::serve(Ledger::default()).await.unwrap())
+        .await;
+    cluster
+}
+
+async fn empty_cluster() -> Cluster {
+    let cluster = Cluster::start(
+        1,
+        Options {
+            unprovisioned: true,
+            ..Options::small()
+        },
+    )
+    .await;
+    status(&cluster, |it| it.contains("has not joined")).await;
+    cluster
+}
+
+async fn add(cluster: &Cluster) -> Value {
+    let target = format!("{}/DrillCounter/c/add", cluster.ingress(0));
+    cluster.api().post_empty(&target).await.expect_success()
+}
+
+/// Increments the counter, and returns the id of a new backup.
+async fn back_up(cluster: &Cluster, url: &str) -> String {
+    add(cluster).await;
+    let created = cluster.operator(&["backup", "create", "--to", url]).await;
+    created[0]["id"].as_str().unwrap().to_owned()
+}
+
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    fs::read_dir(folder)
+        .unwrap()
+        .map(|it| it.unwrap().path())
+        .collect()
+}
+
+fn files(place: &TempDir) -> Vec<PathBuf> {
+    entries(&entries(&place.path().join("backup-data"))[0].join("0/files"))
+}
+
+fn flip(file: &Path) {
+    let content: Vec<u8> = fs::read(file).unwrap().iter().map(|byte| !byte).collect();
+    fs::write(file, content).unwrap();
+}
+
+/// Runs the first command about backups in `text` in a shell. Returns whether it has succeeded, and its messages.
+async fn follow_advice(cluster: &Cluster, text: &str) -> (bool, String) {
+    let command = text
+        .split('`')
+        .find_map(|it| it.strip_prefix("abidectl backup "))
+        .expect(text);
+    let mut shell = tokio::process::Command::new("sh");
+    shell.args([
+        "-c",
+        &format!("\"$0\" --address \"$1\" --yes backup {command}"),
+    ]);
+    shell
+        .arg(beside_the_test("abidectl"))
+        .arg(cluster.node_address(0));
+    let output = shell.output().await.unwrap();
+    (
+        output.status.success(),
+        String::from_utf8(output.stderr).unwrap(),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
+    let (place, url) = place();
+    let mut old = counting_cluster(String::new()).await;
+    let intact = back_up(&old, &url).await;
+    let unreadable = back_up(&old, &url).await;
+    let shared = files(&place);
+    back_up(&old, &url).await;
+    old.kill(0);
+    fs::write(
+        place
+            .path()
+            .join(format!("backups/{unreadable}/manifest.json")),
+        "{",
+    )
+    .unwrap();
+    let file = files(&place)
+        .into_iter()
+        .find(|it| !shared.contains(it))
+        .unwrap();
+    let name = file.file_name().unwrap().to_str().unwrap();
+    flip(&file);
+
+    let new = empty_cluster().await;
+    let refused = new
+        .tool(
+            0,
+            &[
+                "backup", "restore", "--from", &url, "--before", "now", "--paused", "--yes",
+            ],
+        )
+        .await;
+    assert!(
+        refused.code == Some(1) && refused.stderr.contains(name),
+        "{refused:?}"
+    );
+    let listed = new.operator(&["backup", "list", "--at", &url]).await;
+    let problems: Vec<_> = listed.iter().map(|it| it["problem"].is_string()).collect();
+    assert_eq!(problems, [false, true, true]);
+    assert!(follow_advice(&new, &refused.stderr).await.0);
+    let paused = status(&new, |it| it.contains("[cluster-paused]")).await;
+    assert!(
+        paused.contains("[backups-off]") && paused.contains("last backup "),
+        "{paused}"
+    );
+    let (_, reminder) = follow_advice(&new, &paused).await;
+    status(&new, |it| it.contains("is healthy")).await;
+    assert_eq!(add(&new).await, 2);
+
+    let hasty = empty_cluster().await;
+    hasty
+        .operator(&["backup", "restore", "--from", &url, "--no-verify", "--yes"])
+        .await;
+    let failed = status(&hasty, |it| {
+        it.contains("[restore-failed]") && it.contains(name)
+    })
+    .await;
+    let (_, verified) = follow_advice(&hasty, &failed).await;
+    assert!(
+        verified.contains(&format!("use the intact backup {intact}")),
+        "{verified}"
+    );
+    flip(&file);
+    hasty.operator(&["backup", "schedule", "--off"]).await;
+    status(&hasty, |it| {
+        it.contains("is healthy") && !it.contains("[backups-off]")
+    })
+    .await;
+    assert_eq!(add(&hasty).await, 4);
+
+    assert!(follow_advice(&new, &reminder).await.0);
+    let damaged = status(&new, |it| it.contains("[backup-damaged]")).await;
+    assert!(follow_advice(&new, &damaged).await.0);
+    status(&new, |it| {
+        it.contains("is healthy") && !it.contains("[backups-off]")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_files_are_uploaded_again_and_the_schedule_replaces_a_damaged_backup() {
+    let (place, url) = place();
+    let cluster = counting_cluster(String::new()).await;
+    back_up(&cluster, &url).await;
+    back_up(&cluster, &url).await;
+    status(&cluster, |it| it.contains("last backup ")).await;
+    files(&place).iter().for_each(|file| flip(file));
+    cluster
+        .operator(&[
+            "backup", "schedule", "--every", "1d", "--keep", "1", "--to", &url,
+        ])
+        .await;
+    let first = next_backup(&cluster, &Value::Null).await;
+    let verify = ["backup", "verify", "--at", &url];
+    cluster.operator(&verify).await;
+
+    files(&place)
+        .iter()
+        .for_each(|file| fs::write(file, "short").unwrap());
+    assert!(
+        cluster
+            .try_operator(&verify)
+            .await
+            .unwrap_err()
+            .contains("is damaged")
+    );
+    let is_new =
+        |it: &Value| it["last_backup"].is_string() && it["last_backup"] != first["last_backup"];
+    let second = printed(&cluster, &["backup", "schedule"], is_new).await;
+    assert_eq!(
+        cluster.operator(&verify).await[0]["id"],
+        second["last_backup"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_replaced() {
+    let (place, url) = place();
+    let config = format!(
+        "worker.snapshots.destination = \"{url}\"\n\
+         worker.snapshots.num-retained = 2\n\
+         worker.storage.flush-interval = \"1s\"\n\
+         worker.trim-check-interval = \"100ms\""
+    );
+    let mut cluster = counting_cluster(config).await;
+    add(&cluster).await;
+    cluster
+        .operator(&["snapshots", "create", "--trim-log"])
+        .await;
+    printed(&cluster, &["logs", "describe"], |it| {
+        Some(0) < it["trimmed"].as_u64()
+    })
+    .await;
+    add(&cluster).await;
+    cluster.operator(&["snapshots", "create"]).await;
+    cluster.terminate(0).await;
+    let latest = entries(&place.path().join("0")).into_iter().max().unwrap();
+    flip(&latest.join("metadata.json"));
+    fs::remove_dir_all(cluster.data(0).join("partitions")).unwrap();
+    cluster.start_node(0);
+    cluster.wait_until_serving().await;
+    assert_eq!(add(&cluster).await, 3);
+    assert!(cluster.output(0).contains("restored from a snapshot"));
+
+    cluster.terminate(0).await;
+    flip(&place.path().join("0/latest.json"));
+    let interval = (
+        "ABIDE_WORKER__SNAPSHOTS__SNAPSHOT_INTERVAL".to_owned(),
+        "1s".to_owned(),
+    );
+    cluster.set_environment(0, vec![interval]);
+    cluster.start_node(0);
+    printed(&cluster, &["snapshots", "list"], |it| {
+        it["snapshots"][0].is_object() && it["problem"].is_null()
+    })
+    .await;
+}
