@@ -2,23 +2,24 @@
 //!
 //! The leader can be on this node or on another one, and can change while a request waits. Every
 //! request carries an id that makes it idempotent, so that the client can retry after any failure.
-//! Start at [`PartitionClient::call`]; all requests go through `ask`.
+//! Start at [`PartitionClient::call`]; all requests go through `retries`.
+
+mod retries;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::probe::{self, Probe};
-use abide_clock::{Backoff, now, random, sleep, time_of_day, timeout};
+use abide_clock::{Backoff, Instant, random, sleep, time_of_day};
+use abide_rpc::Fabric;
 use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
-use abide_rpc::{CallError, Fabric, Service};
 use abide_service_protocol::{Failure, NotificationId, NotificationResult, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
-    HandlerKind, InvocationId, NodeId, PartitionId, PartitionKey, QueueId, ServiceKind, Timestamp,
+    HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKind, Timestamp,
     partition_of,
 };
 use bytes::Bytes;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Mutex, watch};
 
 use crate::api::{
     Accepted, AttachOutcome, DeploymentChoice, Finished, IngestOutcome, InvocationInfo,
@@ -28,19 +29,12 @@ use crate::api::{
 use crate::codec::millis;
 use crate::concurrency::ConcurrencyState;
 use crate::leaders::Leaders;
-use crate::metrics::{AttemptResult, ClientMetrics};
+use crate::metrics::ClientMetrics;
 use crate::protocol::{Request, Response, Restart};
 use crate::responder::Responder;
 use crate::scan::{ScanError, ScanPage, ScanRequest};
 use crate::source::Batch;
 
-/// Timeout of one attempt. Longer than a leader holds a waiting request:
-/// [`WAIT_MAX`](crate::protocol::WAIT_MAX).
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
-/// A leader that is replaced answers its requests within this time, if it knows of it.
-const LAST_ANSWERS_WITHIN: Duration = Duration::from_millis(500);
-/// The pauses between two attempts.
-const RETRY_AFTER: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
 /// The pauses before a batch of messages is sent again.
 const REDELIVER_AFTER: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 
@@ -65,6 +59,8 @@ struct Inner {
     local: Arc<dyn LocalPartitions>,
     partitions: u16,
     metrics: ClientMetrics,
+    /// For each partition, the latest time after which it is known to have committed a record.
+    committed_after: Vec<Mutex<Option<Instant>>>,
 }
 
 impl PartitionClient {
@@ -85,6 +81,7 @@ impl PartitionClient {
                 local,
                 partitions,
                 metrics: ClientMetrics::new(partitions),
+                committed_after: (0..partitions).map(|_| Mutex::default()).collect(),
             }),
             leader_timeout,
         }
@@ -341,12 +338,7 @@ impl PartitionClient {
     ) -> Result<archive_reply::Kind, RouteError> {
         let request = Request::SnapshotRepository(request);
         let client = self.clone().with_leader_timeout(within);
-        let asked = client.ask(partition, request);
-        let answer = timeout(within, asked).await;
-        match answer.unwrap_or(Err(RouteError::NoLeader {
-            partition,
-            waited: within,
-        }))? {
+        match client.ask(partition, request).await? {
             Response::SnapshotRepository(ArchiveReply { kind: Some(kind) }) => Ok(kind),
             other => Err(unexpected(partition, &other)),
         }
@@ -479,106 +471,6 @@ impl PartitionClient {
             Response::Done => Ok(()),
             other => Err(unexpected(partition, &other)),
         }
-    }
-
-    /// Retries the request until a leader answers it.
-    pub(crate) async fn ask(
-        &self,
-        partition: PartitionId,
-        request: Request,
-    ) -> Result<Response, RouteError> {
-        let start = now();
-        let mut leaders = self.inner.leaders.clone();
-        let mut backoff = RETRY_AFTER;
-        let mut is_first = true;
-        loop {
-            let is_first = std::mem::take(&mut is_first);
-            let leader = leaders.borrow_and_update().node_of(partition);
-            let response = match leader {
-                Some(node) if node == self.inner.fabric.identity().node => {
-                    self.ask_local(partition, request.clone()).await
-                }
-                Some(node) => tokio::select! {
-                    biased;
-                    response = self.ask_remote(node, partition, request.clone()) => response,
-                    // A leader that is cut off from the others may not learn that it was replaced.
-                    () = replaced(&mut leaders, partition, node) => continue,
-                },
-                None => None,
-            };
-            let how = AttemptResult::of(response.as_ref());
-            self.inner.metrics.ended(partition, how);
-            let refusal = match response {
-                Some(Response::NotLeader) | None => None,
-                // An earlier try can still be on its way into the log.
-                Some(Response::Refused { is_congested }) if is_first => {
-                    return Err(RouteError::Refused {
-                        partition,
-                        is_congested,
-                    });
-                }
-                Some(Response::Overloaded | Response::Refused { .. }) => {
-                    Some(RouteError::Overloaded { partition })
-                }
-                // A partition that stops transfers its leadership if another replica can lead.
-                Some(Response::Stopped(reason)) => Some(RouteError::Stopped { partition, reason }),
-                Some(response) => return Ok(response),
-            };
-            let waited = now() - start;
-            if waited >= self.leader_timeout {
-                return Err(refusal.unwrap_or(RouteError::NoLeader { partition, waited }));
-            }
-            // The metadata plane announces the next leader, which may not accept requests
-            // immediately.
-            tokio::select! {
-                changed = leaders.changed() => if changed.is_err() {
-                    return Err(RouteError::ShuttingDown);
-                },
-                () = backoff.wait() => {}
-            }
-            probe::reached(Probe::RequestRetried);
-        }
-    }
-
-    async fn ask_local(&self, partition: PartitionId, request: Request) -> Option<Response> {
-        let (sender, receiver) = oneshot::channel();
-        let responder = Responder::Local(sender);
-        self.inner.local.ask(partition, request, responder);
-        receiver.await.ok()
-    }
-
-    async fn ask_remote(
-        &self,
-        node: NodeId,
-        partition: PartitionId,
-        request: Request,
-    ) -> Option<Response> {
-        let payload = request.encode(partition);
-        let answer = (self.inner.fabric)
-            .call(node, Service::Partition, payload, RESPONSE_TIMEOUT)
-            .await;
-        let answer = match answer {
-            Ok(answer) => answer,
-            Err(CallError::Full) => return Some(Response::Overloaded),
-            Err(_) => return None,
-        };
-        match Response::decode(answer, partition) {
-            Ok(response) => Some(response),
-            Err(error) => {
-                tracing::warn!(%node, %partition, %error, "cannot decode the response of a leader");
-                None
-            }
-        }
-    }
-}
-
-/// Waits until `partition` has another leader than `node`, and that had time to send its last answers.
-async fn replaced(leaders: &mut watch::Receiver<Leaders>, partition: PartitionId, node: NodeId) {
-    let other = leaders.wait_for(|leaders| leaders.node_of(partition) != Some(node));
-    let is_replaced = other.await.is_ok();
-    match is_replaced {
-        true => sleep(LAST_ANSWERS_WITHIN).await,
-        false => std::future::pending().await,
     }
 }
 

@@ -113,7 +113,7 @@ impl FakePartitions {
             leaders,
             Arc::new(self.clone()),
             self.shared.count,
-            Duration::ZERO,
+            Duration::from_mins(2),
         )
     }
 

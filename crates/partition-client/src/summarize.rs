@@ -23,9 +23,8 @@ impl PartitionClient {
     /// # Errors
     /// No partition answers.
     pub async fn summary(&self, filter: SummaryFilter) -> Result<Summary, RouteError> {
-        let client = self.clone().with_leader_timeout(LEADER_TIMEOUT);
         let partitions = (0..self.partition_count()).map(PartitionId);
-        let asked = partitions.map(|partition| client.summarize(partition, filter.clone()));
+        let asked = partitions.map(|partition| self.summarize(partition, filter.clone()));
         let mut merged = Merged::new(&filter);
         let mut failure = None;
         for answer in futures::future::join_all(asked).await {
@@ -70,13 +69,8 @@ impl PartitionClient {
         partition: PartitionId,
         filter: SummaryFilter,
     ) -> Result<PartitionSummary, RouteError> {
-        let asked = self.ask(partition, Request::Summarize(filter));
-        // A node that hangs does not answer at all.
-        let answer = abide_clock::timeout(LEADER_TIMEOUT, asked).await;
-        match answer.unwrap_or(Err(RouteError::NoLeader {
-            partition,
-            waited: LEADER_TIMEOUT,
-        }))? {
+        let client = self.clone().with_leader_timeout(LEADER_TIMEOUT);
+        match client.ask(partition, Request::Summarize(filter)).await? {
             Response::Summary(summary) => Ok(summary),
             other => Err(unexpected(partition, &other)),
         }

@@ -2,10 +2,12 @@
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
+use abide_clock::{now, simulated};
 use abide_rpc::{FabricOptions, Identity};
 use abide_schema::Retention;
-use abide_types::{Epoch, Generation, HandlerKind, InvocationTarget};
+use abide_types::{Epoch, Generation, HandlerKind, InvocationTarget, NodeId};
 
 use super::*;
 use crate::fake::FakePartitions;
@@ -161,6 +163,90 @@ async fn a_request_fails_when_the_node_shuts_down() {
     drop(cluster.leaders);
     let refused = cluster.client.output(id()).await;
     assert!(matches!(refused, Err(RouteError::ShuttingDown)));
+}
+
+/// A leader that holds all requests, except that it answers queries while it commits.
+#[derive(Default)]
+struct SlowLeader {
+    commits: AtomicBool,
+    queries: AtomicUsize,
+    held: Mutex<Vec<Responder>>,
+}
+
+impl LocalPartitions for SlowLeader {
+    fn ask(&self, _: PartitionId, request: Request, responder: Responder) {
+        if matches!(request, Request::Output(_)) && self.commits.load(Relaxed) {
+            self.queries.fetch_add(1, Relaxed);
+            return responder.answer(Response::NotFound);
+        }
+        self.held.lock().unwrap().push(responder);
+    }
+}
+
+fn slow_cluster() -> (Cluster, Arc<SlowLeader>) {
+    let (mut cluster, leader) = (cluster([], LONG), Arc::<SlowLeader>::default());
+    Arc::get_mut(&mut cluster.client.inner).unwrap().local = leader.clone();
+    cluster.elect(NODE);
+    (cluster, leader)
+}
+
+/// Runs `test`, and moves a simulated clock whenever it waits.
+async fn in_simulated_time<T>(test: impl Future<Output = T>) -> T {
+    let _clock = simulated::Simulated::begin();
+    let advancing = async {
+        loop {
+            tokio::task::yield_now().await;
+            assert!(simulated::advance(), "the test waits forever");
+        }
+    };
+    tokio::select! {
+        biased;
+        result = tokio::task::unconstrained(test) => result,
+        never = advancing => never,
+    }
+}
+
+#[tokio::test]
+async fn calls_that_wait_for_their_handler_have_the_whole_timeout_for_each_failover() {
+    let (cluster, leader) = slow_cluster();
+    leader.commits.store(true, Relaxed);
+    let calls = (0..10).map(|number| cluster.client.call(produced(number, "").invocation));
+    let failovers = async {
+        for _ in 0..3 {
+            sleep(Duration::from_secs(29)).await;
+            cluster.elect(NodeId(2));
+            leader.held.lock().unwrap().clear();
+            sleep(LONG - Duration::from_secs(1)).await;
+            cluster.elect(NODE);
+        }
+        sleep(LONG).await;
+    };
+    in_simulated_time(async {
+        tokio::select! {
+            ended = futures::future::try_join_all(calls) => panic!("{ended:?}"),
+            () = failovers => {}
+        }
+    })
+    .await;
+    assert_eq!(leader.held.lock().unwrap().len(), 10);
+    assert_eq!(leader.queries.load(Relaxed), 4, "one for each leader");
+}
+
+#[tokio::test]
+async fn requests_to_a_leader_that_cannot_commit_fail_after_the_timeout() {
+    let (cluster, _leader) = slow_cluster();
+    in_simulated_time(async {
+        let (client, begun) = (&cluster.client, now());
+        for error in [
+            client.call(produced(1, "").invocation).await.unwrap_err(),
+            client.send(produced(2, "").invocation).await.unwrap_err(),
+            client.attach(id()).await.unwrap_err(),
+        ] {
+            assert!(matches!(error, RouteError::NoLeader { .. }), "{error}");
+        }
+        assert_eq!(now() - begun, 3 * LONG);
+    })
+    .await;
 }
 
 fn produced(position: u64, input: &'static str) -> Produced {
