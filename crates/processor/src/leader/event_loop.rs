@@ -25,6 +25,7 @@ use super::maintenance::Maintenance;
 use super::metadata::{AppliedMetadata, announce};
 use super::proposals::Callback;
 use super::state::LeaderState;
+use super::time::jumps::Jumps;
 use super::time::rewind::Rewind;
 use super::{actions, registry};
 use crate::context::Context;
@@ -62,6 +63,7 @@ pub(crate) struct Leader<'a> {
     metadata: AppliedMetadata,
     maintenance: Maintenance<'a>,
     rewind: Rewind,
+    jumps: Jumps,
     /// Set when the announcement of this leader is applied. Before, the leader takes in nothing and does not act.
     active: bool,
     begun: Instant,
@@ -91,6 +93,7 @@ impl<'a> Leader<'a> {
             metadata: AppliedMetadata::default(),
             maintenance: Maintenance::new(&state, term.first),
             rewind: Rewind::new(),
+            jumps: Jumps::default(),
             state,
             active: false,
             begun: term.begun,
@@ -313,7 +316,9 @@ impl<'a> Leader<'a> {
         let now = abide_clock::now();
         // The time of day can have jumped.
         let state = &mut self.state;
-        (self.rewind).run(state.context, state.store, &mut state.proposals)?;
+        let time = state.context.now();
+        self.jumps.follow(state, now, time);
+        (self.rewind).run(state.context, state.store, &mut state.proposals, time)?;
         self.schedule(Deadline::Timers, now);
         // Nearly each pass has records or replies for the log.
         self.state.deadlines.touch(Deadline::Log);

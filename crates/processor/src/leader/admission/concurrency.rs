@@ -134,6 +134,16 @@ impl Queues {
         }
     }
 
+    /// Lets pauses end at their dates after the time of day has jumped. `now` and `time` are the same moment.
+    pub(crate) fn set_time(&mut self, now: Instant, time: Timestamp) {
+        self.rules.clock = (now, time);
+        let moved = (self.levels.iter_mut())
+            .filter_map(|(name, level)| level.set_time(name, &self.rules).then(|| name.clone()));
+        for name in moved.collect::<BTreeSet<_>>() {
+            self.wake_one(&name, now);
+        }
+    }
+
     /// Pauses or resumes a queue. Running attempts continue.
     pub(crate) fn pause(&mut self, id: QueueId, paused: bool, now: Instant) {
         if paused {

@@ -8,6 +8,7 @@ use std::ops::ControlFlow;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{Batch, Schedule, command::Kind};
 use abide_state_machine::{Store, StoreError, schedule_id};
+use abide_types::Timestamp;
 use prost::Message as _;
 
 use super::schedules::{self, is_ahead, is_in_future};
@@ -48,8 +49,8 @@ impl Rewind {
         context: &Context,
         store: &dyn Store,
         proposals: &mut Proposals<'_>,
+        now: Timestamp,
     ) -> Result<(), StoreError> {
-        let now = context.now();
         if !is_in_future(self.latest, now) {
             return Ok(());
         }

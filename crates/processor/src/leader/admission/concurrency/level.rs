@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use abide_clock::probe::{self, Probe};
 use abide_clock::{Bucket, Instant, Pace};
-use abide_schema::{Pattern, RuleBook};
+use abide_schema::{Limits, Pattern, RuleBook};
 use abide_types::Timestamp;
 
 use super::queue::Queue;
@@ -95,8 +95,7 @@ impl Rules {
     fn allowed(&self, subject: &str, former: Option<&Allowed>) -> Option<Allowed> {
         let (pattern, rule) = self.book.rule(subject)?;
         let limits = &rule.limits;
-        let (now, time) = self.clock;
-        let closed_until = limits.closed_until.map(Timestamp);
+        let (now, _) = self.clock;
         let is_shared = pattern.kind().spans_partitions()
             && (limits.rate.is_some() || limits.concurrency.is_some());
         let pace = limits.rate.map(|rate| {
@@ -123,11 +122,15 @@ impl Rules {
             concurrency: limits.concurrency.map(Into::into),
             starts,
             paused: limits.paused,
-            closed_until: closed_until
-                .filter(|until| time < *until)
-                .map(|until| now + until.since(time)),
+            closed_until: self.end_of_pause(limits),
             head_start: Duration::from_secs(limits.priority.into()),
         })
+    }
+
+    fn end_of_pause(&self, limits: &Limits) -> Option<Instant> {
+        let (now, time) = self.clock;
+        let until = Timestamp(limits.closed_until?);
+        (time < until).then(|| now + until.since(time))
     }
 }
 
@@ -150,6 +153,13 @@ impl Level {
 
     pub(super) fn set_rules(&mut self, name: &str, rules: &Rules) {
         self.allowed = rules.allowed(name, self.allowed.as_ref());
+    }
+
+    /// Computes the end of a pause again. Returns whether it has moved.
+    pub(super) fn set_time(&mut self, name: &str, rules: &Rules) -> bool {
+        let until = (rules.book.rule(name)).and_then(|(_, rule)| rules.end_of_pause(&rule.limits));
+        (self.allowed.as_mut())
+            .is_some_and(|allowed| std::mem::replace(&mut allowed.closed_until, until) != until)
     }
 
     /// Whether invocations of a queue can start.

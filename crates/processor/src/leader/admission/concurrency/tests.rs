@@ -220,6 +220,26 @@ fn a_paused_or_closed_service_starts_nothing() {
 }
 
 #[test]
+fn a_pause_ends_at_its_date_whichever_way_the_clock_jumps() {
+    let begun = abide_clock::now();
+    let later = begun + Duration::from_secs(2);
+    let mut queues = Queues::new(begun);
+    let closed = Limits {
+        closed_until: Some(10_000),
+        ..Limits::default()
+    };
+    queues.set_book(rule("s", closed), begun, Timestamp(9_000));
+    queues.push(&queue("svc", "s"), 1, id(1), begun);
+    assert_eq!(queues.pop(begun, |_| true), None);
+    queues.set_time(begun, Timestamp(1_000));
+    queues.wake(later);
+    assert_eq!(queues.pop(later, |_| true), None);
+    assert_eq!(queues.next_wake(), Some(begun + Duration::from_secs(9)));
+    queues.set_time(later, Timestamp(10_000));
+    assert_eq!(queues.pop(later, |_| true), Some(id(1)));
+}
+
+#[test]
 fn cancelled_invocations_pass_a_pause_but_no_other_limit() {
     let mut queues = Queues::new(abide_clock::now());
     let limits = Limits {

@@ -254,6 +254,17 @@ impl Attempts {
         long.map(|(id, _)| id).collect()
     }
 
+    /// Looks at the next retry of each lane again, because their rows have dates and the time of day has jumped.
+    pub(crate) fn recheck_lanes(&mut self, now: Instant) {
+        for id in self.backlog.iter().map(|(id, _)| id).collect::<Vec<_>>() {
+            self.backlog.change(id, |lane| {
+                if let Some(unread) = &mut lane.unread {
+                    unread.due = unread.due.min(now);
+                }
+            });
+        }
+    }
+
     /// Leaves lanes unread for a while.
     pub(crate) fn rest_lanes(&mut self, lanes: &[LaneId], until: Instant) {
         for id in lanes {
