@@ -173,6 +173,10 @@ fn partition(partition: u32) -> Result<PartitionId, DecodeError> {
     Ok(PartitionId(partition))
 }
 
+/// Smaller payloads are copied. The cache of recent records counts their length, but a slice would keep the read buffer of the
+/// connection with all its other messages.
+const SLICE_BYTES_MIN: usize = 32 << 10;
+
 fn records(
     partition: PartitionId,
     epoch: Epoch,
@@ -190,6 +194,10 @@ fn records(
     let records = numbered.zip(checksums).zip(payloads);
     records
         .map(|((lsn, checksum), payload)| {
+            let payload = match payload.len() < SLICE_BYTES_MIN {
+                true => Bytes::copy_from_slice(&payload),
+                false => payload,
+            };
             Ok(Record::verified(partition, epoch, lsn, *checksum, payload)?)
         })
         .collect()
@@ -537,6 +545,15 @@ mod tests {
             bytes.extend(tail);
             bytes.into()
         })
+    }
+
+    #[test]
+    fn a_small_record_does_not_keep_the_buffer_that_it_arrived_in() {
+        let (partition, epoch, lsn) = (PartitionId(3), Epoch(2), Lsn(1));
+        let buffer = Bytes::from(vec![7; 64 << 10]);
+        let checksum = Record::new(partition, epoch, lsn, buffer.slice(..6)).checksum();
+        let kept = records(partition, epoch, lsn, &[checksum], vec![buffer.slice(..6)]);
+        assert!(kept.is_ok() && buffer.is_unique());
     }
 
     proptest! {

@@ -17,8 +17,7 @@ type Key = SmallVec<[u8; 32]>;
 
 /// Changed rows.
 ///
-/// Values are often slices of a log record and keep that record in memory. The memory is bounded by
-/// the records of one spill.
+/// A value counts with its length, so it must not be a small slice of a large buffer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overlay {
     rows: HashMap<Key, Row>,

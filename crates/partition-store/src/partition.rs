@@ -134,8 +134,8 @@ impl PartitionStore {
         Ok(value)
     }
 
-    /// Sets `key` to `value`. The value can be a slice of a larger buffer, which is then kept until
-    /// the next spill.
+    /// Sets `key` to `value`. A slice keeps its whole buffer until the next spill, and the limits on memory
+    /// count only the slice.
     ///
     /// # Panics
     /// If the key is empty or starts with 0, which is the table of the store itself.

@@ -154,7 +154,7 @@ impl Transaction<'_> {
         for entry in &mutation.entries {
             self.store.put(
                 keys::state(&mutation.service, &mutation.key, entry.key.as_bytes()),
-                entry.value.clone(),
+                Bytes::copy_from_slice(&entry.value),
             );
         }
         if mutation.expires && self.has_state_limits() && !mutation.entries.is_empty() {

@@ -33,7 +33,7 @@ impl Transaction<'_> {
         }
         match value {
             Some(value) => {
-                self.store.put(row, value);
+                self.store.put(row, Bytes::copy_from_slice(&value));
                 if self.state_limits.expires {
                     self.put_state_use(&object.service, &object.key);
                 }

@@ -22,7 +22,7 @@ pub trait Store {
     /// The value of `key`.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
-    /// Sets `key` to `value`.
+    /// Sets `key` to `value`, which must not be a slice of a record: the store would keep the whole record in memory.
     fn put(&mut self, key: Bytes, value: Bytes);
 
     /// Like [`Self::put`] for a key that is absent. The store can forget a row that is deleted soon.

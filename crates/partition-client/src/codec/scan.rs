@@ -69,7 +69,8 @@ impl ScanPage {
         let row = |row: wire::ScanRow| {
             Ok(ScanRow {
                 key: row.key,
-                value: row.value,
+                // A search keeps a few rows of each page. A slice would keep the whole page.
+                value: Bytes::copy_from_slice(&row.value),
                 attempt: row.attempt.map(AttemptInfo::from_wire).transpose()?,
                 last_heartbeat_at: Some(row.last_heartbeat_at)
                     .filter(|at| 0 < *at)
@@ -127,7 +128,7 @@ impl AttemptInfo {
                         .map_err(|_| Malformed("failure"))?,
                 ),
             },
-            awaiting: attempt.awaiting,
+            awaiting: Bytes::copy_from_slice(&attempt.awaiting),
             waits_for_rule: attempt.waits_for_rule,
             retries_limited: attempt.retries_limited,
         })
