@@ -176,7 +176,15 @@ impl Database for SystemDatabase {
 
     fn flush(&self) -> BoxFuture<'_, Result<(), DatabaseError>> {
         wait_for_descriptors();
-        Box::pin(ready(self.db.flush().map_err(DatabaseError::from)))
+        let flush = || {
+            self.db.flush()?;
+            // Journal files are reused next, and RocksDB may have left its files in the cache of the drive.
+            if durable_file::WRITES_NEED_SYNC {
+                File::open(self.db.path())?.sync_all()?;
+            }
+            Ok(())
+        };
+        Box::pin(ready(flush()))
     }
 
     fn scan(

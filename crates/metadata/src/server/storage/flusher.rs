@@ -1,5 +1,6 @@
 //! A thread that syncs the write-ahead log, once for all waiting writes.
 
+use std::fs::File;
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -15,9 +16,12 @@ pub(crate) struct Flusher {
 }
 
 impl Flusher {
-    pub(crate) fn start(db: Arc<DB>) -> io::Result<Self> {
+    /// If there is a `directory`, it is synced after the log each time.
+    pub(crate) fn start(db: Arc<DB>, directory: Option<File>) -> io::Result<Self> {
         let (queue, waiting) = mpsc::channel();
-        let thread = abide_supervisor::spawn_thread("metadata-sync", move || run(&db, &waiting))?;
+        let thread = abide_supervisor::spawn_thread("metadata-sync", move || {
+            run(&db, directory.as_ref(), &waiting)
+        })?;
         Ok(Self { queue, thread })
     }
 
@@ -37,7 +41,7 @@ impl Flusher {
     }
 }
 
-fn run(db: &DB, waiting: &mpsc::Receiver<Synced>) {
+fn run(db: &DB, directory: Option<&File>, waiting: &mpsc::Receiver<Synced>) {
     // A failed sync may have dropped the pages that it could not write, and a later successful sync
     // does not include them. Therefore all syncs after the first failure fail.
     let mut failure: Option<String> = None;
@@ -46,13 +50,38 @@ fn run(db: &DB, waiting: &mpsc::Receiver<Synced>) {
         batch.extend(waiting.try_iter());
         if failure.is_none() {
             let _busy = abide_supervisor::busy();
-            failure = db.flush_wal(true).err().map(|error| error.to_string());
+            let synced = db.flush_wal(true).map_err(io::Error::other);
+            let synced = synced.and_then(|()| directory.map_or(Ok(()), File::sync_all));
+            failure = synced.err().map(|error| error.to_string());
         }
         for done in batch {
             done(match &failure {
                 None => Ok(()),
                 Some(failure) => Err(io::Error::other(format!("sync: {failure}"))),
             });
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use std::os::fd::OwnedFd;
+
+    use super::*;
+
+    #[test]
+    fn a_write_is_acknowledged_only_after_the_sync_of_the_directory() {
+        let folder = tempfile::tempdir().unwrap();
+        let db = Arc::new(DB::open_default(&folder).unwrap());
+        // A pipe cannot be synced.
+        let pipe = File::from(OwnedFd::from(io::pipe().unwrap().1));
+        for (directory, succeeds) in [(File::open(&folder).unwrap(), true), (pipe, false)] {
+            let flusher = Flusher::start(Arc::clone(&db), Some(directory)).unwrap();
+            let (done, result) = mpsc::channel();
+            flusher.flush(Box::new(move |synced| done.send(synced).unwrap()));
+            assert_eq!(result.recv().unwrap().is_ok(), succeeds);
+            flusher.stop();
         }
     }
 }

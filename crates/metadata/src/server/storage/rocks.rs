@@ -1,5 +1,6 @@
 //! Databases on the local disk, with RocksDB.
 
+use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,8 +21,12 @@ impl Disk for LocalDisk {
     fn open(&self, directory: &Path, memory_bytes: usize) -> io::Result<Arc<dyn DiskDatabase>> {
         let db = DB::open(&options(memory_bytes), directory).map_err(io::Error::other)?;
         let db = Arc::new(db);
+        // On macOS, only `F_FULLFSYNC` empties the cache of the drive. `File::sync_all` uses it, but not each build of RocksDB.
+        let directory = cfg!(target_os = "macos")
+            .then(|| File::open(directory))
+            .transpose()?;
         Ok(Arc::new(RocksDatabase {
-            flusher: Mutex::new(Some(Flusher::start(Arc::clone(&db))?)),
+            flusher: Mutex::new(Some(Flusher::start(Arc::clone(&db), directory)?)),
             db,
         }))
     }
