@@ -10,9 +10,10 @@ use futures::FutureExt as _;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::pods::Pods;
 use super::{StatefulSet, stopping};
 use crate::operations::cluster_snapshot::ClusterSnapshot;
-use crate::operations::nodes;
+use crate::operations::{commit, nodes};
 use crate::state::{Member, NodeState, Phase};
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -23,10 +24,19 @@ pub(crate) async fn follow(state: Arc<NodeState>, set: StatefulSet, stop: Cancel
         return;
     };
     let following = async {
-        if let Err(error) = set.replicas().await {
+        if let Err(error) = set.ordinals().await {
             tracing::warn!(%error, "cannot read the StatefulSet; scaling down is not safe without it");
         }
+        let mut is_entered = false;
         loop {
+            if !is_entered {
+                let entered = Pods::enter(&member.metadata, member.joined.node, &set).await;
+                is_entered = entered
+                    .inspect_err(|error| {
+                        tracing::debug!(error, "cannot record the StatefulSet yet")
+                    })
+                    .is_ok();
+            }
             if state.phase() != Phase::Stopping {
                 stopping::end_own_drain(&state, member).await;
             }
@@ -50,12 +60,18 @@ async fn remove_one(state: &NodeState, member: &Member, set: &StatefulSet) {
     if !has_dead {
         return;
     }
-    let Ok(replicas @ 1..) = set.replicas().await else {
+    let Some(ordinals) = set.ordinals().await.ok().filter(|it| !it.is_empty()) else {
+        return;
+    };
+    let Ok(pods) = commit::load::<Pods>(&member.metadata).await else {
         return;
     };
     let cluster = ClusterSnapshot::take(state, member).await;
     for (node, entry) in cluster.nodes.members() {
-        if cluster.is_alive(node) || set.ordinal_of(&entry.name).is_none_or(|it| it < replicas) {
+        let ordinal = set
+            .ordinal_of(&entry.name)
+            .filter(|_| pods.is_in(node, set) == Some(true));
+        if cluster.is_alive(node) || ordinal.is_none_or(|it| ordinals.contains(&it)) {
             continue;
         }
         let request = ChangeNode {

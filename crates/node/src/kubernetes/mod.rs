@@ -2,8 +2,10 @@
 //!
 //! A pod beyond the number of replicas drains itself before it stops ([`stopping`]), and the others then remove it
 //! ([`departed`]). A pod with a new volume removes its former self ([`replacing`]). All use the same checks as `abidectl nodes`.
+//! [`pods`] records which nodes belong to the set.
 
 pub(crate) mod departed;
+mod pods;
 pub(crate) mod replacing;
 mod stateful_set;
 pub(crate) mod stopping;

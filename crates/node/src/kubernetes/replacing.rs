@@ -2,13 +2,43 @@
 //!
 //! A StatefulSet runs at most one pod with a name, so the former one is gone for good.
 
-use abide_metadata::{Connector as _, Http2};
+use abide_metadata::{Connector as _, Http2, Metadata, Nodes};
 use abide_rpc::proto::operations::ChangeNode;
 use abide_rpc::proto::operations::change_node::Change;
 use abide_rpc::proto::operations::operations_client::OperationsClient;
-use abide_types::NodeId;
+use abide_types::{NodeId, error_chain};
+use futures::FutureExt as _;
 
+use super::StatefulSet;
+use super::pods::Pods;
+use crate::operations::commit;
+use crate::options;
 use crate::state::NodeState;
+
+/// Whether the node that has the name of this pod belongs to the same set.
+pub(crate) async fn is_former_self(
+    state: &NodeState,
+    set: &StatefulSet,
+    node: NodeId,
+) -> Result<bool, String> {
+    let metadata = Metadata::connect(options::metadata(&state.config, state.tls.clone()));
+    let metadata = metadata
+        .boxed()
+        .await
+        .map_err(|error| error_chain(&error))?;
+    let loaded = tokio::try_join!(
+        commit::load::<Pods>(&metadata),
+        commit::load::<Nodes>(&metadata)
+    );
+    let (pods, nodes) = loaded.map_err(|error| error_chain(&error))?;
+    // Pods of version 0.2 have recorded no set.
+    let own = options::description(&state.config, &state.ports).address;
+    let has_own_address = nodes
+        .nodes
+        .get(&node)
+        .is_some_and(|entry| entry.address == own);
+    Ok(pods.is_in(node, set).unwrap_or(has_own_address))
+}
 
 /// Asks the other nodes to remove `former`. The error is the reason why none did.
 pub(crate) async fn remove(state: &NodeState, former: NodeId) -> Result<(), String> {

@@ -1,5 +1,6 @@
 //! Asks the API server of Kubernetes about the StatefulSet of this pod.
 
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,6 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone)]
 pub(crate) struct StatefulSet {
     name: String,
+    /// What precedes and follows the ordinal in the name of this node.
+    affixes: Option<(String, String)>,
 }
 
 /// Why the size of the set is unknown.
@@ -32,21 +35,42 @@ impl StatefulSet {
     /// `None` if the node does not follow one.
     pub(crate) fn of(config: &Config) -> Option<Self> {
         let name = config.kubernetes.stateful_set.clone()?;
-        Some(Self { name })
+        let pod = std::env::var("POD_NAME").ok();
+        Some(Self::new(name, &config.node_name, pod.as_deref()))
     }
 
-    /// The ordinal of the pod whose name is in the name of a node.
+    /// The name of the `pod` decides if other parts of the name of the `node` look like one.
+    fn new(name: String, node: &str, pod: Option<&str>) -> Self {
+        let affixes = node
+            .rmatch_indices(&format!("{name}-"))
+            .find_map(|(at, found)| {
+                let (before, rest) = node.split_at(at + found.len());
+                let after = rest.trim_start_matches(|c: char| c.is_ascii_digit());
+                let is_pod = after != rest
+                    && pod.is_none_or(|pod| pod == &node[at..node.len() - after.len()]);
+                is_pod.then(|| (before.to_owned(), after.to_owned()))
+            });
+        Self { name, affixes }
+    }
+
+    /// The ordinal of a node whose name differs from that of this node in nothing else.
     pub(super) fn ordinal_of(&self, node: &str) -> Option<u32> {
-        let prefix = format!("{}-", self.name);
-        let starts = node
-            .rmatch_indices(&prefix)
-            .map(|(at, found)| at + found.len());
-        let digits = starts.filter_map(|at| node[at..].split(|c: char| !c.is_ascii_digit()).next());
-        digits.filter_map(|digits| digits.parse().ok()).next()
+        let (before, after) = self.affixes.as_ref()?;
+        node.strip_prefix(before)?.strip_suffix(after)?.parse().ok()
     }
 
-    /// The number of pods that should run. It is 0 if the set is deleted.
-    pub(super) async fn replicas(&self) -> Result<u32, ApiError> {
+    /// Identifies the set within its Kubernetes.
+    pub(super) fn path(&self) -> Result<String, String> {
+        let namespace = read("namespace")?;
+        Ok(format!(
+            "namespaces/{}/statefulsets/{}",
+            namespace.trim(),
+            self.name
+        ))
+    }
+
+    /// The ordinals of the pods that should run. There are none if the set is deleted.
+    pub(super) async fn ordinals(&self) -> Result<Range<u32>, ApiError> {
         #[derive(Deserialize)]
         struct Set {
             metadata: Metadata,
@@ -60,6 +84,11 @@ impl StatefulSet {
         #[derive(Deserialize)]
         struct Spec {
             replicas: u32,
+            ordinals: Option<Ordinals>,
+        }
+        #[derive(Deserialize)]
+        struct Ordinals {
+            start: Option<u32>,
         }
         let unavailable = |error: reqwest::Error| ApiError::Unavailable(error_chain(&error));
         let request = self
@@ -67,28 +96,22 @@ impl StatefulSet {
             .map_err(|error| ApiError::Denied(error_chain(&*error)))?;
         let response = request.send().await.map_err(unavailable)?;
         match response.status() {
-            StatusCode::NOT_FOUND => Ok(0),
+            StatusCode::NOT_FOUND => Ok(0..0),
             status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => Err(ApiError::Denied(
                 format!("the API server answered {status}"),
             )),
             _ => {
                 let response = response.error_for_status().map_err(unavailable)?;
                 let set: Set = response.json().await.map_err(unavailable)?;
-                Ok(set
-                    .metadata
-                    .deletion_timestamp
-                    .map_or(set.spec.replicas, |_| 0))
+                let start = set.spec.ordinals.and_then(|it| it.start).unwrap_or(0);
+                let replicas = (set.metadata.deletion_timestamp).map_or(set.spec.replicas, |_| 0);
+                Ok(start..start.saturating_add(replicas))
             }
         }
     }
 
     /// Reads the credentials each time, because Kubernetes replaces them.
     fn request(&self) -> Result<reqwest::RequestBuilder, Box<dyn std::error::Error>> {
-        let read = |name: &str| {
-            let path = Path::new(ACCOUNT).join(name);
-            std::fs::read_to_string(&path)
-                .map_err(|error| format!("cannot read {}: {error}", path.display()))
-        };
         let variable = |name: &str| std::env::var(name).map_err(|_| format!("{name} is not set"));
         let (host, port) = (
             variable("KUBERNETES_SERVICE_HOST")?,
@@ -99,11 +122,7 @@ impl StatefulSet {
         } else {
             host
         };
-        let path = format!(
-            "namespaces/{}/statefulsets/{}",
-            read("namespace")?.trim(),
-            self.name
-        );
+        let path = self.path()?;
         let authorities = Certificate::from_pem_bundle(read("ca.crt")?.as_bytes())?;
         let client = Client::builder()
             .tls_certs_only(authorities)
@@ -116,25 +135,32 @@ impl StatefulSet {
     }
 }
 
+/// Reads a file of the service account.
+fn read(name: &str) -> Result<String, String> {
+    let path = Path::new(ACCOUNT).join(name);
+    std::fs::read_to_string(&path)
+        .map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_a_node_contains_its_ordinal() {
-        let set = StatefulSet {
-            name: "abide".to_owned(),
-        };
-        let nodes = [
-            "abide-0",
-            "eu-abide-12",
-            "abide-3.abide-cluster",
-            "abide-old-1",
-            "laptop",
-        ];
-        assert_eq!(
-            nodes.map(|node| set.ordinal_of(node)),
-            [Some(0), Some(12), Some(3), None, None]
-        );
+    fn only_names_like_the_own_one_have_an_ordinal() {
+        for (own, other, ordinal) in [
+            ("abide-1", "abide-12", Some(12)),
+            ("abide-1", "eu-abide-3", None),
+            ("abide-1", "abide-3-0", None),
+            ("abide-1", "abide-old-1", None),
+            ("eu-abide-1", "eu-abide-3", Some(3)),
+            ("eu-abide-1", "us-abide-3", None),
+            ("abide-1.abide-7", "abide-3.abide-7", Some(3)),
+            ("abide-1.abide-7", "abide-1.abide-8", None),
+            ("laptop", "abide-3", None),
+        ] {
+            let set = StatefulSet::new("abide".to_owned(), own, Some("abide-1"));
+            assert_eq!(set.ordinal_of(other), ordinal, "{other} for {own}");
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Delays the stop of a pod while the cluster needs it. Start at [`wait_until_dispensable`].
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -22,14 +23,14 @@ const API_ATTEMPTS: u32 = 5;
 /// Returns when the other nodes can do without this one, or after `kubernetes.drain-timeout`.
 pub(crate) async fn wait_until_dispensable(state: &NodeState, member: &Member, set: &StatefulSet) {
     let waiting = async {
-        let (mut replicas, mut reported) = (first_size(set).await, None);
-        while let Some(reason) = is_needed(state, member, set, replicas).await {
+        let (mut ordinals, mut reported) = (first_ordinals(set).await, None);
+        while let Some(reason) = is_needed(state, member, set, ordinals.as_ref()).await {
             if reported.as_ref() != Some(&reason) {
                 tracing::info!(reason, "the cluster still needs this node");
                 reported = Some(reason);
             }
             sleep(INTERVAL).await;
-            replicas = set.replicas().await.ok().or(replicas);
+            ordinals = set.ordinals().await.ok().or(ordinals);
         }
     };
     if timeout(state.config.kubernetes.drain_timeout, waiting)
@@ -42,14 +43,14 @@ pub(crate) async fn wait_until_dispensable(state: &NodeState, member: &Member, s
     }
 }
 
-async fn first_size(set: &StatefulSet) -> Option<u32> {
+async fn first_ordinals(set: &StatefulSet) -> Option<Range<u32>> {
     for _ in 0..API_ATTEMPTS {
-        match set.replicas().await {
-            Ok(replicas) => return Some(replicas),
+        match set.ordinals().await {
+            Ok(ordinals) => return Some(ordinals),
             // Also when the whole release is deleted.
             Err(error @ ApiError::Denied(_)) => {
                 tracing::warn!(%error, "cannot read the StatefulSet; stopping at once");
-                return Some(0);
+                return Some(0..0);
             }
             Err(error) => tracing::warn!(%error, "cannot read the StatefulSet"),
         }
@@ -63,9 +64,9 @@ async fn is_needed(
     state: &NodeState,
     member: &Member,
     set: &StatefulSet,
-    replicas: Option<u32>,
+    ordinals: Option<&Range<u32>>,
 ) -> Option<String> {
-    if replicas == Some(0) {
+    if ordinals.is_some_and(Range::is_empty) {
         return None;
     }
     let (cluster, own) = (
@@ -74,8 +75,8 @@ async fn is_needed(
     );
     let ordinal = set.ordinal_of(&state.config.node_name);
     if ordinal
-        .zip(replicas)
-        .is_none_or(|(ordinal, replicas)| ordinal < replicas)
+        .zip(ordinals)
+        .is_none_or(|(ordinal, ordinals)| ordinals.contains(&ordinal))
     {
         return is_last_of_a_quorum(&cluster, own).then(|| "another node is down".to_owned());
     }

@@ -23,14 +23,21 @@ type Joining<'a> = Pin<Box<dyn Future<Output = Result<(Metadata, Joined), JoinEr
 
 /// Registers this start of the node with the cluster. A pod with a new volume waits until it has replaced its former self.
 pub(super) async fn join(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
-    let is_pod = StatefulSet::of(&state.config).is_some();
+    let Some(set) = StatefulSet::of(&state.config) else {
+        return register(state).await;
+    };
     loop {
-        let former = match register(state).await {
-            Err(NodeError::Join(JoinError::NameTaken { node, .. })) if is_pod => node,
-            joined => return joined,
+        let joined = register(state).await;
+        let Err(NodeError::Join(JoinError::NameTaken { node: former, .. })) = joined else {
+            return joined;
         };
         state.former_self.get_or_init(|| former);
-        match replacing::remove(state, former).boxed().await {
+        let removed = match replacing::is_former_self(state, &set, former).boxed().await {
+            Ok(true) => replacing::remove(state, former).boxed().await,
+            Ok(false) => return joined,
+            Err(reason) => Err(reason),
+        };
+        match removed {
             Ok(()) => {
                 tracing::warn!(%former, "removed the former node of this pod, whose volume is lost")
             }
