@@ -7,6 +7,7 @@ mod details;
 mod journal;
 mod latest;
 mod list;
+mod names;
 mod repair;
 mod replay;
 mod restart;
@@ -20,8 +21,8 @@ use serde_json::{Value, json};
 
 pub(crate) use self::details::first_line;
 pub(crate) use self::latest::{Filter, Latest, by_ids, latest};
+use self::names::{Purpose, resolve};
 pub(crate) use self::search::Pages;
-use self::search::{Purpose, resolve};
 use crate::cli::{Cli, Invocations, InvocationsCommand as Command, List};
 use crate::failure::Failure;
 use crate::server::Server;

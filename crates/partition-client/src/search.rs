@@ -22,9 +22,7 @@ use crate::summary::Listed;
 use crate::{PartitionClient, Stored};
 
 /// The invocations of one name that are read from the index at a time.
-const NAMED_MAX: usize = 100;
-/// The invocations of one key that a quick search reads.
-const KEYED_MAX: usize = 2000;
+const NAMED_MAX: usize = 250;
 /// The partitions that are searched at a time.
 const PARTITIONS_MAX: usize = 8;
 
@@ -35,6 +33,8 @@ pub struct Search {
     pub name: Option<String>,
     /// Of this service.
     pub service: Option<String>,
+    /// Of this object or workflow key.
+    pub key: Option<String>,
     /// Of this handler.
     pub handler: Option<String>,
     /// With such a status.
@@ -61,23 +61,21 @@ pub enum StatusFilter {
 pub struct Newest {
     /// The newest matches.
     pub found: BTreeMap<Listed, Stored>,
-    /// The number of all matches that were seen.
+    /// The number of all matches.
     pub count: u64,
-    /// Whether a quick search has left out invocations.
-    pub is_cut: bool,
 }
 
 /// Whether the client may read an invocation.
 pub type MayRead<'a> = &'a (dyn Fn(&InvocationInfo) -> bool + Sync);
 
 impl PartitionClient {
-    /// Counts the matches and returns the newest. A quick search reads only some of the invocations that share a name.
+    /// Counts the matches and returns the newest.
     pub async fn search_newest(
         &self,
         search: &Search,
         may_read: MayRead<'_>,
         limit: usize,
-        is_quick: bool,
+        _: bool,
     ) -> Result<Newest, ScanError> {
         let of_partition = |partition| async move {
             let mut newest = Newest::default();
@@ -88,17 +86,15 @@ impl PartitionClient {
                 }
                 ControlFlow::Continue(())
             };
-            let is_whole = self
-                .visit_matches(search, PartitionId(partition), None, is_quick, visit)
+            self.visit_matches(search, PartitionId(partition), None, visit)
                 .await?;
-            newest.is_cut = !is_whole;
             Ok::<_, ScanError>(newest)
         };
         let parts = stream::iter(0..self.partition_count()).map(of_partition);
         let mut parts = parts.buffer_unordered(PARTITIONS_MAX);
         let mut all = Newest::default();
         while let Some(part) = parts.try_next().await? {
-            (all.count, all.is_cut) = (all.count + part.count, all.is_cut || part.is_cut);
+            all.count += part.count;
             part.found
                 .into_values()
                 .for_each(|stored| all.add(stored, limit));
@@ -127,32 +123,25 @@ impl PartitionClient {
                     false => ControlFlow::Break(()),
                 }
             };
-            self.visit_matches(search, partition, after, false, visit)
-                .await?;
+            self.visit_matches(search, partition, after, visit).await?;
         }
         Ok(page)
     }
 
-    /// Visits the matches of a partition in the order of their ids. Returns whether these were all.
+    /// Visits the matches of a partition in the order of their ids.
     async fn visit_matches(
         &self,
         search: &Search,
         partition: PartitionId,
         after: Option<InvocationId>,
-        is_quick: bool,
         mut visit: impl FnMut(Stored) -> ControlFlow<()> + Send,
-    ) -> Result<bool, ScanError> {
+    ) -> Result<(), ScanError> {
         let now = Timestamp::from_system(abide_clock::times().expiry);
         let mut from = after;
         loop {
-            let indexed = match &search.name {
+            let indexed = match search.name.as_ref().or(search.key.as_ref()) {
                 Some(name) => self.candidates(partition, name, from).await?,
                 None => None,
-            };
-            let mut rows_left = if is_quick && indexed.is_some() {
-                KEYED_MAX
-            } else {
-                usize::MAX
             };
             let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
             let (ranges, until) = indexed.unwrap_or_else(|| (vec![table], None));
@@ -169,16 +158,12 @@ impl PartitionClient {
                     if let Some(stored) = stored.filter(|stored| search.matches(stored)) {
                         flow = visit(stored);
                     }
-                    rows_left -= 1;
-                    if rows_left == 0 {
-                        flow = ControlFlow::Break(());
-                    }
                     Ok(flow)
                 })
                 .await?;
             }
-            if flow.is_break() || until.is_none() || is_quick {
-                return Ok(flow.is_continue() && until.is_none());
+            if flow.is_break() || until.is_none() {
+                return Ok(());
             }
             from = until;
         }
@@ -274,6 +259,7 @@ impl Search {
     fn matches(&self, stored: &Stored) -> bool {
         let (info, target) = (&stored.info, &stored.info.target);
         (self.service.as_ref()).is_none_or(|service| *service == target.service)
+            && (self.key.is_none() || self.key == target.key)
             && (self.handler.as_ref()).is_none_or(|handler| *handler == target.handler)
             && self.status.is_none_or(|status| status.matches(info))
             && self

@@ -16,6 +16,6 @@ pub use confirm::{Answer, confirm};
 pub use escape::escape;
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};
 pub use rows::{Row, Rows};
-pub use streams::{note_line, payload, piece, redraw, report, root_cause};
+pub use streams::{note_line, payload, piece, redraw, report, root_cause, with_notes};
 pub use style::{Style, TableStyle, TimeFormat, use_style};
 pub use table::{json_lines, table};

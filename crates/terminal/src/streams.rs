@@ -1,6 +1,7 @@
 //! Writes to stdout and stderr.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::error::Error;
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -12,6 +13,11 @@ use crate::escape::escape;
 /// Clears the screen and moves the cursor to the top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
+thread_local! {
+    /// Set while [`with_notes`] polls its future.
+    static NOTES: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+}
+
 /// Prints a line to stderr. Takes the arguments of `eprintln!`.
 #[macro_export]
 macro_rules! note {
@@ -22,8 +28,25 @@ macro_rules! note {
 
 /// Prints a line to stderr. Use it through [`note!`].
 pub fn note_line(line: &str) {
+    NOTES.with_borrow_mut(|notes| {
+        if let Some(notes) = notes {
+            notes.push(line.to_owned());
+        }
+    });
     // Errors on stderr cannot be reported anywhere.
     let _ = writeln!(io::stderr().lock(), "{}", escape(line));
+}
+
+/// Runs `work`, and also returns the lines that it has printed with [`note!`].
+pub async fn with_notes<T>(work: impl Future<Output = T>) -> (T, Vec<String>) {
+    let (mut work, mut notes) = (Box::pin(work), Vec::new());
+    let polling = std::future::poll_fn(|context| {
+        let outer = NOTES.replace(Some(Vec::new()));
+        let polled = work.as_mut().poll(context);
+        notes.extend(NOTES.replace(outer).unwrap_or_default());
+        polled
+    });
+    (polling.await, notes)
 }
 
 /// Writes a part of the output to stdout. Returns false if the pipe is closed, as with `head`.

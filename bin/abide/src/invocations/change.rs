@@ -6,7 +6,8 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::details::{Invocation, missing};
-use super::search::{Pages, Purpose, resolve};
+use super::names::{Purpose, resolve};
+use super::search::Pages;
 use crate::cli::{Cli, Filter, Selection};
 use crate::failure::Failure;
 use crate::progress::Progress;
@@ -101,7 +102,11 @@ pub(super) async fn change(
     }
     let mut ids = Vec::new();
     for name in &selection.ids {
-        ids.push(resolve(server, name, Purpose::Change).await?);
+        let id = resolve(server, name, Purpose::Change).await?;
+        // A second cancellation would interrupt the cleanup of the handler.
+        if !ids.contains(&id) {
+            ids.push(id);
+        }
     }
     change_each(server, &ids, action, cli).await
 }

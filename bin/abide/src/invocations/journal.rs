@@ -12,9 +12,6 @@ use serde_json::Value;
 use crate::failure::Failure;
 use crate::server::{Server, quote};
 
-/// The most entries that are read.
-pub(super) const MAX_ENTRIES: usize = 1000;
-
 /// An entry without its payload.
 #[derive(Debug, Deserialize)]
 pub(super) struct Entry {
@@ -50,26 +47,17 @@ pub(super) enum Outcome {
     Failed(Option<Timestamp>),
 }
 
-/// The steps of an invocation.
-#[derive(Debug)]
-pub(super) struct Journal {
-    pub(super) steps: Vec<Step>,
-    /// Whether the journal has more entries than were read.
-    pub(super) is_cut: bool,
-}
-
-/// Reads the first [`MAX_ENTRIES`] entries and returns their steps.
-pub(super) async fn load(server: &Server, id: &str) -> Result<Journal, Failure> {
+/// Reads the whole journal and returns its steps.
+pub(super) async fn load(server: &Server, id: &str) -> Result<Vec<Step>, Failure> {
     let query = format!(
         "select index, entry_type, name, invoked_target, appended_at, entry_lite_json from sys_journal \
-         where id = {} order by index limit {MAX_ENTRIES}",
+         where id = {}",
         quote(id)
     );
-    let entries: Vec<Entry> = server.rows(&query).await?;
-    Ok(Journal {
-        steps: steps(&entries),
-        is_cut: entries.len() == MAX_ENTRIES,
-    })
+    let mut entries: Vec<Entry> = server.rows(&query).await?;
+    // The server would need memory for all entries to sort them.
+    entries.sort_by_key(|entry| entry.index);
+    Ok(steps(&entries))
 }
 
 /// Combines commands and their notifications.

@@ -12,10 +12,8 @@ use crate::server::Server;
 
 const LIMIT: usize = 50;
 /// The statuses for which the leaders remember the latest invocations. Others need a search.
-const COUNTED: [&str; 8] = [
+const COUNTED: [&str; 6] = [
     "scheduled",
-    "pending",
-    "ready",
     "running",
     "backing-off",
     "suspended",
@@ -61,32 +59,42 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
 
 /// Notes if there are more than `limit`.
 async fn find(server: &Server, filter: &cli::Filter, limit: usize) -> Result<Vec<Latest>, Failure> {
-    let is_counted = |status: &str| COUNTED.contains(&status);
-    let is_remembered = [&filter.search, &filter.handler, &filter.on]
-        .iter()
-        .all(|it| it.is_none());
-    let (found, count) = if is_remembered && filter.status.as_deref().is_none_or(is_counted) {
-        let filter = Filter {
-            service: filter.service.as_deref(),
-            status: filter.status.as_deref(),
-        };
-        let (found, count) = latest(server, &filter, limit).await?;
-        if count.is_none() {
-            note!("the list is incomplete: the server has just started, or a partition is down");
+    let (found, count) = match remembered(server, filter, limit).await? {
+        Some(found) => found,
+        None => {
+            let found = search::newest(server, filter, limit).await?;
+            (found.invocations, found.count)
         }
-        (found, count)
-    } else {
-        let found = search::newest(server, filter, limit.min(search::PAGE)).await?;
-        if !found.complete {
-            note!("the list is incomplete: too many invocations have this name");
-        }
-        (found.invocations, found.count.filter(|_| found.complete))
     };
     let shown = found.len();
-    if let Some(count) = count.filter(|count| 0 < shown && (shown as u64) < *count) {
-        note!("showing {shown} of {count} invocations; use `--limit` or more conditions");
+    match count {
+        None => note!(
+            "the list is incomplete: the server has just started, a partition is down, or the token covers only a part of a service"
+        ),
+        Some(count) if (shown as u64) < count => {
+            note!("showing {shown} of {count} invocations; use `--limit` or more conditions")
+        }
+        Some(_) => {}
     }
     Ok(found)
+}
+
+/// The result of [`latest`]. `None` if the leaders do not remember enough of the matches.
+async fn remembered(
+    server: &Server,
+    filter: &cli::Filter,
+    limit: usize,
+) -> Result<Option<(Vec<Latest>, Option<u64>)>, Failure> {
+    let (service, status) = (filter.service.as_deref(), filter.status.as_deref());
+    let conditions = [&filter.search, &filter.handler, &filter.on];
+    if conditions.iter().any(|it| it.is_some()) || status.is_some_and(|it| !COUNTED.contains(&it)) {
+        return Ok(None);
+    }
+    let (found, count) = latest(server, &Filter { service, status }, limit).await?;
+    // Running invocations end between their count and their list all the time.
+    let is_short =
+        found.len() < limit && Some(found.len() as u64) < count && status != Some("running");
+    Ok((!is_short).then_some((found, count)))
 }
 
 fn status(row: &Latest) -> &str {

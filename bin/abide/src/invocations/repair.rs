@@ -5,7 +5,7 @@ use abide_types::AwakeableId;
 use reqwest::Method;
 use serde_json::json;
 
-use super::search::{Purpose, resolve};
+use super::names::{Purpose, resolve};
 use super::waiting::explain;
 use crate::call::{check_json, text_or_stdin};
 use crate::cli::Complete;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::details::Invocation;
 use super::journal::{self, Step};
-use super::search::{Purpose, resolve};
+use super::names::{Purpose, resolve};
 use crate::cli::Restart;
 use crate::failure::Failure;
 use crate::server::{Server, decode, parameters, route};
@@ -26,8 +26,8 @@ pub(super) async fn restart(
     Invocation::load(server, id).await?;
     let from = match &options.from {
         Some(wanted) => {
-            let journal = journal::load(server, id).await?;
-            Some(last_kept(id, &journal.steps, wanted)?.to_string())
+            let steps = journal::load(server, id).await?;
+            Some(last_kept(id, &steps, wanted)?.to_string())
         }
         None => None,
     };

@@ -1,6 +1,8 @@
 //! Finds invocations by their names and by conditions. Start at [`newest`] and [`Pages`].
 
-use abide_terminal::note;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use reqwest::Method;
 use serde::Deserialize;
@@ -12,14 +14,13 @@ use crate::failure::Failure;
 use crate::server::{Server, parameters};
 
 /// The most invocations in one response.
-pub(super) const PAGE: usize = 1000;
+const PAGE: usize = 1000;
 
 /// A response.
 #[derive(Deserialize)]
 pub(super) struct Found<T> {
     pub(super) invocations: Vec<T>,
     pub(super) count: Option<u64>,
-    pub(super) complete: bool,
     next: Option<String>,
 }
 
@@ -27,7 +28,14 @@ pub(super) struct Found<T> {
 #[derive(Deserialize)]
 pub(crate) struct Match {
     pub(crate) id: String,
-    created_at: Timestamp,
+    pub(super) service: String,
+    pub(super) key: Option<String>,
+    pub(super) handler: String,
+    pub(super) idempotency_key: Option<String>,
+    pub(super) labels: BTreeMap<String, String>,
+    pub(super) status: String,
+    pub(crate) invoked_by_id: Option<String>,
+    pub(crate) created_at: Timestamp,
     pub(crate) journal_size: u32,
 }
 
@@ -42,6 +50,8 @@ async fn get<T: DeserializeOwned>(
         ("handler", filter.handler.as_deref()),
         ("status", filter.status.as_deref()),
         ("deployment", filter.on.as_deref()),
+        // Servers of version 0.2 read only some invocations of a name without it.
+        ("exact", Some("true")),
     ];
     let path = format!(
         "/api/v1/invocations{}",
@@ -56,58 +66,38 @@ pub(super) async fn newest(
     filter: &Filter,
     limit: usize,
 ) -> Result<Found<Latest>, Failure> {
-    get(server, filter, &[("limit", Some(&limit.to_string()))]).await
+    let size = limit.min(PAGE).to_string();
+    let mut found: Found<Latest> = get(server, filter, &[("limit", Some(&size))]).await?;
+    if limit <= PAGE || found.count <= Some(PAGE as u64) {
+        return Ok(found);
+    }
+    // Only the order of the ids has pages.
+    found.invocations.clear();
+    let mut after = None;
+    loop {
+        let page = page(server, filter, after.as_deref()).await?;
+        found.invocations.extend::<Vec<Latest>>(page.invocations);
+        found.invocations.sort_by_key(|it| Reverse(it.created_at));
+        found.invocations.truncate(limit);
+        after = page.next;
+        if after.is_none() {
+            return Ok(found);
+        }
+    }
 }
 
-/// What a command does with the invocation that a name stands for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
-    Read,
-    /// The name must not be ambiguous.
-    Change,
-}
-
-/// The id for an id or a name. Unfinished invocations come first, the oldest of them because the others may wait for it.
-pub(super) async fn resolve(
+async fn page<T: DeserializeOwned>(
     server: &Server,
-    name: &str,
-    purpose: Purpose,
-) -> Result<String, Failure> {
-    if name.starts_with("inv_") {
-        return Ok(name.to_owned());
-    }
-    for status in [Some("unfinished"), None] {
-        let filter = Filter {
-            search: Some(name.to_owned()),
-            status: status.map(str::to_owned),
-            ..Filter::default()
-        };
-        let mut found = newest(server, &filter, PAGE).await?;
-        if status.is_some() {
-            found.invocations.reverse();
-        }
-        match (&found.invocations[..], purpose) {
-            ([], _) => {}
-            ([only], _) if found.complete => return Ok(only.id.clone()),
-            ([first, ..], Purpose::Read) => {
-                note!(
-                    "showing {}, one of several with this name; run `abide invocations list NAME` to see all",
-                    first.id
-                );
-                return Ok(first.id.clone());
-            }
-            (_, Purpose::Change) => {
-                return Err(Failure::Usage {
-                    message: format!("several invocations have the name '{name}'"),
-                    hint: "run `abide invocations list NAME` to find the id, or use `--search NAME` for all".to_owned(),
-                });
-            }
-        }
-    }
-    Err(Failure::NotFound {
-        what: format!("an invocation with the name '{name}'"),
-        hint: "use an id, a key, an idempotency key, the value of a label, `label=value` or `Service/key`".to_owned(),
-    })
+    filter: &Filter,
+    after: Option<&str>,
+) -> Result<Found<T>, Failure> {
+    let limit = PAGE.to_string();
+    let more = [
+        ("order", Some("id")),
+        ("limit", Some(&*limit)),
+        ("after", after),
+    ];
+    get(server, filter, &more).await
 }
 
 /// All matches, page by page.
@@ -121,13 +111,18 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
+    /// Does not count them first.
+    pub(super) fn all(filter: Filter) -> Self {
+        Self {
+            filter,
+            count: 0,
+            newest: Some(Timestamp::MAX),
+            after: None,
+        }
+    }
+
     pub(crate) async fn count(server: &Server, filter: Filter) -> Result<Self, Failure> {
-        let found: Found<Match> = get(
-            server,
-            &filter,
-            &[("limit", Some("1")), ("exact", Some("true"))],
-        )
-        .await?;
+        let found: Found<Match> = get(server, &filter, &[("limit", Some("1"))]).await?;
         Ok(Self {
             filter,
             count: found.count.unwrap_or_default(),
@@ -140,13 +135,7 @@ impl Pages {
         let Some(newest) = self.newest else {
             return Ok(None);
         };
-        let limit = PAGE.to_string();
-        let more = [
-            ("order", Some("id")),
-            ("limit", Some(&*limit)),
-            ("after", self.after.as_deref()),
-        ];
-        let mut found: Found<Match> = get(server, &self.filter, &more).await?;
+        let mut found: Found<Match> = page(server, &self.filter, self.after.as_deref()).await?;
         self.newest = found.next.as_ref().and(self.newest);
         self.after = found.next;
         found.invocations.retain(|it| it.created_at <= newest);

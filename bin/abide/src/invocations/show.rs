@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use abide_terminal::{json_lines, note, or_dash, short_duration, since, table};
+use abide_terminal::{json_lines, or_dash, short_duration, since, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::details::Invocation;
-use super::journal::{self, Journal, MAX_ENTRIES, Outcome, Step};
+use super::journal::{self, Outcome, Step};
 use super::latest::shown_status;
 use super::list::elapsed;
 use crate::failure::Failure;
@@ -16,10 +16,7 @@ use crate::server::Server;
 /// The invocation as text, or the steps as JSON lines after the invocation.
 pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     let invocation = Invocation::load(server, id).await?;
-    let Journal { steps, is_cut } = journal::load(server, id).await?;
-    if is_cut {
-        note!("only the steps in the first {MAX_ENTRIES} journal entries are shown");
-    }
+    let steps = journal::load(server, id).await?;
     if json {
         let steps: Vec<Value> = steps.iter().map(to_json).collect();
         let shown = json!({

@@ -152,7 +152,8 @@ async fn result(
         }
         "tools/call" => {
             let name = params["name"].as_str().unwrap_or_default();
-            let called = toolbox.call(name, &params["arguments"]).await;
+            let (called, notes) =
+                abide_terminal::with_notes(toolbox.call(name, &params["arguments"])).await;
             let (text, is_error) = match called {
                 Some(Ok(text)) => (text, false),
                 Some(Err(text)) => (text, true),
@@ -161,7 +162,12 @@ async fn result(
                     return Err(ProtocolError::new(INVALID_PARAMS, message));
                 }
             };
-            Ok(json!({ "content": [{ "type": "text", "text": text }], "isError": is_error }))
+            // An assistant does not see stderr, where commands say that a result is incomplete.
+            let texts = std::iter::once(text).chain(notes);
+            let content: Vec<_> = texts
+                .map(|text| json!({ "type": "text", "text": text }))
+                .collect();
+            Ok(json!({ "content": content, "isError": is_error }))
         }
         _ => Err(ProtocolError::new(
             METHOD_NOT_FOUND,

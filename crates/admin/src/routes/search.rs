@@ -40,6 +40,8 @@ struct SearchQuery {
     q: Option<String>,
     /// Only of this service.
     service: Option<String>,
+    /// Only of this object or workflow key.
+    key: Option<String>,
     /// Only of this handler.
     handler: Option<String>,
     /// A status, or `unfinished`, `succeeded` or `failed`.
@@ -52,9 +54,9 @@ struct SearchQuery {
     order: Order,
     /// With the order `id`: `next` of the last response.
     after: Option<String>,
-    /// With the order `newest`: read all invocations with the name `q`, however many there are.
-    #[serde(default)]
-    exact: bool,
+    /// Has no effect: each search is exact.
+    #[serde(default, rename = "exact")]
+    _exact: bool,
     /// Maximum number of listed invocations.
     #[param(maximum = 1000, default = 50)]
     limit: Option<usize>,
@@ -76,7 +78,7 @@ struct SearchBody {
     /// The number of all matches. Null with the order `id`.
     #[schema(required = true)]
     count: Option<u64>,
-    /// False if so many invocations have the name that only some were read.
+    /// Always true: a search that cannot read all partitions fails.
     complete: bool,
     /// The parameter `after` of the next page; null if there is none.
     #[schema(required = true)]
@@ -91,6 +93,9 @@ struct FoundBody {
     invocation: LatestBody,
     #[schema(required = true)]
     idempotency_key: Option<String>,
+    /// The invocation that has called or sent it.
+    #[schema(required = true)]
+    invoked_by_id: Option<String>,
     labels: BTreeMap<String, String>,
     /// 0 if the journal is no longer retained.
     journal_size: u32,
@@ -98,7 +103,7 @@ struct FoundBody {
 
 /// Search invocations
 ///
-/// `q` uses indexes. Without it, a search reads all stored invocations.
+/// `q` and `key` use indexes. Without them, a search reads all stored invocations.
 #[utoipa::path(
     get, path = "/api/v1/invocations", operation_id = "search_invocations", tag = "invocation",
     params(SearchQuery),
@@ -113,6 +118,7 @@ async fn search(
     let search = Search {
         name: query.q,
         service: query.service,
+        key: query.key,
         handler: query.handler,
         status: query.status.as_deref().map(status).transpose()?,
         deployment: id("deployment", query.deployment)?,
@@ -136,7 +142,7 @@ async fn search(
         }));
     }
     let newest = partitions
-        .search_newest(&search, &may_read, limit, !query.exact)
+        .search_newest(&search, &may_read, limit, false)
         .await?;
     Ok(Json(SearchBody {
         invocations: newest
@@ -146,7 +152,7 @@ async fn search(
             .map(FoundBody::from)
             .collect(),
         count: Some(newest.count),
-        complete: !newest.is_cut,
+        complete: true,
         next: None,
     }))
 }
@@ -188,6 +194,7 @@ impl From<Stored> for FoundBody {
         Self {
             labels: labels.collect(),
             idempotency_key: stored.info.idempotency_key.clone(),
+            invoked_by_id: stored.info.invoked_by.map(|id| id.to_string()),
             journal_size: stored.info.journal_length,
             invocation: stored.info.into(),
         }

@@ -69,7 +69,8 @@ struct SummaryBody {
     counts: Vec<CountBody>,
     /// The newest first.
     latest: Vec<LatestBody>,
-    /// False while leaders are still counting after a failover, or if a partition has no leader.
+    /// False while leaders are still counting after a failover, if a partition has no leader, or if the grants of the
+    /// client cover only a part of a service.
     complete: bool,
     /// The parameter `before` of the next page; null if there is none.
     #[schema(required = true)]
@@ -175,7 +176,7 @@ async fn summarize_visible(
     visible: &Visible,
 ) -> Result<Summary, AdminError> {
     let services = visible.services().unwrap_or_default().into_iter();
-    let services: Vec<_> = services.filter(|it| visible.covers_service(it)).collect();
+    let (services, in_part): (Vec<_>, Vec<_>) = services.partition(|it| visible.covers_service(it));
     if services.is_empty() {
         visible.needs_everything().map_err(AdminError::Denied)?;
     }
@@ -186,6 +187,7 @@ async fn summarize_visible(
         complete: true,
     };
     let is_wanted = |service: &&str| (filter.service.as_deref()).is_none_or(|it| it == *service);
+    merged.complete = !in_part.iter().any(is_wanted);
     for service in services.into_iter().filter(is_wanted) {
         let service = Some(service.to_owned());
         let filter = SummaryFilter {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use abide_query::Cluster;
 use abide_rpc::proto::cluster::{AuditEntry, ClusterStatus, LogEntry};
+use abide_types::Timestamp;
 use async_trait::async_trait;
 use serde_json::Value;
 
@@ -51,11 +52,19 @@ impl Cluster for ClusterSource {
 
     async fn audit(&self) -> Result<Vec<(u32, AuditEntry)>, String> {
         let answers = read_audit_logs(self.member()?, AUDIT_ENTRIES_MAX).await;
-        let read = answers.into_iter().filter_map(|(node, answer)| {
-            let entries = answer.ok()?.entries.into_iter();
-            Some(entries.map(move |entry| (node.0, entry)))
+        let read = answers.into_iter().flat_map(|(node, answer)| {
+            // An error would hide the entries of the other nodes during each outage.
+            let gap = |error| AuditEntry {
+                kind: "gap".to_owned(),
+                at_ms: Timestamp::from_system(abide_clock::time_of_day()).0,
+                result: format!("cannot read the audit log of {node}: {error}"),
+                intact: true,
+                ..AuditEntry::default()
+            };
+            let entries = answer.map_or_else(|error| vec![gap(error)], |log| log.entries);
+            entries.into_iter().map(move |entry| (node.0, entry))
         });
-        Ok(read.flatten().collect())
+        Ok(read.collect())
     }
 
     fn config(&self) -> Vec<(String, String)> {

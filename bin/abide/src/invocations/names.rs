@@ -1,0 +1,161 @@
+//! Finds the invocation that a name stands for. Start at [`resolve`].
+//!
+//! One text can be a key, an idempotency key and a label. A change decides what it means before it looks at statuses.
+//! Otherwise a command that is repeated after its invocation has ended would change another one.
+
+use std::collections::BTreeSet;
+
+use abide_terminal::note;
+use reqwest::Method;
+
+use super::search::{Match, Pages};
+use crate::cli::Filter;
+use crate::failure::Failure;
+use crate::server::{Server, route};
+
+/// What a command does with the invocation that a name stands for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Read,
+    /// The name must not be ambiguous.
+    Change,
+}
+
+/// What a name means for an invocation that has it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Reading {
+    /// `Service/key` or `Service/key/handler`.
+    Target {
+        key: String,
+    },
+    Key {
+        service: String,
+    },
+    IdempotencyKey {
+        invocation: String,
+    },
+    Label {
+        name: String,
+    },
+}
+
+/// The best match so far, and the number of those that are as good except for their age.
+#[derive(Default)]
+struct Choice {
+    best: Option<(Rank, String)>,
+    equals: usize,
+}
+
+/// Targets come first, then unfinished invocations: the oldest, because the others may wait for it. Otherwise the newest.
+type Rank = ((bool, bool), i64);
+
+/// The id for an id or a name.
+pub(super) async fn resolve(
+    server: &Server,
+    name: &str,
+    purpose: Purpose,
+) -> Result<String, Failure> {
+    if name.starts_with("inv_") {
+        return Ok(name.to_owned());
+    }
+    let only_targets = purpose == Purpose::Change && begins_with_service(server, name).await?;
+    let mut pages = Pages::all(Filter {
+        search: Some(name.to_owned()),
+        ..Filter::default()
+    });
+    let (mut choice, mut shared) = (Choice::default(), None::<BTreeSet<Reading>>);
+    while let Some(page) = pages.next(server).await? {
+        for found in page {
+            let mut readings = readings(name, &found);
+            let is_target = matches!(readings.first(), Some(Reading::Target { .. }));
+            if is_target || !only_targets {
+                readings.retain(|it| shared.as_ref().is_none_or(|shared| shared.contains(it)));
+                shared = Some(readings);
+                choice.add(found, is_target);
+            }
+        }
+    }
+    let Some((_, id)) = choice.best else {
+        return Err(Failure::NotFound {
+            what: format!("an invocation with the name '{name}'"),
+            hint: "use an id, a key, an idempotency key, the value of a label, `label=value` or `Service/key`".to_owned(),
+        });
+    };
+    if choice.equals > 1 || shared.is_some_and(|shared| shared.is_empty()) {
+        if purpose == Purpose::Change {
+            return Err(Failure::Usage {
+                message: format!("several invocations have the name '{name}'"),
+                hint: "run `abide invocations list NAME` to find the id, or use `--search NAME` for all".to_owned(),
+            });
+        }
+        note!(
+            "showing {id}, one of several with this name; run `abide invocations list NAME` to see all"
+        );
+    }
+    Ok(id)
+}
+
+/// Whether a name has the form `Service/key`. It keeps that meaning after the invocations of the key are deleted.
+async fn begins_with_service(server: &Server, name: &str) -> Result<bool, Failure> {
+    let is_name = |text: &str| text.contains(char::is_alphanumeric) && !text.contains('=');
+    let Some((service, _)) = name.split_once('/').filter(|(first, _)| is_name(first)) else {
+        return Ok(false);
+    };
+    let path = route(&["services", service]);
+    match server
+        .persistently::<serde_json::Value>(Method::GET, &path, None)
+        .await
+    {
+        Ok(service) => Ok(service["ty"] != "Service"),
+        Err(failure) if failure.has_status(404) => Ok(false),
+        // The client may not know whether it exists.
+        Err(failure) if failure.has_status(403) => Ok(true),
+        Err(failure) => Err(failure),
+    }
+}
+
+fn readings(text: &str, found: &Match) -> BTreeSet<Reading> {
+    let Match {
+        service, handler, ..
+    } = found;
+    let mut readings = BTreeSet::new();
+    if let Some(key) = &found.key {
+        if text == key {
+            readings.insert(Reading::Key {
+                service: service.clone(),
+            });
+        } else if text == format!("{service}/{key}") || text == format!("{service}/{key}/{handler}")
+        {
+            readings.insert(Reading::Target { key: key.clone() });
+        }
+    }
+    if found.idempotency_key.as_deref() == Some(text) {
+        readings.insert(Reading::IdempotencyKey {
+            invocation: found.id.clone(),
+        });
+    }
+    for (name, value) in &found.labels {
+        let is_pair = |pair: (&str, &str)| pair.0.eq_ignore_ascii_case(name) && pair.1 == value;
+        if text == value || text.split_once('=').is_some_and(is_pair) {
+            readings.insert(Reading::Label { name: name.clone() });
+        }
+    }
+    readings
+}
+
+impl Choice {
+    fn add(&mut self, found: Match, is_target: bool) {
+        let (is_unfinished, created) = (
+            found.status != "completed",
+            found.created_at.as_millisecond(),
+        );
+        let class = (is_target, is_unfinished);
+        match self.best.as_ref().map(|((best, _), _)| *best) {
+            Some(best) if class < best => return,
+            Some(best) if class == best => self.equals += 1,
+            _ => self.equals = 1,
+        }
+        let rank = (class, if is_unfinished { -created } else { created });
+        self.best = self.best.take().max(Some((rank, found.id)));
+    }
+}
