@@ -143,7 +143,7 @@ impl Failure {
             }
             Self::NoChange { hint } => hint,
             Self::TimedOut { .. } => "run the same command again to continue waiting",
-            Self::RecoveryPending { .. } => "run `abidectl recover` again to see the progress",
+            Self::RecoveryPending { .. } => "run the same command again to see the progress",
             Self::RecoverySkipped { name } => {
                 return Some(format!(
                     "start {name} again unless a supervisor does so, then run `abidectl status`"

@@ -175,7 +175,7 @@ pub(crate) enum AdminError {
     UnknownHost(String),
     #[error(transparent)]
     Denied(Denied),
-    #[error("a client certificate is required; `abidectl access ca issue` creates one")]
+    #[error("a client certificate is required; `abidectl access ca issue NAME` creates one")]
     NoCertificate,
     #[error("too many requests, the admin API is overloaded. Retry later.")]
     TooManyRequests,

@@ -65,6 +65,8 @@ fn template() -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use std::path::Path;
+
     use super::*;
 
     /// The reference of all commands.
@@ -144,6 +146,47 @@ mod tests {
             let parsed = command().try_get_matches_from(words(line));
             assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());
         }
+    }
+
+    /// Adds the commands in backticks in the sources below `path`, except those in comments.
+    fn advised(path: &Path, found: &mut Vec<String>) {
+        if path.is_dir() && !path.ends_with("node_modules") {
+            path.read_dir()
+                .unwrap()
+                .for_each(|entry| advised(&entry.unwrap().path(), found));
+        } else if path.extension().is_some_and(|it| it == "rs" || it == "ts") {
+            let text = std::fs::read_to_string(path).unwrap();
+            let lines = text
+                .lines()
+                .filter(|line| !line.trim().starts_with(['/', '*']));
+            let quoted = lines.flat_map(|line| line.split('`').skip(1));
+            let commands = quoted.filter(|it| it.starts_with("abidectl "));
+            found.extend(commands.map(|it| it.replace('\\', "")));
+        }
+    }
+
+    #[test]
+    fn messages_advise_only_valid_commands() {
+        let (root, mut found) = (
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."),
+            Vec::new(),
+        );
+        advised(&root.join("bin"), &mut found);
+        advised(&root.join("crates"), &mut found);
+        assert!(found.len() > 30, "{found:?}");
+        found.retain(|line| {
+            let fill = |word: String| {
+                if word.contains('{') {
+                    "1".to_owned()
+                } else {
+                    word
+                }
+            };
+            command()
+                .try_get_matches_from(words(line).into_iter().map(fill))
+                .is_err()
+        });
+        assert_eq!(found, [""; 0]);
     }
 
     #[test]

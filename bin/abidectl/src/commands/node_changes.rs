@@ -58,27 +58,27 @@ pub(crate) async fn run(
                 note!("{line}");
             }
         } else {
-            due.push((reply, plan.lines));
+            due.push((name, reply, plan.lines));
         }
     }
     match request.change {
         // A removal cannot be undone, so each node needs its own confirmation.
         Change::Remove => {
-            for (reply, lines) in &due {
+            for (_, reply, lines) in &due {
                 confirm(lines, &Answer::Word(reply.name.clone()), cli.yes)?;
             }
         }
         _ if due.is_empty() => {}
         _ => {
-            let lines: Vec<String> = due.iter().flat_map(|(_, lines)| lines.clone()).collect();
+            let lines: Vec<String> = due.iter().flat_map(|(.., lines)| lines.clone()).collect();
             confirm(&lines, &Answer::Yes, cli.yes)?;
         }
     }
-    for (reply, _) in &due {
-        ask(node, &format!("N{}", reply.node), request, false).await?;
+    for (name, ..) in &due {
+        ask(node, name, request, false).await?;
     }
     if request.change == Change::Remove {
-        return Ok(removed(due.iter().map(|(reply, _)| reply), cli.json));
+        return Ok(removed(due.iter().map(|(_, reply, _)| reply), cli.json));
     }
     let mut outcomes = Vec::new();
     for name in names.iter() {

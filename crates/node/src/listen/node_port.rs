@@ -125,7 +125,8 @@ impl NodePort {
 pub(crate) async fn unauthenticated(
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, Infallible> {
-    const REASON: &str = "a client certificate is required; `abidectl access ca issue` creates one";
+    const REASON: &str =
+        "a client certificate is required; `abidectl access ca issue NAME` creates one";
     Ok(match is_grpc(&request) {
         true => tonic::Status::unauthenticated(REASON).into_http(),
         false => {

@@ -60,8 +60,21 @@ impl ClusterSnapshot {
 
     /// Finds a node by id (`N1`, `1`) or by name.
     pub(crate) fn node(&self, text: &str) -> Result<(NodeId, &NodeEntry), OperationError> {
-        if let Some(found) = self.nodes.by_name(text) {
-            return Ok(found);
+        let mut all = self.nodes.nodes.iter();
+        if let Some((named, entry)) = self.nodes.by_name(text) {
+            // Tables and advice print ids in this form.
+            return match self
+                .nodes
+                .members()
+                .find(|(node, _)| *node != named && node.to_string() == text)
+            {
+                Some((node, _)) => Err(OperationError::AmbiguousNode { node, named }),
+                None => Ok((named, entry)),
+            };
+        }
+        // A repeated removal of the name `n2` must not remove the node with that id.
+        if let Some((&node, _)) = all.rfind(|(_, entry)| entry.name == text) {
+            return Err(OperationError::Removed { node });
         }
         let digits = text.strip_prefix(['N', 'n']).unwrap_or(text);
         let node = digits

@@ -14,6 +14,8 @@ const HINT: &str = "abide-hint";
 pub(crate) enum OperationError {
     #[error("node '{0}' does not exist")]
     UnknownNode(String),
+    #[error("'{node}' is both the id of a node and the name of {named}")]
+    AmbiguousNode { node: NodeId, named: NodeId },
     #[error("{node} was already removed")]
     Removed { node: NodeId },
     #[error("partition {partition} does not exist")]
@@ -136,6 +138,7 @@ impl OperationError {
         match self {
             Self::UnknownNode(_) | Self::UnknownPartition { .. } => Code::NotFound,
             Self::Missing(_)
+            | Self::AmbiguousNode { .. }
             | Self::Invalid { .. }
             | Self::InvalidDocument { .. }
             | Self::Fixed { .. } => Code::InvalidArgument,
@@ -170,14 +173,17 @@ impl OperationError {
             Self::UnknownNode(_) => {
                 "use an id, such as N1 or 1, or a name; `abidectl nodes list` shows them".into()
             }
+            Self::AmbiguousNode { node, named } => {
+                format!("use only the number of the id: {} or {}", node.0, named.0)
+            }
             Self::Removed { .. } => {
                 "start the machine with an empty data directory to join as a new node".into()
             }
             Self::UnknownPartition { partitions, .. } => format!(
                 "run `abidectl partitions list` to see the {partitions} partitions"
             ),
-            Self::TooFewNodes { forcible: true, .. } => {
-                "start another node first, lower the replication with `abidectl config set`, or use `--force` to continue with fewer replicas".into()
+            Self::TooFewNodes { forcible: true, left, .. } => {
+                format!("start another node first, lower the replication with `abidectl config set --replication {left}`, or use `--force` to continue with fewer replicas")
             }
             Self::TooFewNodes { .. } => "start another node first".into(),
             Self::NotDrained { node } => {
@@ -198,7 +204,7 @@ impl OperationError {
             }
             Self::NotPlaced { .. } => "start more nodes with the roles worker and log-server".into(),
             Self::NoReplica { partition, .. } => format!(
-                "run `abidectl partitions placement show {partition}` to see its replicas, and `abidectl partitions placement set` to change them"
+                "run `abidectl partitions placement show {partition}` to see its replicas, and `abidectl partitions placement set {partition} --replicas NODES` to change them"
             ),
             Self::MissingRoles { .. } => "run `abidectl nodes list` to see the roles of each node".into(),
             Self::NotActive { node, .. } => {
@@ -213,7 +219,7 @@ impl OperationError {
             }
             Self::TrimBeyond { .. } => "run `abidectl logs find-tail` to see where each log ends".into(),
             Self::TrimUnsafe { .. } => {
-                "run `abidectl snapshots create` first, or use `--force` to trim records whose effects are only on the leader's disk"
+                "wait until the replicas have flushed, run `abidectl snapshots create` if `worker.snapshots.destination` is set, or use `--force` to trim records whose effects are only on the leader's disk"
                     .into()
             }
             Self::Leader { .. } => "check the log of the node that leads the partition".into(),
@@ -229,7 +235,7 @@ impl OperationError {
             Self::Contended | Self::Metadata(_) | Self::Commit(_) | Self::Remove(_) => {
                 "try again; `abidectl status` shows whether the metadata servers have a leader".into()
             }
-            Self::Document(_) => "run `abidectl metadata get` to see the document".into(),
+            Self::Document(error) => format!("run `abidectl metadata get {}` to see the document", error.key),
         }
     }
 }

@@ -117,6 +117,28 @@ fn remove(cluster: &ClusterSnapshot, node: u32, force: bool) -> String {
 }
 
 #[test]
+fn a_name_that_looks_like_an_id_never_selects_another_node() {
+    let mut cluster = cluster(3);
+    for (node, name) in [(1, "n2"), (2, "N3")] {
+        Arc::make_mut(&mut cluster.nodes)
+            .nodes
+            .get_mut(&NodeId(node))
+            .unwrap()
+            .name = name.to_owned();
+    }
+    assert_eq!(cluster.node("n2").unwrap().0, NodeId(1));
+    assert!(matches!(
+        cluster.node("N3"),
+        Err(OperationError::AmbiguousNode { .. })
+    ));
+    set_state(&mut cluster, 1, NodeState::Removed);
+    assert!(matches!(
+        cluster.node("n2"),
+        Err(OperationError::Removed { node: NodeId(1) })
+    ));
+}
+
+#[test]
 fn a_node_is_named_by_id_or_name() {
     let mut cluster = cluster(3);
     for text in ["N2", "n2", "2", "node2"] {

@@ -30,7 +30,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
                 "{reachable} of {total} voting metadata servers are reachable, but {majority} are required: metadata cannot change and leaders cannot fail over"
             ),
             format!(
-                "start {names} again; if their disks are lost for good, run `abidectl recover`"
+                "start {names} again; if their disks are lost for good, run `abidectl recover metadata`"
             ),
         );
     } else if cluster.metadata_leader == 0 {

@@ -44,15 +44,13 @@ fn check_reachability(node: &NodeEntry, report: &mut Report) {
             Some(failure) => format!("{} is dead: {}", node_name(node), failure.reason),
             None => format!("{} is dead", node_name(node)),
         };
+        let advice = restart_or_remove(node, report);
         report.add(
             Severity::Warning,
             "node-dead",
             vec![node_subject(node.node)],
             message,
-            format!(
-                "start it again, or run `abidectl nodes remove N{}` if it is lost for good",
-                node.node
-            ),
+            advice,
         );
     } else if node.status.is_none() {
         report.add(
@@ -65,12 +63,27 @@ fn check_reachability(node: &NodeEntry, report: &mut Report) {
     }
 }
 
+/// The advice for a node that does not answer. The quorums must have been checked before.
+fn restart_or_remove(node: &NodeEntry, report: &Report) -> String {
+    let lacks_quorum =
+        report.has("metadata-quorum-lost") || report.has("partitions-without-quorum");
+    match node.liveness == "dead" && !lacks_quorum {
+        // The removal still checks that other nodes have all records.
+        true => format!(
+            "start it again, or run `abidectl nodes remove N{} --force` if it is lost for good",
+            node.node
+        ),
+        false => "start it again".to_owned(),
+    }
+}
+
 fn report_drain(node: &NodeEntry, status: Option<&NodeStatus>, report: &mut Report) {
     let (name, id) = (node_name(node), node.node);
     let (message, advice) = match status.map(|status| status.replicas.len()) {
         Some(0) => (
             format!("{name} is drained"),
-            format!("stop it and run `abidectl nodes remove N{id}`"),
+            // Its logs and its vote move after its replicas.
+            format!("run `abidectl nodes drain N{id} --wait`, then `abidectl nodes remove N{id}`"),
         ),
         Some(left) => (
             format!("{name} is draining: {left} replicas left"),
@@ -78,7 +91,7 @@ fn report_drain(node: &NodeEntry, status: Option<&NodeStatus>, report: &mut Repo
         ),
         None => (
             format!("{name} is draining but does not answer"),
-            format!("start it again, or run `abidectl nodes remove N{id}`"),
+            restart_or_remove(node, report),
         ),
     };
     report.add(

@@ -95,7 +95,7 @@ impl Partitions {
             "partitions-without-quorum",
             &self.without_quorum,
             |partitions| format!("too few reachable replicas to commit: {partitions}"),
-            "start the dead nodes again; their logs are needed",
+            "start the dead nodes again; if their disks are lost for good, run `abidectl recover logs` when the metadata servers have a majority",
         );
         report.add_partitions(
             Severity::Critical,
