@@ -2,7 +2,7 @@ select id, target, target_service_name, target_service_key, target_handler_name,
 select id, completion_result, completion_failure from sys_invocation where id in ('inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um')
 select id, scheduled_start_at from sys_invocation where id in ('inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um')
 select cast(partition_key as varchar) as key from sys_invocation_status where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
-select id, created_at from sys_invocation_status where partition_key = 11400714819323198485 and restarted_from = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um' limit 20
+select id, created_at from sys_invocation_status where partition_key = 11400714819323198485 and restarted_from = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
 select target_service_name as service, status, count(*) as count from sys_invocation group by target_service_name, status
 select id, target, status, created_at, modified_at, retry_count, next_retry_at, scheduled_start_at, last_failure, completion_result, completion_failure from sys_invocation limit 200
 select id, target, status, created_at, modified_at, retry_count, next_retry_at, scheduled_start_at, last_failure, completion_result, completion_failure from sys_invocation where status in ('backing-off', 'paused') and target_service_name = 'Counter' limit 50
@@ -14,10 +14,11 @@ select entry_json from sys_journal where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6M
 select invocation_id from sys_keyed_service_status where service_name = 'Counter' and service_key = 'k1'
 select id, sequence_number from sys_inbox where service_name = 'Counter' and service_key = 'k1' order by sequence_number limit 101
 select deployment, status, count(*) as count, min(created_at) as oldest from (select coalesce(pinned_deployment_id, last_attempt_deployment_id) as deployment, status, created_at from sys_invocation where status <> 'completed') where deployment is not null group by deployment, status
-select service_id as name, count(*) as instances, sum(case when date_part('epoch', now()) - date_part('epoch', last_heartbeat_at) > 20 then 1 else 0 end) as silent, max(registered_at) as latest from sys_instances group by service_id order by service_id limit 2000
-select id, ip, port, region, zone, metadata, registered_at, date_part('epoch', now()) - date_part('epoch', last_heartbeat_at) as silence from sys_instances where service_id = 'payments' order by id limit 2000
-select service_key, value_length from state where service_name = 'Counter' limit 2000
-select service_key, value_length from state where service_name = 'Counter' and starts_with(service_key, 'k') limit 2000
+select service_id as name, count(*) as instances, sum(case when date_part('epoch', now()) - date_part('epoch', last_heartbeat_at) > 20 then 1 else 0 end) as silent, max(registered_at) as latest from sys_instances group by service_id order by service_id
+select id, ip, port, region, zone, metadata, registered_at, date_part('epoch', now()) - date_part('epoch', last_heartbeat_at) as silence from sys_instances where service_id = 'payments' order by id
+select distinct service_key from state where service_name = 'Counter' and starts_with(service_key, '') limit 1001
+select service_key as key, count(*) as entries, sum(value_length) as size from state where service_name = 'Counter' and service_key in ('k1') group by service_key
+select distinct service_key from state where service_name = 'Counter' and starts_with(service_key, 'k') limit 1001
 select p.partition_id from partitions p join sys_invocation_status i on i.partition_key >= p.start_key and i.partition_key <= p.end_key where i.id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
 select plain_node_id, trimmed_lsn, committed_lsn, tail_lsn, unreachable from log_replicas where log_id = 3
 select epoch, base_lsn, end_lsn, replica_set, write_quorum from log_segments where log_id = 3 order by epoch desc limit 5

@@ -155,8 +155,10 @@ function runQuery(world, query) {
         return [...world.state].flatMap(([path, entries]) => {
             const [name, ...rest] = path.split("/");
             const key = rest.join("/");
-            if (name !== service || !key.startsWith(start)) return [];
-            return [...entries].map(([, value]) => ({ service_key: key, value_length: value.length }));
+            if (name !== service || entries.size === 0) return [];
+            if (query.includes("distinct")) return key.startsWith(start) ? [{ service_key: key }] : [];
+            const size = [...entries.values()].reduce((sum, value) => sum + value.length, 0);
+            return values.includes(key, 1) ? [{ key, entries: entries.size, size }] : [];
         });
     }
     if (/group by deployment, status/.test(query)) {

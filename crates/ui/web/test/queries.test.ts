@@ -36,7 +36,7 @@ function answer(query: string): object[] {
         });
         return [entry(0, "Command: Call", command), entry(1, "Notification: CallInvocationId", notification)];
     }
-    return [];
+    return query.includes("distinct service_key") ? [{ service_key: "k1" }] : [];
 }
 
 test("the queries of the UI are recorded", async () => {
@@ -52,7 +52,7 @@ test("the queries of the UI are recorded", async () => {
         if (!String(url).endsWith("/query")) return new Response(null, { status: 404 });
         const query = (JSON.parse(String(options?.body)) as { query: string }).query.replace(/\s+/g, " ");
         asked.add(query);
-        if (query.includes("as key")) return Response.json({ rows: [{ key: "11400714819323198485" }] });
+        if (query.includes("varchar) as key")) return Response.json({ rows: [{ key: "11400714819323198485" }] });
         return Response.json({ rows: answer(query) });
     };
     const { signal } = new AbortController();

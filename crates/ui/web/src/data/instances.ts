@@ -18,7 +18,6 @@ export interface Instance {
 
 /** Instances send a heartbeat every 10 seconds, so that two are missing. */
 const silentAfter = 20;
-const maxInstances = 2000;
 
 export const isSilent = ({ silence }: Instance) => (silence ?? 0) > silentAfter;
 
@@ -37,7 +36,7 @@ export const addressOfName = (name: string) => `registry://${name}`;
 
 export function listInstances(name: string, signal?: AbortSignal): Promise<Instance[]> {
     return rows<Instance>(
-        sql`select id, ip, port, region, zone, metadata, registered_at, date_part('epoch', now()) - date_part('epoch', last_heartbeat_at) as silence from sys_instances where service_id = ${name} order by id limit ${maxInstances}`,
+        sql`select id, ip, port, region, zone, metadata, registered_at, date_part('epoch', now()) - date_part('epoch', last_heartbeat_at) as silence from sys_instances where service_id = ${name} order by id`,
         { signal },
     );
 }
@@ -57,7 +56,7 @@ export interface NameCount {
 /** Counts by reading all instances. Never call this on a timer. */
 export function countInstances(signal?: AbortSignal): Promise<NameCount[]> {
     return rows<NameCount>(
-        sql`select service_id as name, count(*) as instances, sum(case when date_part('epoch', now()) - date_part('epoch', last_heartbeat_at) > ${silentAfter} then 1 else 0 end) as silent, max(registered_at) as latest from sys_instances group by service_id order by service_id limit ${maxInstances}`,
+        sql`select service_id as name, count(*) as instances, sum(case when date_part('epoch', now()) - date_part('epoch', last_heartbeat_at) > ${silentAfter} then 1 else 0 end) as silent, max(registered_at) as latest from sys_instances group by service_id order by service_id`,
         { signal, timeout: 5000 },
     );
 }

@@ -59,6 +59,8 @@ export interface Part {
     next: string | null;
     /** A partition is missing in one of the pages that were loaded by scrolling. */
     hasGaps?: boolean;
+    /** How many rows the server has counted. Undefined once the list has reached the beginning of its time. */
+    count?: number;
 }
 
 interface Found {
@@ -93,7 +95,15 @@ async function load({ filter, ...rest }: Selection, seconds: number, signal: Abo
     const pages = await Promise.all(wanted.map((status) => getSummary({ service, status, limit: pageSize }, signal)));
     if (pages.every((page) => page !== null)) {
         const parts = pages.map((page, index) =>
-            cut({ status: wanted[index], rows: page.latest, next: page.next }, since),
+            cut(
+                {
+                    status: wanted[index],
+                    rows: page.latest,
+                    next: page.next,
+                    count: countIn(page.counts, [wanted[index]], service),
+                },
+                since,
+            ),
         );
         const total = since > 0 ? undefined : countIn(pages[0]?.counts ?? [], wanted, service);
         return { total, parts, isLive: true, isSample: false, complete: pages.every((page) => page.complete) };
@@ -117,7 +127,7 @@ function countIn(counts: Count[], wanted: (Status | undefined)[], service: strin
 /** Leaves out older rows, which end the list. */
 function cut(part: Part, since: number): Part {
     const rows = part.rows.filter((row) => createdAt(row) >= since);
-    return { ...part, rows, next: rows.length < part.rows.length ? null : part.next };
+    return rows.length < part.rows.length ? { ...part, rows, next: null, count: undefined } : part;
 }
 
 /** Joins the parts. Returns the rows in order, and the part that holds back further rows. */
@@ -200,6 +210,8 @@ export interface InvocationList {
     rows: Summary[] | undefined;
     hasMore: boolean;
     hasGaps: boolean;
+    /** The list has ended before all counted rows, because the server remembers only the newest. */
+    endsEarly: boolean;
     loadMore: () => void;
     /** Loads the rows that scrolling would load, up to a limit, and returns all. */
     loadAll: () => Promise<Summary[]>;
@@ -259,6 +271,7 @@ export function useInvocationList(selection: Selection): InvocationList {
         rows: data && rows,
         hasMore: behind !== null,
         hasGaps: loaded.some((part) => part.hasGaps),
+        endsEarly: loaded.some(({ rows, next, count = 0 }) => next === null && rows.length < count),
         loadMore,
         loadAll,
         timedOut: error instanceof TimedOut && error.isChosen ? seconds : null,

@@ -130,7 +130,7 @@ export async function getRestarts(id: string, signal: AbortSignal): Promise<stri
     );
     if (!original) return [];
     const found = await rows<Pick<Summary, "id" | "created_at">>(
-        sql`select id, created_at from sys_invocation_status where partition_key = ${BigInt(original.key)} and restarted_from = ${id} limit 20`,
+        sql`select id, created_at from sys_invocation_status where partition_key = ${BigInt(original.key)} and restarted_from = ${id}`,
         { signal },
     );
     return found.sort(newestFirst).map((row) => row.id);

@@ -35,6 +35,9 @@ export interface Limits {
     usage: Usage[];
 }
 
+/** How many of the busiest scopes are loaded. */
+export const maxScopes = 200;
+
 /** Both tables are in the memory of the leaders. */
 export async function loadLimits(signal: AbortSignal): Promise<Limits> {
     const [rules, usage] = await Promise.all([
@@ -43,7 +46,7 @@ export async function loadLimits(signal: AbortSignal): Promise<Limits> {
             { signal },
         ),
         rows<Usage>(
-            "select scope, l1, l2, usage, concurrency_limit, rule_pattern, num_waiters from sys_user_limits order by num_waiters desc, usage desc limit 200",
+            `select scope, l1, l2, usage, concurrency_limit, rule_pattern, num_waiters from sys_user_limits order by num_waiters desc, usage desc limit ${maxScopes}`,
             { signal },
         ),
     ]);

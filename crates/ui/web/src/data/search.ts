@@ -20,6 +20,7 @@ export interface Criteria {
 
 export interface Match extends Summary {
     key: string | null;
+    invoked_by_id?: string | null;
     /** 0 if the journal is no longer retained. */
     journal_size: number;
 }
@@ -34,13 +35,13 @@ interface Answer {
 function ask(criteria: Criteria, more: Record<string, string | null | undefined>, options: RequestOptions) {
     const { name, service, key, deployment } = criteria;
     const search = new URLSearchParams();
-    for (const [parameter, value] of Object.entries({ q: name || key, service, deployment, ...more })) {
+    for (const [parameter, value] of Object.entries({ q: name || key, key, service, deployment, ...more })) {
         if (value) search.set(parameter, value);
     }
     return getJson<Answer>(`${route("api", "v1", "invocations")}?${search}`, options);
 }
 
-/** The server has no parameters for these criteria. */
+/** The server has no parameter for the time, and in version 0.2 none for the key. */
 const fits = ({ key, since = 0 }: Criteria, row: Match) => (!key || row.key === key) && createdAt(row) >= since;
 
 export interface Newest {
@@ -54,7 +55,9 @@ export interface Newest {
 /** The newest matches. Without a name or a key, the server reads all invocations: never call this on a timer. */
 export async function findNewest(criteria: Criteria, limit: number, options: RequestOptions): Promise<Newest> {
     const statuses = criteria.statuses ?? [undefined];
-    const answers = await Promise.all(statuses.map((status) => ask(criteria, { status, limit: `${limit}` }, options)));
+    const answers = await Promise.all(
+        statuses.map((status) => ask(criteria, { status, limit: `${limit}`, exact: "true" }, options)),
+    );
     // An invocation can change its status between two answers.
     const found = new Map(answers.flatMap((answer) => answer.invocations).map((row) => [row.id, row]));
     const rows = [...found.values()].filter((row) => fits(criteria, row)).sort(newestFirst);

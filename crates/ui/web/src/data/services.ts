@@ -83,11 +83,11 @@ export async function changeSettings(name: string, changes: Partial<Settings>) {
     invalidate("service");
 }
 
-/** Counts of all services by status. From memory, or read once from an older server. */
+/** Counts of all services by status, or null while a partition is missing. From memory, or read once from an older server. */
 export function useCounts() {
     const load = async (signal: AbortSignal) => {
         const summary = await getSummary({ limit: 1 }, signal);
-        if (summary) return { counts: summary.counts, isLive: true };
+        if (summary) return { counts: summary.complete ? summary.counts : null, isLive: true };
         return { counts: await countInvocations(signal), isLive: false };
     };
     return useResource("counts", load, { every: (data) => (data?.isLive === false ? 0 : 5000) });

@@ -62,24 +62,29 @@ export function useQueue(service: string, key: string) {
     return useResource(`queue:${JSON.stringify([service, key])}`, load, { every: 3000 });
 }
 
-/** Keys with state that start with a text, by reading rows until a limit. Never call this on a timer. */
+/** Keys with state that start with a text, up to a limit. Never call this on a timer. */
 export async function findKeys(service: string, start: string, signal?: AbortSignal): Promise<KeyList> {
-    const found = await rows<{ service_key: string; value_length: number }>(
-        start
-            ? sql`select service_key, value_length from state where service_name = ${service} and starts_with(service_key, ${start}) limit ${maxRows}`
-            : sql`select service_key, value_length from state where service_name = ${service} limit ${maxRows}`,
-        { signal, timeout: 5000 },
+    const options = { signal, timeout: 30_000 };
+    // Unlike a query with sums, this one ends when it has found enough keys.
+    const found = await rows<{ service_key: string }>(
+        sql`select distinct service_key from state where service_name = ${service} and starts_with(service_key, ${start}) limit ${maxKeys + 1}`,
+        options,
     );
-    const keys = new Map<string, KeySize>();
-    for (const { service_key: key, value_length: size } of found) {
-        const before = keys.get(key) ?? { key, entries: 0, size: 0 };
-        keys.set(key, { key, entries: before.entries + 1, size: before.size + size });
+    const names = found.slice(0, maxKeys).map((row) => row.service_key);
+    const longest = Math.max(1, ...names.map((name) => name.length));
+    const batch = Math.min(250, Math.ceil(maxQueryLength / longest));
+    const keys: KeySize[] = [];
+    for (let at = 0; at < names.length; at += batch) {
+        const query = sql`select service_key as key, count(*) as entries, sum(value_length) as size from state where service_name = ${service} and service_key in (${names.slice(at, at + batch)}) group by service_key`;
+        keys.push(...(await rows<KeySize>(query, options)));
     }
-    const sorted = [...keys.values()].sort((a, b) => a.key.localeCompare(b.key, "en", { numeric: true }));
-    return { keys: sorted, isCut: found.length === maxRows };
+    keys.sort((a, b) => a.key.localeCompare(b.key, "en", { numeric: true }));
+    return { keys, isCut: found.length > maxKeys };
 }
 
-const maxRows = 2000;
+const maxKeys = 1000;
+/** Characters of the keys in one query. The server limits its length. */
+const maxQueryLength = 50_000;
 
 export interface KeySize {
     key: string;

@@ -176,6 +176,7 @@ export const en = {
         noneText:
             "Calls can have a scope, such as a tenant. The most specific matching rule limits how many of them run at the same time.",
         use: "Scopes in use",
+        busiest: (count: number) => `Only the ${count} busiest scopes are listed and counted.`,
         noUse: "No invocation with a scope is running",
         scope: "Scope",
         running: "Running",

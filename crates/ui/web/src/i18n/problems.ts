@@ -8,7 +8,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, message) => {
     const listed = subjects.map((subject) => subject.replace("partition ", ""));
     const partitions = listed.length > 8 ? `${number(listed.length)} 个分区` : `分区 ${listed.join("、")}`;
     const cause = message.includes(": ") ? `：${message.slice(message.indexOf(": ") + 2)}` : "";
-    const remove = `重新启动该节点；如果无法恢复，请运行 \`abidectl nodes remove ${names}\``;
+    const remove = `重新启动该节点；如果无法恢复且其余节点仍构成多数，请运行 \`abidectl nodes remove ${names} --force\``;
     const texts: Record<string, [string, string]> = {
         "node-dead": [`${names} 已失联${cause}`, remove],
         "node-failed": [
@@ -74,7 +74,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, message) => {
         ],
         "metadata-quorum-lost": [
             "多数元数据服务器不可用：无法更改元数据，也无法切换领导者",
-            `重新启动 ${names}；如果磁盘已无法恢复，请运行 \`abidectl recover\``,
+            `重新启动 ${names}；如果磁盘已无法恢复，请运行 \`abidectl recover metadata\``,
         ],
         "metadata-without-leader": [
             "元数据服务器没有领导者",
@@ -90,7 +90,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, message) => {
         ],
         "partitions-without-quorum": [
             `${partitions}可用副本不足，无法提交`,
-            "请重新启动失联的节点，恢复需要它们的日志",
+            "请重新启动失联的节点；如果磁盘已无法恢复，请在元数据服务器构成多数后运行 `abidectl recover logs`",
         ],
         "partitions-without-leader": [
             `${partitions}没有领导者，请求正在等待`,

@@ -175,6 +175,7 @@ export const zh: Messages = {
         none: "还没有限制",
         noneText: "调用可以带有作用域（例如租户）。最具体的匹配规则决定其中多少个可以同时运行。",
         use: "使用中的作用域",
+        busiest: (count) => `仅列出并统计最繁忙的 ${number(count)} 个作用域。`,
         noUse: "没有带作用域的调用在运行",
         scope: "作用域",
         running: "运行中",

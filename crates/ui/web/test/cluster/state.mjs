@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
+import { eventually } from "./cluster.mjs";
 import { gate } from "./shop.mjs";
-import { button, cluster, open, scenario } from "./site.mjs";
+import { button, cluster, open, row, scenario } from "./site.mjs";
 
 const stockOf = async (key) => {
     const [row] = await cluster.query(
@@ -28,4 +29,23 @@ scenario("an entry that a handler changes in the meantime is not overwritten", a
     await button(page, "Overwrite with your value").click();
     await page.getByText("Saved stock").waitFor();
     assert.equal(await stockOf("C-3315"), "7");
+});
+
+scenario("the list of keys counts all entries of a large object", async (t) => {
+    for (const [key, length] of [
+        ["large", 10_004],
+        ["larger", 2500],
+    ]) {
+        const entries = Array.from({ length }, (_, at) => [`e${at}`, Array(20).fill(49)]);
+        await cluster.admin("POST", "services/inventory/state", {
+            object_key: key,
+            new_state: Object.fromEntries(entries),
+        });
+        const query = `select key from state where service_key = '${key}' limit 1`;
+        await eventually("the state is stored", async () => (await cluster.query(query)).length);
+    }
+    const page = await open(t, "state/inventory?key=large");
+    await row(page, "10,004").getByText("200 kB").waitFor();
+    await row(page, "2,500").waitFor();
+    assert.equal(await page.getByText("There are more").count(), 0);
 });

@@ -169,7 +169,7 @@ function SinceFilter({ since }: { since: number }) {
 
 function List({ selection, list }: { selection: Selection; list: InvocationList }) {
     const t = messages.value.invocations;
-    const { resource, rows, hasMore, hasGaps, loadMore, loadAll, timedOut, keepLooking } = list;
+    const { resource, rows, hasMore, hasGaps, endsEarly, loadMore, loadAll, timedOut, keepLooking } = list;
     const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
     useEffect(() => setSelected(new Set()), [JSON.stringify(selection)]);
     const [refused, setRefused] = useState<BatchResult["failed"]>([]);
@@ -221,13 +221,15 @@ function List({ selection, list }: { selection: Selection; list: InvocationList 
                     {!complete && <Note>{t.incomplete}</Note>}
                     {hasGaps && <Note>{t.gaps}</Note>}
                     {isSample && <Note>{t.sample(rows?.length ?? 0)}</Note>}
-                    {isPartial && (
+                    {(isPartial || (endsEarly && total === undefined)) && (
                         <Note>
                             {total === undefined ? t.partial(rows?.length ?? 0) : t.partialOf(rows?.length ?? 0, total)}
                         </Note>
                     )}
-                    {rows?.length === 0 ? complete && !isPartial && <NothingFound selection={selection} /> : table}
-                    {isLive && rows && rows.length > 0 && !hasMore && <Forgotten shown={rows.length} total={total} />}
+                    {rows?.length === 0
+                        ? complete && !isPartial && !endsEarly && <NothingFound selection={selection} />
+                        : table}
+                    {isLive && rows && !hasMore && <Forgotten shown={rows.length} total={total} />}
                 </div>
             )}
         </Loaded>

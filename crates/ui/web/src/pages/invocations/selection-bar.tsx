@@ -96,7 +96,7 @@ export function Refusals({ failed, onClose }: { failed: BatchResult["failed"]; o
             }
         >
             <ul class="failed-list">
-                {failed.slice(0, 200).map(({ invocation_id: id, error }) => (
+                {failed.map(({ invocation_id: id, error }) => (
                     <li key={id}>
                         <Link class="link mono" to={["invocations", id]}>
                             …{id.slice(-8)}

@@ -4,7 +4,7 @@ import { Badge, Button, Empty } from "../../components/basics";
 import { confirm, toast } from "../../components/dialog";
 import { Loaded, describeError } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
-import { type Limits, type Rule, type Usage, deleteRule, isPaused, useLimits } from "../../data/limits";
+import { type Limits, type Rule, type Usage, deleteRule, isPaused, maxScopes, useLimits } from "../../data/limits";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
 import { prefix } from "../../lib/router";
@@ -93,6 +93,7 @@ function Content({ limits: { rules, usage }, onEdit, onChange }: ContentProps) {
             <section class="card">
                 <header>
                     <h2>{t.use}</h2>
+                    {usage.length === maxScopes && <span class="muted">{t.busiest(maxScopes)}</span>}
                 </header>
                 {usage.length > 0 ? (
                     <Table label={t.use} columns={usageColumns()} rows={usage} keyOf={nameOf} />
