@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod lost_replies;
+mod faults;
+mod faulty_store;
 mod partition_snapshots;
 mod stores;
