@@ -105,7 +105,22 @@ export const zhProblems: Messages["problems"] = (code, subjects, message) => {
             `${subjects[0]} 上分区 ${listed[1]} 的副本已停止${cause}`,
             "请保留该节点的数据目录和日志，并提交缺陷报告；其他副本会继续提供服务",
         ],
-        "replicas-rebuilding": [`${names} 正在从其他副本复制数据`, "请稍候；如果一直没有完成，请检查该节点的日志"],
+        "replicas-rebuilding": [
+            `${names} 正在从快照、备份或其他副本复制数据`,
+            "请稍候；如果一直没有完成，请检查该节点的日志",
+        ],
+        "restore-failed": [
+            `${names} 无法从快照或备份恢复数据${cause}`,
+            "请启动其他副本，或放回完好的文件，节点会自动重试。`abidectl status` 会给出详细步骤",
+        ],
+        "backup-damaged": [
+            `有备份已损坏，无法用于恢复${cause}`,
+            "请放回完好的文件，或删除该备份。`abidectl status` 会给出完整的命令",
+        ],
+        "backup-failed": [`定时备份任务失败${cause}`, "请确认所有节点都能访问备份位置且空间充足；集群会自动重试"],
+        "backup-overdue": ["定时备份没有按时完成", "请确认元数据领导者运行的是当前版本，并检查它的日志"],
+        "backups-off": ["集群恢复后尚未设置定时备份", "请设置或明确关闭定时备份。`abidectl status` 会给出完整的命令"],
+        "cluster-paused": ["集群恢复后处于暂停状态，不会调用任何服务", "请运行 `abidectl backup resume`"],
         "replicas-behind": [`${names} 的部分副本正在追赶进度`, "请稍候；如果差距没有缩小，请检查该节点的磁盘和 CPU"],
         "snapshots-overdue": [
             `${partitions}没有按时生成快照${cause}`,
