@@ -152,6 +152,12 @@ impl Trimming {
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) {
+        // The store may not have noticed yet that the export has made its rows durable.
+        if Some(state.store.durable_applied()) < snapshot_lsn
+            && let Err(error) = store_writes::flush(state.store)
+        {
+            tracing::warn!(partition = %state.partition, error = error_chain(&error), "cannot flush the store before trimming");
+        }
         let followers = self.followers(abide_clock::now(), state);
         let own = state.store.durable_applied();
         let point = log_trim::point(DurabilityMode::Balanced, snapshot_lsn, own, &followers);
