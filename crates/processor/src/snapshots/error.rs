@@ -13,6 +13,8 @@ pub(crate) enum SnapshotError {
     Export(#[from] ExportError),
     #[error("cannot export the state: the partition's task ended")]
     Gone,
+    #[error("cannot read the files of the leader; check its disk, and let another replica lead")]
+    Unreadable(#[source] ExportError),
     #[error("the snapshot repository failed")]
     Repository(#[from] RepositoryError),
     #[error("the snapshot repository did not finish within {0:?}")]

@@ -8,6 +8,7 @@ mod error;
 mod export;
 mod options;
 mod repository;
+mod scans;
 
 pub(crate) use error::SnapshotError;
 pub(crate) use export::SnapshotAuthor;

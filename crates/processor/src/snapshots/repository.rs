@@ -21,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use super::error::SnapshotError;
 use super::export::{Exporting, SnapshotAuthor, Staged, remove};
 use super::options::ArchiveOptions;
+use super::scans::Scans;
 use crate::store_writes::may_block;
 
 /// An upload or download that takes longer is cancelled. The next snapshot sends only the missing files.
@@ -33,6 +34,7 @@ pub struct SnapshotRepository {
     pub(crate) options: ArchiveOptions,
     destination: Option<Destination>,
     known: Arc<KnownFiles>,
+    scans: Scans,
     transfers: Arc<Semaphore>,
 }
 
@@ -48,6 +50,7 @@ impl SnapshotRepository {
         Ok(Arc::new(Self {
             destination,
             known: Arc::default(),
+            scans: Scans::default(),
             transfers: Arc::new(Semaphore::new(options.concurrent_max.max(1))),
             options,
         }))
@@ -145,6 +148,8 @@ impl SnapshotRepository {
         export: &Export,
         author: SnapshotAuthor,
     ) -> Result<(SnapshotRef, u64), SnapshotError> {
+        let scanned = self.scans.scan(partition, export).await;
+        scanned.map_err(SnapshotError::Unreadable)?;
         let backups = Backups::at(self.destination(url)?);
         let snapshot = author.snapshot(export, Timestamp::from_system(abide_clock::time_of_day()));
         let stored = backups.store(cluster, partition, snapshot, &self.known);

@@ -1,0 +1,47 @@
+//! Reads the rows of an export before it becomes a backup.
+//!
+//! The checksums of a repository cover a file only from its upload on. A file that the leader's disk has damaged before
+//! would pass every verification, and its backups would replace those that can be restored.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use abide_clock::{Instant, now};
+use abide_partition_store::{Export, ExportError, Exported};
+use abide_types::PartitionId;
+use parking_lot::Mutex;
+
+use crate::store_writes::may_block;
+
+/// Bytes of rows that are read at a time.
+const ROWS_BYTES: usize = 4 << 20;
+/// A scan that takes at most this time precedes each backup.
+const SHORT_SCAN: Duration = Duration::from_secs(1);
+/// The pause after a longer scan, as a multiple of the additional time. It limits the load of frequent, large backups.
+const PAUSE_FACTOR: u32 = 100;
+
+/// The time before which each partition needs no further scan.
+#[derive(Default)]
+pub(super) struct Scans(Mutex<BTreeMap<PartitionId, Instant>>);
+
+impl Scans {
+    /// Reads all rows as a restore does, unless the partition is large and was read recently.
+    pub(super) async fn scan(
+        &self,
+        partition: PartitionId,
+        export: &Export,
+    ) -> Result<(), ExportError> {
+        let begun = now();
+        if self.0.lock().get(&partition).is_some_and(|at| begun < *at) {
+            return Ok(());
+        }
+        let mut exported = may_block(|| Exported::open(&export.dir, partition))?;
+        while !may_block(|| exported.next_rows(ROWS_BYTES))?.is_empty() {
+            // Lets the task be cancelled.
+            tokio::task::yield_now().await;
+        }
+        let pause = (now() - begun).saturating_sub(SHORT_SCAN) * PAUSE_FACTOR;
+        self.0.lock().insert(partition, now() + pause);
+        Ok(())
+    }
+}
