@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use abide_types::PartitionId;
+use abide_types::{Lsn, PartitionId};
 use parking_lot::Mutex;
 use rocksdb::{
     BoundColumnFamily, ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options, WriteBatch,
@@ -17,6 +17,7 @@ use rocksdb::{
 use crate::engine::{Budget, Db, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::idle::Activity;
+use crate::layout::{APPLIED_KEY, decode_applied};
 use crate::writers::Writers;
 
 /// Marks the database as damaged, so that it is not opened again. Contains the reason.
@@ -179,6 +180,13 @@ impl PartitionStores {
         let mut partitions: Vec<_> = used.filter_map(|name| parse_family(name)).collect();
         partitions.sort();
         Ok(partitions)
+    }
+
+    /// The last record whose effects RocksDB has received. With [`Simulation::Spills`], they survive a crash.
+    pub fn spilled(&self, partition: PartitionId) -> Option<Lsn> {
+        let family = self.db.cf_handle(&family_name(partition))?;
+        let row = self.db.get_cf(&family, APPLIED_KEY).ok()??;
+        Some(decode_applied(&row).ok()?.0)
     }
 
     /// Whether a column family has a row, or is too damaged to tell.

@@ -4,9 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_log::Sequencer;
+use abide_partition_client::protocol::WAIT_MAX;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
 use abide_state_machine::{CheckError, LaneId, OutboxPosition, StoreError, check_invariants};
@@ -22,6 +24,8 @@ use super::state::LeaderState;
 /// The simulation checks all rows after each record if there are no more than these. It checks more rows less often, so that
 /// a record costs the same however large the store is. A broken row usually stays broken until then.
 const ROWS_A_RECORD: u64 = 64;
+/// Stored times are whole milliseconds, and a wake-up is slightly later.
+const ROUNDING: Duration = Duration::from_millis(2);
 
 /// The rows that the leader's memory has to agree with, as of one record.
 #[derive(Default)]
@@ -54,7 +58,7 @@ impl Invariants {
     ///   the backlog.
     /// - Clients wait only for unfinished invocations.
     /// - The effects of trimmed records are stored elsewhere.
-    /// - No deadline is later than the work of its part.
+    /// - No deadline is later than its part says, or than the stored timers and messages and the waiting clients require.
     ///
     /// # Panics
     /// If an invariant does not hold.
@@ -96,7 +100,42 @@ impl Invariants {
                 "the deadline {deadline:?} is {set:?}, and its work is due at {needed:?}"
             );
         }
+        self.check_wake_up(state);
         Ok(())
+    }
+
+    /// Derives the latest deadlines without asking the parts, which could be wrong in the same way twice.
+    fn check_wake_up(&self, state: &LeaderState<'_>) {
+        let (time, now) = (state.context.now(), abide_clock::now());
+        let require = |part: Deadline, latest: Instant| {
+            let (set, wake_up) = (state.deadlines.get(part), state.deadlines.next());
+            assert!(
+                [set, wake_up]
+                    .iter()
+                    .all(|at| at.is_some_and(|at| at <= latest)),
+                "{part:?} has work at {latest:?}; its deadline is {set:?}, and the leader wakes up at {wake_up:?}"
+            );
+        };
+        if state.waiters.awaited().next().is_some() {
+            require(Deadline::Waiters, now + WAIT_MAX);
+        }
+        // A commit wakes the leader, and can delete the rows.
+        if state.proposals.commands().next().is_some() {
+            return;
+        }
+        if !self.outbox.is_empty() {
+            require(
+                Deadline::Outbox,
+                now + state.context.options.outbox_resend_after,
+            );
+        }
+        if let Some(timer) = self.timers.first().and_then(|key| keys::parse_timer(key)) {
+            let due = now + timer.due.since(time) + ROUNDING;
+            require(
+                Deadline::Timers,
+                due.max(state.timers.rests_until.unwrap_or(due)),
+            );
+        }
     }
 
     fn check_rows(&mut self, state: &LeaderState<'_>) -> Result<(), StoreError> {

@@ -234,6 +234,14 @@ impl ControlPlane {
         self.links.set_cut(from, to, is_cut);
     }
 
+    /// Cuts or restores all links between a node and the others.
+    pub fn set_isolated(&mut self, host: HostId, is_cut: bool) {
+        for other in (0..self.count()).filter(|other| *other != host) {
+            self.set_cut(host, other, is_cut);
+            self.set_cut(other, host, is_cut);
+        }
+    }
+
     /// Cuts or restores the connections between a node and the metadata servers of the others.
     pub fn set_metadata_cut(&mut self, host: HostId, is_cut: bool) {
         tracing::info!(host, is_cut, "cut from the metadata");

@@ -44,12 +44,14 @@ enum Fault {
     SlowLogDisk,
     FullLogDisk,
     ClockJump,
+    /// Snapshots can be neither uploaded nor downloaded.
+    RepositoryOutage,
     /// An operator drains a node, changes the replication or replaces disks.
     Command,
 }
 
 /// All faults with their weights.
-const FAULTS: [(Fault, usize); 19] = [
+const FAULTS: [(Fault, usize); 20] = [
     (Fault::Kill, 4),
     (Fault::PowerCut, 2),
     (Fault::Blackout, 1),
@@ -68,6 +70,7 @@ const FAULTS: [(Fault, usize); 19] = [
     (Fault::SlowLogDisk, 3),
     (Fault::FullLogDisk, 1),
     (Fault::ClockJump, 2),
+    (Fault::RepositoryOutage, 3),
     (Fault::Command, 3),
 ];
 
@@ -83,6 +86,7 @@ enum Repair {
     Link(HostId, HostId),
     Metadata(HostId),
     Disk(HostId),
+    Repository,
     /// One of the resets of a flapping link.
     Reset(HostId, HostId),
 }
@@ -104,6 +108,7 @@ impl Faults {
         let is_used = |fault: Fault| match fault {
             Fault::Reset => true,
             Fault::ClockJump => !settings.skew_max.is_zero(),
+            Fault::RepositoryOutage => settings.has_snapshots,
             Fault::Command => settings.has_operators,
             _ => random.chance(share),
         };
@@ -184,6 +189,7 @@ impl Faults {
                 let skew = parts.settings().skew_max.mul_f64(share);
                 cluster.set_skew(host, skew.as_millis() as i64);
             }
+            Fault::RepositoryOutage => parts.durability.repository.set_outage(true),
             Fault::Command => operate_amid_faults(cluster, parts),
         }
         let mut later = |after: Duration, repair| self.repairs.push((now() + after, repair));
@@ -191,6 +197,7 @@ impl Faults {
             Fault::Kill | Fault::PowerCut => later(duration, Repair::Start(host)),
             Fault::SlowLogDisk | Fault::FullLogDisk => later(duration, Repair::Disk(host)),
             Fault::CrashInWrite | Fault::FailedWrite => later(WRITTEN_AFTER, Repair::Disk(host)),
+            Fault::RepositoryOutage => later(duration, Repair::Repository),
             Fault::Zombie => later(DEPOSED_AFTER + duration, Repair::Metadata(host)),
             Fault::Flapping => {
                 for _ in 0..10 {
@@ -228,6 +235,7 @@ impl Repair {
             Self::Link(from, to) => cluster.set_cut(from, to, false),
             Self::Metadata(host) => cluster.set_metadata_cut(host, false),
             Self::Reset(host, other) => parts.surroundings.streams.reset(host, other),
+            Self::Repository => parts.durability.repository.set_outage(false),
             Self::Disk(host) => parts.engines[host].disk().set_faults(|faults| {
                 *faults = crate::disk::Faults::default();
             }),

@@ -240,10 +240,7 @@ fn restore_old_disks(
 }
 
 fn repair(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
-    for other in (0..cluster.count()).filter(|other| *other != host) {
-        cluster.set_cut(host, other, false);
-        cluster.set_cut(other, host, false);
-    }
+    cluster.set_isolated(host, false);
     cluster.set_firewall(host, false);
     cluster.set_latency(parts.settings().latency);
     cluster.set_skew(host, 0);

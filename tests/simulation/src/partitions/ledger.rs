@@ -140,10 +140,14 @@ impl Ledger {
         }
     }
 
+    /// How much too early a node can act because of its clock.
+    pub(super) fn tolerance(&self) -> Duration {
+        self.tolerance + self.state.lock().clock_error
+    }
+
     /// Checks that `due` has passed.
     pub(super) fn check_due(&self, due: Instant, what: &str) {
-        let tolerance = self.tolerance + self.state.lock().clock_error;
-        if now() + tolerance < due {
+        if now() + self.tolerance() < due {
             self.fail(format!("{what} came {:?} early", due - now()));
         }
     }

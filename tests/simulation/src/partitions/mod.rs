@@ -3,9 +3,10 @@
 //!
 //! The seed chooses the [`settings`] and the [`faults`], also [`lasting`] ones.
 //! `node` composes a node, `services` are the handlers, `workload`
-//! are the clients, and [`operators`] run commands. Handlers and clients note what they see in the `ledger`, and `replicas`
-//! examines the stores. Start at [`scenario::run`].
+//! are the clients, and [`operators`] run commands. Handlers and clients note what they see in the `ledger` and in `visits`.
+//! `replicas` examines the stores, and `durability` the disks and the `repository`. Start at [`scenario::run`].
 
+mod durability;
 pub mod faults;
 pub mod lasting;
 mod ledger;
@@ -13,10 +14,13 @@ mod node;
 pub mod operators;
 mod parts;
 mod program;
+pub mod punctuality;
 mod replicas;
+mod repository;
 pub mod scenario;
 mod services;
 pub mod settings;
+mod visits;
 mod workload;
 
 pub use parts::Parts;

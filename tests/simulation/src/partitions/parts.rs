@@ -8,14 +8,17 @@ use abide_log::BoxFuture;
 use abide_metadata::{Txn, keys};
 use abide_processor::STATE_MACHINE_VERSION;
 
+use super::durability::Durability;
 use super::ledger::Ledger;
 use super::node::attempts::Attempts;
 use super::node::engine::{Engine, Surroundings};
 use super::node::ingress::Ingress;
 use super::replicas::Replicas;
+use super::repository::Repository;
 use super::services::catalogue::{self, ADDRESS};
 use super::services::endpoint::Endpoint;
 use super::settings::Settings;
+use super::visits::Visits;
 use super::workload::clients::{Clients, Pace};
 use crate::control::checks::Checks;
 use crate::control::cluster::{self, ControlPlane};
@@ -34,6 +37,7 @@ pub struct Parts {
     pub(super) clients: Clients,
     pub(super) ledger: Ledger,
     pub(super) replicas: Replicas,
+    pub(super) durability: Durability,
 }
 
 /// Runs a scenario on a cluster that has leaders, rules and busy clients.
@@ -53,12 +57,14 @@ pub(super) fn run(
     let data_plane = |host: HostId, links: &Links, checks: &Checks| {
         let surroundings = surroundings.get_or_init(|| {
             links.set_latency(settings.latency);
+            let visits = Visits::default();
             Surroundings {
                 schema: Arc::new(catalogue::schema(&settings)),
                 settings: Arc::clone(&settings),
                 streams: Streams::new(links.clone()),
                 ingress: Ingress::default(),
-                attempts: Attempts::new(checks.clone()),
+                attempts: Attempts::new(checks.clone(), visits.clone(), &settings),
+                visits,
                 directory: directory.path().to_owned(),
             }
         });
@@ -88,6 +94,7 @@ impl Parts {
         let ledger = Ledger::new(checks.clone(), settings.skew_max);
         let endpoint = Endpoint {
             ledger: ledger.clone(),
+            visits: surroundings.visits.clone(),
             random: Arc::new(Random::new(settings.seed, "endpoint")),
             broken_attempts: settings.broken_attempts,
         };
@@ -95,11 +102,21 @@ impl Parts {
         let accepted = surroundings.streams.listen(cluster.outside(), address);
         let clients = Clients::new(&surroundings, ledger.clone());
         let replicas = Replicas::new(Arc::clone(settings), engines.clone());
-        let outside = (clients.clone().run(), replicas.clone().watch(checks));
+        let repository = Repository {
+            directory: surroundings.directory.clone(),
+            partitions: settings.partitions,
+        };
+        let durability = Durability::new(Arc::clone(settings), engines.clone(), repository);
+        let outside = (
+            clients.clone().run(),
+            replicas.clone().watch(checks.clone()),
+            durability.clone().watch(checks),
+        );
         cluster.start_all();
         cluster.start_outside(async move {
             tokio::spawn(outside.0);
             tokio::spawn(outside.1);
+            tokio::spawn(outside.2);
             endpoint.serve(accepted).await;
         });
         Self {
@@ -108,6 +125,7 @@ impl Parts {
             clients,
             ledger,
             replicas,
+            durability,
         }
     }
 

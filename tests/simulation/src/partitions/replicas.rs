@@ -1,7 +1,6 @@
 //! Examines the partition stores and logs of all nodes. Start at [`Replicas::watch`].
 //!
 //! - After the same record, replicas contain the same rows.
-//! - A log is trimmed only as far as the durability mode allows.
 //! - At most one node reports that it leads an epoch, and no replica reports that it has stopped.
 
 use std::collections::BTreeMap;
@@ -11,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{now, sleep, time_of_day};
-use abide_log::{LocalLog as _, LogChain};
+use abide_log::LogChain;
 use abide_metadata::{View, keys};
 use abide_partition_store::View as Rows;
 use abide_processor::PartitionRole;
 use abide_state_machine::keys::{self as rows, Table};
 use abide_state_machine::proto::{Invocation, Status};
 use abide_state_machine::{StoreError, expires_at};
-use abide_types::{Lsn, NodeId, PartitionId, Timestamp};
+use abide_types::{NodeId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -51,7 +50,7 @@ impl Replicas {
     pub(super) async fn watch(self, checks: Checks) {
         for round in 1_u32.. {
             sleep(INTERVAL).await;
-            let mut checked = self.check_statuses().and_then(|()| self.check_trimming());
+            let mut checked = self.check_statuses();
             if round.is_multiple_of(COMPARE_AFTER) {
                 checked = checked.and_then(|()| self.compare());
             }
@@ -63,7 +62,7 @@ impl Replicas {
 
     /// Compares the replicas that have applied the same records.
     pub(super) fn compare(&self) -> Result<(), String> {
-        for partition in self.partitions() {
+        for partition in self.settings.partition_ids() {
             let mut digests = BTreeMap::new();
             for engine in &self.engines {
                 let Some(reader) = engine.reader(partition) else {
@@ -92,19 +91,21 @@ impl Replicas {
             for node in &entry.replicas {
                 let engine = self.engine(view, *node);
                 let reader = engine.and_then(|engine| engine.reader(*partition));
-                let applied = reader.and_then(|reader| Some(reader.view().ok()?.applied()));
+                let rows = reader.as_ref().and_then(|reader| reader.view().ok());
+                // Replicas with different histories would never be compared.
+                let position = rows.map(|rows| (rows.history(), rows.applied()));
                 let status = engine.and_then(|engine| engine.statuses().remove(partition));
-                let (Some(applied), Some(status)) = (applied, status) else {
+                let (Some(position), Some(status)) = (position, status) else {
                     return Some(format!("partition {partition} does not run on {node}"));
                 };
                 let leads = entry.leader.is_some_and(|leader| leader.node == *node);
-                if applied != *first.get_or_insert(applied)
-                    || status.applied != applied
+                if position != *first.get_or_insert(position)
+                    || status.applied != position.1
                     || status.serves(entry.epoch) != leads
                 {
                     let (role, reported) = (status.role, status.applied);
                     return Some(format!(
-                        "partition {partition} is at {first:?}, and on {node} at {applied}: {role:?} at {reported}"
+                        "partition {partition} is at {first:?}, and on {node} at {position:?}: {role:?} at {reported}"
                     ));
                 }
             }
@@ -181,32 +182,6 @@ impl Replicas {
             }
         }
         Ok(())
-    }
-
-    fn check_trimming(&self) -> Result<(), String> {
-        if !self.settings.has_fixed_replicas() {
-            return Ok(());
-        }
-        for partition in self.partitions() {
-            let servers = self.engines.iter().filter_map(Engine::log_server);
-            let kept = servers.map(|server| server.tail(partition).trimmed).max();
-            let trimmed = kept.unwrap_or_default().0.saturating_sub(1);
-            let reached = self.engines.iter().map(|engine| engine.reached(partition));
-            let (durable, snapshots): (Vec<Lsn>, Vec<Lsn>) = reached.unzip();
-            let is_below = |lsn: &Lsn| lsn.0 < trimmed;
-            if self.settings.trims_behind_all_replicas() && durable.iter().any(is_below)
-                || self.settings.has_snapshots && snapshots.iter().all(is_below)
-            {
-                return Err(format!(
-                    "log {partition} is trimmed up to {trimmed}, with stores at {durable:?} and snapshots at {snapshots:?}"
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    fn partitions(&self) -> impl Iterator<Item = PartitionId> {
-        (0..self.settings.partitions).map(PartitionId)
     }
 
     fn engine(&self, view: &View, node: NodeId) -> Option<&Engine> {

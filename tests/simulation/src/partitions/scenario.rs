@@ -10,8 +10,10 @@ use super::faults::Faults;
 use super::lasting::{self, Lasting};
 use super::node::engine::Engine;
 use super::operators::commands::{end_drains, operate};
+use super::operators::losses::{lose_all_stores, lose_last_records, wait_until_trimmed};
 use super::operators::waits::{wait_for, wait_until_complete, wait_until_idle};
 use super::parts::{self, Parts};
+use super::punctuality::time_retries;
 use super::settings::Settings;
 use super::workload::clients::Pace;
 use crate::control::cluster::ControlPlane;
@@ -45,6 +47,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
                 cluster.settle(RECOVERY_MAX)?;
                 end_drains(cluster)?;
             }
+            let settings = parts.settings();
             match cluster.random().index(8) {
                 0 => survive_outage(cluster, parts)?,
                 // The next faults happen while expired rows are deleted.
@@ -52,7 +55,17 @@ pub fn run(seed: u64) -> Result<(), Violation> {
                     wait_until_idle(cluster, parts)?;
                     cluster.skip(UNTIL_DELETED)?;
                 }
-                1..=4 if parts.settings().has_operators => operate(cluster, parts)?,
+                1..=4 if settings.has_operators => operate(cluster, parts)?,
+                5 | 6 if settings.has_operators && settings.nodes == 3 => {
+                    lose_last_records(cluster, parts)?;
+                }
+                1 | 2 if settings.has_snapshots && settings.has_fixed_replicas() => {
+                    lose_all_stores(cluster, parts)?
+                }
+                3 if round == 0 && (settings.has_snapshots || cluster.random().chance(0.3)) => {
+                    wait_until_trimmed(cluster, parts)?
+                }
+                4 => time_retries(cluster, parts)?,
                 6 if cluster.random().chance(0.1) => stall_takeovers(cluster, parts)?,
                 7 => {
                     let fault = cluster.random().one_of(Lasting::ALL);
@@ -97,18 +110,12 @@ pub fn survive_outage(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
         return Ok(());
     }
     let host = cluster.random().index(cluster.count());
-    let isolate = |cluster: &mut ControlPlane, is_cut| {
-        for other in (0..cluster.count()).filter(|other| *other != host) {
-            cluster.set_cut(host, other, is_cut);
-            cluster.set_cut(other, host, is_cut);
-        }
-    };
     tracing::info!(host, "an outage begins");
     coverage::count_fault();
     match cluster.random().index(3) {
         0 => cluster.kill(host),
         1 => cluster.cut_power(host),
-        _ => isolate(cluster, true),
+        _ => cluster.set_isolated(host, true),
     }
     parts.clients.set_pace(Pace::Busy);
     cluster.run_for(Duration::from_secs(1))?;
@@ -120,7 +127,7 @@ pub fn survive_outage(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
         RECOVERY_MAX,
         |_| parts.clients.unfinished(until),
     )?;
-    isolate(cluster, false);
+    cluster.set_isolated(host, false);
     cluster.start(host);
     Ok(())
 }
@@ -174,7 +181,8 @@ fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     let settings = parts.settings();
     let copies =
         coverage::count(Probe::RebuiltFromPeer) + coverage::count(Probe::RestoredFromSnapshot);
-    if copies > 0 && settings.has_fixed_replicas() && settings.trims_behind_all_replicas() {
+    let keeps_stores = settings.has_fixed_replicas() && !parts.durability.has_removed_stores();
+    if copies > 0 && keeps_stores && settings.trims_behind_all_replicas() {
         return Err(Violation("a store was rebuilt without need".to_owned()));
     }
     if settings.has_fixed_replicas() && cluster.random().chance(0.1) {

@@ -8,8 +8,13 @@ use abide_invoker::InvokerOptions;
 use abide_log::SequencerLimits;
 use abide_partition_store::{Simulation, StoreOptions};
 use abide_processor::{ArchiveOptions, AttemptLimits, DurabilityMode, ProcessorOptions};
+use abide_state_machine::RULES_SINCE;
+use abide_types::PartitionId;
 
 use crate::random::Random;
+
+/// The earlier versions of the state machine. Released ones are twice as likely.
+const OLD_VERSIONS: [u32; 8] = [2, 2, 3, 4, 5, 5, 6, 6];
 
 /// The size of a cluster and the options of its nodes and services.
 #[derive(Debug, Clone)]
@@ -55,7 +60,7 @@ impl Settings {
     pub fn new(seed: u64) -> Self {
         let random = Random::new(seed, "settings");
         let has_snapshots = random.chance(0.15);
-        let old_version = random.chance(0.1).then(|| random.one_of([2, 3, 4]));
+        let old_version = random.chance(0.15).then(|| random.one_of(OLD_VERSIONS));
         Self {
             seed,
             nodes: random.one_of([3, 3, 3, 3, 3, 4, 4, 5]),
@@ -69,7 +74,7 @@ impl Settings {
             broken_attempts: random.one_of([0.0, 0.03, 0.15]),
             effects_lag: millis(random.one_of([0, 2, 15])),
             has_snapshots,
-            has_operators: old_version.is_none() && random.chance(0.25),
+            has_operators: old_version.is_none() && random.chance(0.27),
             processor: processor(&random),
             archive: archive(&random, has_snapshots),
             stores: stores(&random),
@@ -111,6 +116,43 @@ impl Settings {
                 ..self.processor
             },
             ..self
+        }
+    }
+
+    /// Lets the partitions take snapshots often.
+    #[must_use]
+    pub fn with_snapshots(self) -> Self {
+        let archive = ArchiveOptions {
+            interval: Some(millis(1500)),
+            ..archive(&Random::new(self.seed, "snapshots"), true)
+        };
+        Self {
+            has_snapshots: true,
+            archive,
+            ..self
+        }
+    }
+
+    pub(super) fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (0..self.partitions).map(PartitionId)
+    }
+
+    /// Whether the first version has schedules, instances, rates and state that expires.
+    pub(super) fn has_all_jobs(&self) -> bool {
+        self.old_version
+            .is_none_or(|version| RULES_SINCE <= version)
+    }
+
+    /// Whether a new leader continues the counts and the back-offs of all invocations.
+    pub(super) fn stores_failures(&self) -> bool {
+        7 <= self.old_version.unwrap_or(abide_state_machine::VERSION)
+    }
+
+    /// How long records are kept after a snapshot. The delay is only for replicas that are left behind.
+    pub(super) fn trim_delay(&self) -> Duration {
+        match self.trims_behind_all_replicas() {
+            true => Duration::ZERO,
+            false => self.archive.trim_delay,
         }
     }
 
@@ -220,6 +262,7 @@ fn archive(random: &Random, has_snapshots: bool) -> ArchiveOptions {
         },
         check_interval: millis(random.one_of([200, 1000])),
         trim_records_min: random.one_of([1, 20]),
+        trim_delay: millis(random.one_of([0, 0, 1500, 3000])),
         ..ArchiveOptions::default()
     }
 }

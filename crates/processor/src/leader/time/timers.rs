@@ -28,7 +28,7 @@ pub(crate) struct Timers {
     /// How many timers are loaded at a time.
     in_memory_max: usize,
     /// None fires before this time, because other partitions have their turn.
-    rests_until: Option<Instant>,
+    pub(crate) rests_until: Option<Instant>,
 }
 
 impl Timers {

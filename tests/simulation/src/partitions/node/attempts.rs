@@ -1,6 +1,7 @@
 //! Watches what leaders ask their invokers to do. Start at [`Attempts::watch`].
 //!
 //! - A leader retries no sooner and no more often than the policy says, and gives up only after the last attempt.
+//!   [`Visits`] counts the attempts of all leaders together.
 //! - A leader runs no more attempts at once than a rule allows, and all leaders together keep its rate.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -17,13 +18,18 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::control::checks::Checks;
-use crate::partitions::services::catalogue::{ATTEMPTS_MAX, BACK_OFF, CONCURRENCY, RATE};
+use crate::partitions::services::catalogue::{BACK_OFF, CONCURRENCY, RATE, always_fails};
+use crate::partitions::settings::Settings;
+use crate::partitions::visits::{ATTEMPTS_MAX, Visits};
 
 /// What the leaders of all nodes have started. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Attempts {
     state: Arc<Mutex<State>>,
     checks: Checks,
+    visits: Visits,
+    /// The failures of an invocation that a change of the leader can lose.
+    lost_max: u32,
 }
 
 #[derive(Default)]
@@ -32,6 +38,8 @@ struct State {
     leaders: Vec<mpsc::WeakSender<Effects>>,
     /// The number of failed attempts, and when the last one failed.
     failures: BTreeMap<(InvocationId, LeaderId), (u32, Instant)>,
+    /// The leader of the last attempt.
+    last_leaders: BTreeMap<InvocationId, LeaderId>,
     /// Invocations that a client may have resumed, which resets the count.
     released: Vec<InvocationId>,
     running: BTreeMap<(LeaderId, String), u32>,
@@ -42,9 +50,18 @@ struct State {
 type LeaderId = usize;
 
 impl Attempts {
-    pub(crate) fn new(checks: Checks) -> Self {
-        let state = Arc::default();
-        Self { state, checks }
+    pub(crate) fn new(checks: Checks, visits: Visits, settings: &Settings) -> Self {
+        let lost_max = if settings.stores_failures() {
+            1
+        } else {
+            ATTEMPTS_MAX
+        };
+        Self {
+            state: Arc::default(),
+            checks,
+            visits,
+            lost_max,
+        }
     }
 
     /// Passes the attempts of a node's leaders to its invoker. The effects of programs arrive after `lag`.
@@ -61,7 +78,7 @@ impl Attempts {
         let mut state = self.state.lock();
         state.released.push(id);
         let failures = state.failures.range((id, 0)..=(id, LeaderId::MAX));
-        // A new leader continues the count of an invocation in the backlog.
+        // The service does not see attempts that fail on the way.
         match failures.map(|(_, (count, _))| *count).sum::<u32>() {
             count if ATTEMPTS_MAX <= count => Ok(()),
             count => Err(format!("{id} was given up after {count} failures")),
@@ -71,6 +88,14 @@ impl Attempts {
     fn started(&self, leader: LeaderId, attempt: &Attempt) -> Result<(), String> {
         let (id, service) = (attempt.invocation, &attempt.target.service);
         let mut state = self.state.lock();
+        if always_fails(service)
+            && state
+                .last_leaders
+                .insert(id, leader)
+                .is_some_and(|last| last != leader)
+        {
+            self.visits.excuse(id, self.lost_max);
+        }
         if let Some((count, at)) = state.failures.get(&(id, leader))
             && !state.released.contains(&id)
         {
@@ -101,7 +126,7 @@ impl Attempts {
     fn ended(&self, leader: LeaderId, id: InvocationId, service: String, last: Option<&Effect>) {
         let mut state = self.state.lock();
         if matches!(last, Some(Effect::Failed(failure)) if failure.retry == Retry::Policy)
-            && matches!(&*service, "Flaky" | "Doomed")
+            && always_fails(&service)
         {
             let (count, at) = state.failures.entry((id, leader)).or_insert((0, now()));
             (*count, *at) = (*count + 1, now());
@@ -153,7 +178,7 @@ impl RunAttempts for Watched {
                 .invoker
                 .start(slot, attempt, delayed(effects, self.lag));
         }
-        if !matches!(&*service, "Scoped" | "Limited" | "Flaky" | "Doomed") {
+        if !matches!(&*service, "Scoped" | "Limited") && !always_fails(&service) {
             return self.invoker.start(slot, attempt, effects);
         }
         let attempts = self.attempts.clone();

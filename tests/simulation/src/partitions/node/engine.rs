@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use abide_log::BoxFuture;
+use abide_log::{BoxFuture, LogChain};
 use abide_log_server::LogServer;
-use abide_metadata::{Joined, Metadata, MetadataServer};
+use abide_metadata::{Joined, Metadata, MetadataServer, keys};
 use abide_partition_client::PartitionClient;
 use abide_partition_store::{PartitionReader, PartitionStores};
 use abide_processor::{PartitionManager, PartitionStatus, STATE_MACHINE_VERSION};
@@ -37,7 +37,6 @@ impl Engine {
             version: Mutex::new(old_version.unwrap_or(STATE_MACHINE_VERSION)),
             stores: Mutex::default(),
             running: Mutex::default(),
-            reached: Mutex::default(),
         }))
     }
 
@@ -62,6 +61,12 @@ impl Engine {
         *self.0.stores.lock() = None;
         let removed = PartitionStores::destroy(self.0.directory());
         removed.expect("the former process has closed the stores");
+    }
+
+    /// Deletes one partition store of a stopped node.
+    pub(crate) fn remove_store(&self, partition: PartitionId) {
+        let removed = self.0.open_stores().drop_partition(partition);
+        removed.expect("the former process has closed the store");
     }
 
     /// Lets the next process report the latest version.
@@ -101,11 +106,15 @@ impl Engine {
         self.0.statuses()
     }
 
-    /// The highest durable record and snapshot of a replica that [`Self::statuses`] has returned, or that a process had
-    /// when it ended.
-    pub(crate) fn reached(&self, partition: PartitionId) -> (Lsn, Lsn) {
-        let reached = self.0.reached.lock().get(&partition).copied();
-        reached.unwrap_or_default()
+    /// The last record whose effects are on the disk, whatever the node reports.
+    pub(crate) fn on_disk(&self, partition: PartitionId) -> Lsn {
+        self.0.on_disk(partition)
+    }
+
+    /// The chain of a log, as far as the node knows it.
+    pub(crate) fn chain(&self, partition: PartitionId) -> Option<LogChain> {
+        let view = self.0.running.lock().metadata.as_ref()?.view();
+        LogChain::from_json(&view.raw(&keys::log(partition))?.value).ok()
     }
 
     fn partitions(&self) -> Option<Arc<PartitionManager>> {
@@ -121,6 +130,7 @@ impl DataPlane for Engine {
         metadata: Metadata,
         joined: Joined,
     ) -> BoxFuture<'static, String> {
+        self.0.running.lock().metadata = Some(metadata.clone());
         let member = Member {
             machine: Arc::clone(&self.0),
             program,
@@ -132,8 +142,6 @@ impl DataPlane for Engine {
     }
 
     fn close_connections(&self) {
-        // For `reached`.
-        self.statuses();
         self.0.surroundings.streams.close_all(self.0.host);
         self.0.surroundings.ingress.close(self.0.host);
     }

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use abide_log_server::LogServer;
-use abide_metadata::{View, keys};
-use abide_partition_store::{PartitionStores, Simulation};
+use abide_metadata::{Metadata, View, keys};
+use abide_partition_store::{Exported, PartitionStores, Simulation};
 use abide_processor::{PartitionManager, PartitionStatus};
 use abide_schema::Schema;
 use abide_types::{Lsn, PartitionId};
@@ -19,6 +19,7 @@ use crate::control::hosts::HostId;
 use crate::control::streams::Streams;
 use crate::disk::Disk;
 use crate::partitions::settings::Settings;
+use crate::partitions::visits::Visits;
 use crate::process::Process;
 use crate::random::Random;
 
@@ -30,6 +31,7 @@ pub(crate) struct Surroundings {
     pub(crate) streams: Streams,
     pub(crate) ingress: Ingress,
     pub(crate) attempts: Attempts,
+    pub(crate) visits: Visits,
     /// Contains the partition stores, the snapshots and the backups.
     pub(crate) directory: PathBuf,
 }
@@ -61,14 +63,13 @@ pub(super) struct Machine {
     /// Set if the stores stay open during crashes.
     pub(super) stores: Mutex<Option<Arc<PartitionStores>>>,
     pub(super) running: Mutex<Running>,
-    /// The last durable record and the last snapshot that each replica has ever reported.
-    pub(super) reached: Mutex<BTreeMap<PartitionId, (Lsn, Lsn)>>,
 }
 
 /// The parts of the current process.
 #[derive(Default)]
 pub(super) struct Running {
     pub(super) process: Option<Process>,
+    pub(super) metadata: Option<Metadata>,
     pub(super) log_server: Option<Arc<LogServer>>,
     pub(super) partitions: Option<Arc<PartitionManager>>,
     /// Asks the process to hand its partitions over and to end.
@@ -83,17 +84,21 @@ impl Machine {
         self.surroundings.directory.join(self.host.to_string())
     }
 
-    /// The status of the replicas. Notes how far they have come.
+    /// The status of the replicas.
     pub(super) fn statuses(&self) -> BTreeMap<PartitionId, PartitionStatus> {
         let partitions = self.running.lock().partitions.clone();
-        let statuses = partitions.map_or_else(BTreeMap::new, |partitions| partitions.statuses());
-        let mut reached = self.reached.lock();
-        for (partition, status) in &statuses {
-            let (durable, snapshot) = reached.entry(*partition).or_default();
-            *durable = status.durable.max(*durable);
-            *snapshot = status.snapshot_lsn.max(*snapshot);
+        partitions.map_or_else(BTreeMap::new, |partitions| partitions.statuses())
+    }
+
+    /// The last record whose effects would survive a crash, read from the disk.
+    pub(super) fn on_disk(&self, partition: PartitionId) -> Lsn {
+        if let Some(stores) = &*self.stores.lock() {
+            return stores.spilled(partition).unwrap_or_default();
         }
-        statuses
+        // A compaction, which has a real thread, can delete a file while the others are opened.
+        let files = self.directory().join("partitions");
+        let opened = (0..3).find_map(|_| Exported::open(&files, partition).ok());
+        opened.map_or(Lsn::ZERO, |files| files.applied())
     }
 
     /// The partition stores for a new process.

@@ -41,6 +41,8 @@ pub fn restore_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
     parts.engines.iter().for_each(Engine::wipe);
     // The clients receive the last results.
     cluster.run_for(RESULTS_RECEIVED)?;
+    parts.durability.reset();
+    parts.surroundings.visits.restored();
     parts.clients.restore();
     restore(cluster, parts, backup)?;
     if cluster.random().chance(0.5) {

@@ -101,7 +101,7 @@ fn is_recoverable(view: &View, engines: &[Engine], victims: [HostId; 2]) -> bool
 
 /// Confirms what the recovery of a log would lose, until it is ordered. Returns the new leader, or `None` if the log has a
 /// quorum.
-async fn recover(
+pub(super) async fn recover(
     metadata: &Metadata,
     engines: &[Engine],
     partition: PartitionId,

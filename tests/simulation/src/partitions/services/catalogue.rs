@@ -13,6 +13,7 @@ use abide_types::{DeploymentId, Timestamp};
 use serde_json::{Value, json};
 
 use crate::partitions::settings::Settings;
+use crate::partitions::visits::ATTEMPTS_MAX;
 
 /// Where the endpoint listens.
 pub(crate) const ADDRESS: (&str, u16) = ("192.0.2.1", 9080);
@@ -24,16 +25,21 @@ pub(crate) const BROKEN: &str = "/broken/";
 pub(crate) const REGISTERED_AS: &str = "limited";
 /// How long results of `Receipt` and the state of `Session` are retained.
 pub(crate) const RETENTION: Duration = Duration::from_millis(1500);
-/// The attempts of `Flaky` before it is paused, and of `Doomed` before it fails.
-pub(crate) const ATTEMPTS_MAX: u32 = 3;
-/// The delay after their first failed attempt. It doubles.
+/// The delay after the first failed attempt of `Flaky` and `Doomed`. It doubles twice.
 pub(crate) const BACK_OFF: Duration = Duration::from_millis(100);
+/// The same for `Patient`, whose back-offs outlast a failover.
+pub(crate) const LONG_BACK_OFF: Duration = Duration::from_millis(700);
 /// The scope of `Scoped`.
 pub(crate) const SCOPE: &str = "tenant";
 /// The concurrent attempts of `Scoped`, and of `Limited`.
 pub(crate) const CONCURRENCY: u32 = 2;
 /// The starts of `Limited` in a second, and at once.
 pub(crate) const RATE: (u32, u32) = (6, 2);
+
+/// Whether the attempts of a service fail until they are used up.
+pub(crate) fn always_fails(service: &str) -> bool {
+    matches!(service, "Flaky" | "Doomed" | "Patient")
+}
 
 /// The registered services.
 pub(crate) fn schema(settings: &Settings) -> Schema {
@@ -82,7 +88,7 @@ pub(crate) fn rules(settings: &Settings) -> RuleBook {
         ..Limits::default()
     };
     let mut rules = vec![(SCOPE, concurrency.clone())];
-    if settings.old_version.is_none() {
+    if settings.has_all_jobs() {
         let limits = Limits {
             rate: format!("{}/second", RATE.0).parse().ok(),
             burst: NonZeroU32::new(RATE.1),
@@ -102,33 +108,34 @@ pub(crate) fn rules(settings: &Settings) -> RuleBook {
 }
 
 fn services() -> Value {
-    let failing = |name: &str, on_max_attempts: &str| {
+    let failing = |name: &str, back_off: Duration, on_max_attempts: &str| {
         json!({
             "name": name, "ty": "SERVICE", "handlers": [{"name": "run"}],
-            "retryPolicyInitialInterval": BACK_OFF.as_millis(),
-            "retryPolicyMaxInterval": 10 * BACK_OFF.as_millis(),
+            "retryPolicyInitialInterval": back_off.as_millis(),
+            "retryPolicyMaxInterval": 4 * back_off.as_millis(),
             "retryPolicyMaxAttempts": ATTEMPTS_MAX,
             "retryPolicyOnMaxAttempts": on_max_attempts,
         })
     };
     json!([
-        {"name": "Programs", "ty": "SERVICE", "handlers": [
-            {"name": "run"}, {"name": "undoable"}, {"name": "complete"}, {"name": "tick"},
-        ]},
-        {"name": "List", "ty": "VIRTUAL_OBJECT", "handlers": [
-            {"name": "append", "ty": "EXCLUSIVE"}, {"name": "items", "ty": "SHARED"},
-        ]},
-        {"name": "Vote", "ty": "WORKFLOW", "handlers": [
-            {"name": "run", "ty": "WORKFLOW"}, {"name": "cast", "ty": "SHARED"},
-        ]},
-        {"name": "Receipt", "ty": "WORKFLOW", "handlers": [
-            {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": RETENTION.as_millis()},
-        ]},
-        {"name": "Session", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "touch", "ty": "EXCLUSIVE"}]},
-        {"name": "Scoped", "ty": "SERVICE", "handlers": [{"name": "run"}]},
-        failing("Flaky", "PAUSE"),
-        failing("Doomed", "KILL"),
-    ])
+            {"name": "Programs", "ty": "SERVICE", "handlers": [
+                {"name": "run"}, {"name": "undoable"}, {"name": "complete"}, {"name": "tick"}, {"name": "scatter"},
+            ]},
+            {"name": "List", "ty": "VIRTUAL_OBJECT", "handlers": [
+                {"name": "append", "ty": "EXCLUSIVE"}, {"name": "items", "ty": "SHARED"},
+            ]},
+            {"name": "Vote", "ty": "WORKFLOW", "handlers": [
+                {"name": "run", "ty": "WORKFLOW"}, {"name": "cast", "ty": "SHARED"},
+            ]},
+            {"name": "Receipt", "ty": "WORKFLOW", "handlers": [
+                {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": RETENTION.as_millis()},
+            ]},
+            {"name": "Session", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "touch", "ty": "EXCLUSIVE"}]},
+            {"name": "Scoped", "ty": "SERVICE", "handlers": [{"name": "run"}]},
+            failing("Flaky", BACK_OFF, "PAUSE"),
+            failing("Doomed", BACK_OFF, "KILL"),
+    failing("Patient", LONG_BACK_OFF, "KILL"),
+        ])
 }
 
 fn with_deployment(schema: &Schema, settings: &Settings, uri: String, services: Value) -> Schema {

@@ -5,16 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{sleep, timeout};
+use abide_types::InvocationId;
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{Request, Response, StatusCode};
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use super::catalogue::{BROKEN, always_fails};
 use super::context::Context;
 use super::handlers;
 use crate::control::streams::End;
 use crate::partitions::ledger::Ledger;
+use crate::partitions::visits::Visits;
 use crate::random::Random;
 
 /// Longer than a run. The library measures this time with the real clock.
@@ -24,6 +27,7 @@ const REMEMBER_RESETS: Duration = Duration::from_secs(86_400);
 #[derive(Clone)]
 pub(crate) struct Endpoint {
     pub(crate) ledger: Ledger,
+    pub(crate) visits: Visits,
     pub(crate) random: Arc<Random>,
     /// The share of attempts that fail.
     pub(crate) broken_attempts: f64,
@@ -54,33 +58,62 @@ impl Endpoint {
         }
     }
 
-    async fn serve_attempt(self, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) {
+    async fn serve_attempt(self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
         let random = &self.random;
-        if request.uri().path().contains(super::catalogue::BROKEN) {
+        if request.uri().path().contains(BROKEN) {
             return;
+        }
+        if let Some(id) = failing(&request) {
+            // Refusals do not count toward the maximum of attempts.
+            if self.visits.of(id).len() < 3 && random.chance(0.25) {
+                self.count(id, false);
+                return refuse(respond);
+            }
+            return self.run(request, respond).await;
         }
         let fault = random.chance(self.broken_attempts);
         match fault.then(|| random.index(10)) {
             None => self.run(request, respond).await,
             Some(0) => sleep(Duration::from_secs(3)).await,
-            Some(1 | 2) => {
-                let mut response = Response::new(());
-                *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-                // The node may have ended the attempt.
-                let _ = respond.send_response(response, true);
-            }
+            Some(1 | 2) => refuse(respond),
             // Dropping the stream resets it.
             Some(_) => drop(timeout(random.millis(0..30), self.run(request, respond)).await),
         }
     }
 
     async fn run(&self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
-        let path = request.uri().path().to_owned();
+        let (path, failing) = (request.uri().path().to_owned(), failing(&request));
         let context = Context::open(request, respond, self.ledger.clone(), self.random.clone());
         if let Some(mut context) = context.await {
             let handler = path.split_once("/invoke/").unwrap_or_default().1;
             let result = handlers::run(handler, &mut context).await;
+            if let Some(id) = failing.filter(|_| result.is_err()) {
+                self.count(id, true);
+            }
             context.end(result).await;
         }
     }
+
+    fn count(&self, id: InvocationId, has_run: bool) {
+        tracing::debug!(%id, has_run, "the service fails an attempt");
+        if let Err(violation) = self.visits.add(id, has_run) {
+            self.ledger.fail(violation);
+        }
+    }
+}
+
+/// The invocation of a request, if its service always fails.
+fn failing(request: &Request<RecvStream>) -> Option<InvocationId> {
+    let service = request.uri().path().rsplit('/').nth(1)?;
+    always_fails(service).then(|| {
+        let id = request.headers()["x-restate-invocation-id"].to_str();
+        id.unwrap_or_default().parse().expect("a valid id")
+    })
+}
+
+fn refuse(mut respond: SendResponse<Bytes>) {
+    let mut response = Response::new(());
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    // The node may have ended the attempt.
+    let _ = respond.send_response(response, true);
 }

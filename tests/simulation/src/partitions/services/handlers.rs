@@ -15,6 +15,8 @@ use crate::partitions::program::{Item, Step, Token};
 pub(crate) const UNDONE: &str = "undone";
 /// Distinguishes the side effect of a handler from its result, which has the same token otherwise.
 const SIDE_EFFECT: Token = 1 << 31;
+/// The same for its random numbers, which all attempts must share.
+const RANDOM: Token = 1 << 30;
 
 /// Runs the handler `service/handler`.
 pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, Stop> {
@@ -26,13 +28,14 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Programs/undoable" => run_undoable(context, token).await,
         "Programs/complete" => complete_awakeable(context, token),
         "Programs/tick" => tick(context, token).await,
+        "Programs/scatter" => scatter(context, token),
         "Vote/run" => count_vote(context, token).await,
         "Vote/cast" => cast_vote(context, token).await,
         "Receipt/run" | "Session/touch" => swap(context, token).await,
         "Scoped/run" | "Limited/run" => context.run(token, 0).await.map(|()| encode(token)),
         // A client leaves the note when the handler may succeed.
         "Flaky/run" if context.ledger.note(token).is_some() => Ok(encode(token)),
-        "Flaky/run" | "Doomed/run" => Err(Stop::Retry),
+        "Flaky/run" | "Doomed/run" | "Patient/run" => Err(Stop::Retry),
         other => unreachable!("{other} is not registered"),
     }
 }
@@ -51,6 +54,9 @@ async fn append(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
 /// Runs the steps of a program and returns its token.
 async fn run_program(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     context.ledger.happened(token, "the delayed program");
+    context
+        .ledger
+        .received(token | RANDOM, context.input.random_seed);
     let program = context.ledger.program(token);
     for step in &program.expect("clients add programs first").steps {
         run_step(context, step).await?;
@@ -189,6 +195,18 @@ async fn tick(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     let token = token + 1 + number;
     context.ledger.happened(token, "the scheduled run");
     context.send(list(Item { list: 1, token }), encode(token), None)?;
+    Ok(Bytes::new())
+}
+
+/// Sends messages to all partitions. Nothing depends on them, so a recovery may lose or repeat them.
+fn scatter(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    for number in 0..4 {
+        let session = Target {
+            key: Some(format!("{token}-{number}")),
+            ..target("Session", "touch")
+        };
+        context.send(session, encode(token), None)?;
+    }
     Ok(Bytes::new())
 }
 

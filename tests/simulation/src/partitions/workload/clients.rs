@@ -7,6 +7,7 @@ use std::time::Duration;
 use abide_clock::{Instant, now, sleep};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::instances::Instance;
+use abide_types::InvocationId;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -42,7 +43,7 @@ pub(crate) struct Clients(Arc<Inner>);
 struct Inner {
     tools: Tools,
     random: Random,
-    is_latest: bool,
+    has_all_jobs: bool,
     state: Mutex<State>,
 }
 
@@ -75,7 +76,7 @@ impl Clients {
                 attempts,
             },
             random: Random::new(settings.seed, "jobs"),
-            is_latest: settings.old_version.is_none(),
+            has_all_jobs: settings.has_all_jobs(),
             state: Mutex::new(State {
                 pace: Pace::Paused,
                 runtime: None,
@@ -90,7 +91,7 @@ impl Clients {
     /// Begins jobs at the current pace.
     pub(crate) async fn run(self) {
         self.0.state.lock().runtime = Some(Handle::current());
-        if self.0.is_latest {
+        if self.0.has_all_jobs {
             tokio::spawn(self.clone().register_instances());
         }
         let (random, ledger) = (&self.0.random, &self.0.tools.ledger);
@@ -104,7 +105,7 @@ impl Clients {
             };
             if begins && state.running.len() < JOBS_MAX {
                 let next_token = &|| ledger.next_token();
-                let job = Job::random(&Author { random, next_token }, self.0.is_latest);
+                let job = Job::random(&Author { random, next_token }, self.0.has_all_jobs);
                 state.jobs.push(Arc::new(job));
                 let index = state.jobs.len() - 1;
                 self.begin(&mut state, index);
@@ -128,6 +129,22 @@ impl Clients {
         if let Some((_, former)) = state.running.insert(index, (now(), task)) {
             former.abort();
         }
+    }
+
+    /// Calls a handler after a delay, whatever the pace is. The task ends with any result.
+    pub(crate) fn call(&self, path: &str, delay: Duration) -> (InvocationId, AbortHandle) {
+        let (clients, tools) = (self.clone(), &self.0.tools);
+        let invocation = tools.api.invocation(path, None, tools.ledger.next_token());
+        let id = invocation.id;
+        let call = async move {
+            sleep(delay).await;
+            clients.0.tools.api.call(&invocation).await;
+        };
+        let runtime = self.0.state.lock().runtime.clone();
+        (
+            id,
+            runtime.expect("the clients run").spawn(call).abort_handle(),
+        )
     }
 
     /// Registers the endpoint and an instance that has gone, and keeps the first one registered.

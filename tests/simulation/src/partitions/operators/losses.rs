@@ -1,0 +1,163 @@
+//! Losses that replication does not cover: the last records of the logs, and all partition stores. Start at
+//! [`lose_last_records`].
+
+use std::time::Duration;
+
+use abide_types::{Lsn, PartitionId};
+
+use super::recover_logs::recover;
+use super::waits::{MOVED_MAX, wait_for, wait_until_complete, wait_until_idle};
+use crate::control::cluster::ControlPlane;
+use crate::control::hosts::HostId;
+use crate::control::scenario::RECOVERY_MAX;
+use crate::coverage;
+use crate::partitions::node::engine::Engine;
+use crate::partitions::parts::Parts;
+use crate::partitions::workload::clients::Pace;
+use crate::world::Violation;
+
+/// After this time, a node that has started answers an operator.
+const STARTED_AFTER: Duration = Duration::from_secs(1);
+
+/// Recovers the logs of three nodes from one that was cut off. The second node has lost its logs and some partition stores,
+/// so that the other partitions know messages of lost records. The third one returns later, often with all lost records.
+///
+/// Returns the number of lost records. Has no effect unless each log tolerates the loss of a node.
+///
+/// # Errors
+/// A rule did not hold, for example because earlier results or later messages were lost.
+pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u64, Violation> {
+    wait_until_idle(cluster, parts)?;
+    wait_until_complete(cluster, parts, RECOVERY_MAX)?;
+    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| {
+        parts.replicas.unequal(view)
+    })?;
+    let view = cluster.newest_view().unwrap_or_default();
+    let mut entries = view.partition_table.partitions.values();
+    if cluster.count() != 3 || entries.any(|it| (it.replicas.len(), it.write_quorum) != (3, 2)) {
+        return Ok(0);
+    }
+    let first = cluster.random().index(3);
+    let [survivor, damaged, absent] = [0, 1, 2].map(|distance| (first + distance) % 3);
+    tracing::info!(survivor, damaged, absent, "lose the last records");
+    coverage::count_fault();
+    cluster.set_isolated(survivor, true);
+    for _ in 0..cluster.random().number(20..50) {
+        let (_, call) = parts.clients.call("Programs/scatter", Duration::ZERO);
+        cluster.run_for(Duration::from_millis(100))?;
+        call.abort();
+    }
+    let written = applied(parts, &parts.engines[absent]);
+    cluster.cut_power(absent);
+    damage(cluster, parts, damaged);
+    // Otherwise the snapshots would often replace the lost records.
+    parts
+        .durability
+        .repository
+        .set_outage(cluster.random().chance(0.5));
+    cluster.set_isolated(survivor, false);
+    let kept = recover_from(cluster, parts, [survivor, damaged])?;
+    parts.durability.repository.set_outage(false);
+    parts.clients.set_pace(Pace::Busy);
+    let pause = cluster.random().millis(0..2000);
+    cluster.run_for(pause)?;
+    if cluster.random().chance(0.3) {
+        parts.engines[absent].wipe();
+    }
+    cluster.start(absent);
+    cluster.run_for(STARTED_AFTER)?;
+    parts.clients.set_pace(Pace::Slow);
+    wait_until_complete(cluster, parts, MOVED_MAX)?;
+    Ok(written
+        .iter()
+        .zip(kept)
+        .map(|(written, kept)| written.0.saturating_sub(kept.0))
+        .sum())
+}
+
+/// Restarts a node without its logs, and without every other partition store.
+fn damage(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
+    let engine = &parts.engines[host];
+    cluster.cut_power(host);
+    engine.disk().wipe();
+    for partition in parts.settings().partition_ids().step_by(2) {
+        engine.remove_store(partition);
+    }
+    cluster.start(host);
+}
+
+/// Recovers all logs, and checks that they keep what the stores of these nodes contain. Returns the last kept records.
+fn recover_from(
+    cluster: &mut ControlPlane,
+    parts: &Parts,
+    hosts: [HostId; 2],
+) -> Result<Vec<Lsn>, Violation> {
+    let engines = hosts.map(|host| &parts.engines[host]);
+    cluster.wait("a node did not start", RECOVERY_MAX, |_| {
+        engines.iter().all(|engine| !engine.statuses().is_empty())
+    })?;
+    cluster.run_for(STARTED_AFTER)?;
+    let mut kept = Vec::new();
+    for partition in parts.settings().partition_ids() {
+        let recoveries = || {
+            engines[0]
+                .chain(partition)
+                .unwrap_or_default()
+                .salvaged()
+                .to_vec()
+        };
+        let (before, asked) = (recoveries().len(), parts.engines.clone());
+        let stored = engines[0]
+            .on_disk(partition)
+            .max(engines[1].on_disk(partition));
+        cluster.operate(hosts[0], move |metadata| async move {
+            recover(&metadata, &asked, partition).await;
+        })?;
+        cluster.wait("a log was not recovered", RECOVERY_MAX, |_| {
+            before < recoveries().len()
+        })?;
+        let last = recoveries()[before].at.previous();
+        if last < stored {
+            return Err(Violation(format!(
+                "log {partition} keeps {last} of {stored} stored records"
+            )));
+        }
+        kept.push(last);
+    }
+    Ok(kept)
+}
+
+fn applied(parts: &Parts, engine: &Engine) -> Vec<Lsn> {
+    let of = |partition: PartitionId| Some(engine.reader(partition)?.view().ok()?.applied());
+    parts
+        .settings()
+        .partition_ids()
+        .map(|it| of(it).unwrap_or_default())
+        .collect()
+}
+
+/// Waits until the logs have lost the records that exist now.
+///
+/// # Errors
+/// A rule did not hold, for example because no snapshot was taken.
+pub fn wait_until_trimmed(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    let applied = applied(parts, &parts.engines[0]);
+    wait_for(cluster, "a log was not trimmed", MOVED_MAX, |_| {
+        let mut logs = parts.settings().partition_ids().zip(&applied);
+        let (partition, lsn) = logs.find(|(it, lsn)| parts.durability.trimmed(*it) < **lsn)?;
+        Some(format!("log {partition} has record {lsn}"))
+    })
+}
+
+/// Deletes the partition stores of all nodes, which must continue from the snapshots and the logs.
+///
+/// # Errors
+/// A rule did not hold.
+pub fn lose_all_stores(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    tracing::info!("lose all partition stores");
+    coverage::count_fault();
+    (0..cluster.count()).for_each(|host| cluster.kill(host));
+    parts.durability.remove_stores();
+    cluster.start_all();
+    wait_until_complete(cluster, parts, RECOVERY_MAX)
+}
