@@ -118,6 +118,12 @@ impl Users {
         *self.shared.api.write().await = api;
     }
 
+    /// Sends no requests until `work` has ended.
+    pub async fn pause_during(&self, work: impl Future<Output = ()>) {
+        let _paused = self.shared.api.write().await;
+        work.await;
+    }
+
     /// Waits until another 100 operations have succeeded.
     pub async fn wait_for_progress(&self, when: &str) {
         let goal = self.shared.done.load(Ordering::SeqCst) + 100;
@@ -275,13 +281,13 @@ async fn request(
         "" => (Method::GET, Vec::new()),
         key => (Method::POST, vec![("idempotency-key", key)]),
     };
+    let api = shared.api.read().await;
     let from = Instant::now();
     let count = shared.ingresses.len();
     let mut refused = String::new();
     // Twice around, because one node may start while another stops.
     for turn in 0..2 * count {
         let url = format!("{}/{path}", shared.ingresses[(home + turn) % count]);
-        let api = shared.api.read().await;
         let asked = api.request(method.clone(), &url, &headers, "").await;
         let failed = |why: String| {
             let took = from.elapsed();

@@ -5,11 +5,15 @@
 //! programs depend on.
 
 pub mod data;
+mod draws;
 pub mod interface;
 mod nodes;
 mod release;
+mod replicas;
 mod script;
 mod services;
 mod work;
 
+pub use draws::Draws;
 pub use release::{Programs, Release};
+pub use replicas::compare_replicas;

@@ -133,6 +133,25 @@ impl Request {
     }
 }
 
+pub(crate) fn has_status(id: &str, status: &str) -> Request {
+    Request::new(format!("admin GET /invocations/{id}")).until(json!({ "status": status }))
+}
+
+pub(crate) fn operation(id: &str, operation: &str) -> Request {
+    Request::new(format!("admin PATCH /invocations/{id}/{operation}"))
+}
+
+pub(crate) fn attach(id: &str) -> Request {
+    Request::new(format!("ingress GET /restate/attach/{id}"))
+}
+
+pub(crate) fn text(value: &Value) -> String {
+    value
+        .as_str()
+        .unwrap_or_else(|| panic!("{value} is not a text"))
+        .to_owned()
+}
+
 fn contains(whole: &Value, part: &Value) -> bool {
     match (whole, part) {
         (Value::Object(_), Value::Object(fields)) => fields

@@ -58,6 +58,8 @@ pub(crate) struct Job {
 pub(crate) struct Services {
     /// The URL of an HTTP proxy that connects every tunnel to the services.
     pub(crate) proxy: String,
+    /// Their address without the proxy.
+    pub(crate) address: SocketAddr,
     ledger: Ledger,
 }
 
@@ -72,6 +74,8 @@ impl Services {
             .bind(Work(ledger.clone()))
             .bind(Account(ledger.clone()))
             .bind(Order(ledger.clone()))
+            .bind(Dice)
+            .bind(Lottery)
             .build();
         let (listener, address) = listen().await;
         tokio::spawn(HttpServer::new(endpoint).serve_with_cancel(listener, pending::<()>()));
@@ -83,6 +87,7 @@ impl Services {
         });
         Services {
             proxy: format!("http://{proxy}"),
+            address,
             ledger,
         }
     }
@@ -258,6 +263,36 @@ impl Account {
     #[handler]
     async fn get(&self, ctx: SharedObjectContext<'_>) -> HandlerResult<String> {
         Ok(ctx.get::<String>("words").await?.unwrap_or_default())
+    }
+}
+
+/// Records the seed of `ctx.rand` and waits for a signal. Returns whether the last attempt has the same seed.
+macro_rules! draw {
+    ($context:expr) => {{
+        let seed = $context.random_seed();
+        let recorded = $context.run(move || async move { Ok(seed) }).await?;
+        $context.signal::<String>("signal").await?;
+        Ok(recorded == seed)
+    }};
+}
+
+struct Dice;
+
+#[service]
+impl Dice {
+    #[handler]
+    async fn run(&self, ctx: Context<'_>) -> HandlerResult<bool> {
+        draw!(ctx)
+    }
+}
+
+struct Lottery;
+
+#[workflow]
+impl Lottery {
+    #[handler]
+    async fn run(&self, ctx: WorkflowContext<'_>) -> HandlerResult<bool> {
+        draw!(ctx)
     }
 }
 

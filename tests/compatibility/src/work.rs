@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use crate::draws::Draws;
 use crate::nodes::Nodes;
-use crate::script::{Request, Script, eventually};
+use crate::script::{Request, Script, attach, eventually, has_status, operation, text};
 use crate::services::{Job, Wait};
 
 /// Work in flight.
@@ -17,7 +18,7 @@ pub(crate) struct Work<'a> {
     /// The ids of the invocations, by name.
     pub(crate) ids: BTreeMap<String, String>,
     /// The requests that finish the work.
-    pub(crate) script: Script,
+    script: Script,
 }
 
 impl<'a> Work<'a> {
@@ -51,6 +52,82 @@ impl<'a> Work<'a> {
         work.limit().await;
         work.workflows().await;
         work
+    }
+
+    /// Like [`Self::start`], with work that would crowd the lists of the tour. Returns the requests that finish it.
+    pub(crate) async fn start_for_archive(nodes: &'a Nodes) -> Script {
+        let mut work = Work::start(nodes).await;
+        let mut draws = Draws::default();
+        draws.add(&nodes.cluster).await;
+        work.script.requests.extend(draws.requests);
+        if nodes.has_route("/api/v1/traffic").await {
+            work.labels().await;
+            work.backlog().await;
+            work.releases().await;
+        }
+        work.script
+    }
+
+    async fn labels(&mut self) {
+        let send = job("ingress POST /Work/run/send", "labelled", Wait::Awakeable);
+        let id = self
+            .send(
+                "labelled",
+                send.header("x-abide-label-order", "A7"),
+                "suspended",
+            )
+            .await;
+        for name in ["A7", "labelled"] {
+            let search = Request::new(format!("admin GET /api/v1/invocations?q={name}"));
+            self.repeat(search.returns(json!({ "invocations": [{ "id": id }] })))
+                .await;
+        }
+        let awakeable = self.nodes.services.awakeable("labelled");
+        let resolve = format!("admin POST /api/v1/invocations/{id}/awakeables/{awakeable}/resolve");
+        self.later(Request::new(resolve).body("resolved"));
+        self.ends("labelled", "before (resolved) after", &["last"]);
+    }
+
+    /// More retries than the two leaders keep in memory.
+    async fn backlog(&mut self) {
+        for name in (0..140).map(|number| format!("deferred{number}")) {
+            self.run(&name, Wait::FailingStep, "backing-off").await;
+            self.ends(&name, "before (after) after", &["failing", "last"]);
+        }
+    }
+
+    /// A deployment on standby with a moved invocation, and another one in a ramp.
+    async fn releases(&mut self) {
+        let id = self.run("moved", Wait::Sleep, "suspended").await;
+        let (standby, candidate) = (
+            self.standby("standby").await,
+            self.standby("candidate").await,
+        );
+        let moves = Request::new(format!("admin POST /api/v1/deployments/{standby}/moves"));
+        self.now(moves.body(json!({ "invocation_ids": [id] })))
+            .await;
+        let pinned =
+            format!("select pinned_deployment_id as id from sys_invocation where id = '{id}'");
+        self.repeat(Request::rows(&pinned, json!([{ "id": standby }])))
+            .await;
+        self.ends("moved", "before (slept) after", &["last"]);
+
+        let ramp = Request::new(format!("admin PUT /api/v1/deployments/{candidate}/traffic"));
+        self.now(ramp.body(json!({ "steps": [25, 100], "every": "36500d" })))
+            .await;
+        let traffic = Request::new("admin GET /api/v1/traffic");
+        let shares = json!({ "deployments": [
+            { "state": "current" }, { "state": "standby" }, { "state": "candidate", "ramp": { "percent": 25 } },
+        ] });
+        self.repeat(traffic.returns(shares)).await;
+        // The other requests could end the ramp.
+        self.script.requests.rotate_right(1);
+    }
+
+    async fn standby(&self, host: &str) -> String {
+        let deployment = json!({ "uri": format!("http://{host}.invalid"), "standby": true });
+        let register = Request::new("admin POST /deployments").body(deployment);
+        text(&self.now(register.once_enabled()).await["id"])
     }
 
     async fn results(&mut self) {
@@ -328,23 +405,4 @@ fn job(line: &str, name: &str, wait: Wait) -> Request {
 fn pause_key(paused: bool) -> Request {
     let rules = json!([{ "pattern": "key:Account/closed", "paused": paused }]);
     Request::new("admin PATCH /limits/rules").body(rules)
-}
-
-fn has_status(id: &str, status: &str) -> Request {
-    Request::new(format!("admin GET /invocations/{id}")).until(json!({ "status": status }))
-}
-
-fn operation(id: &str, operation: &str) -> Request {
-    Request::new(format!("admin PATCH /invocations/{id}/{operation}"))
-}
-
-fn attach(id: &str) -> Request {
-    Request::new(format!("ingress GET /restate/attach/{id}"))
-}
-
-fn text(value: &Value) -> String {
-    value
-        .as_str()
-        .unwrap_or_else(|| panic!("{value} is not a text"))
-        .to_owned()
 }

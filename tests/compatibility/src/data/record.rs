@@ -14,14 +14,14 @@ use crate::work::Work;
 /// Writes the archives of a release. The clock must be in the past, so that the timers are due when a test opens them.
 pub async fn record(release: &Release) {
     let mut nodes = Nodes::create(release.programs()).await;
-    let mut script = Work::start(&nodes).await.script;
+    let mut script = Work::start_for_archive(&nodes).await;
     nodes.cluster.kill(1);
     fill_outbox(&nodes, &mut script).await;
     nodes.cluster.kill(0);
     archive(&nodes, &script, release, KILLED, &["data"]);
 
     let mut nodes = Nodes::create(release.programs()).await;
-    let mut script = Work::start(&nodes).await.script;
+    let mut script = Work::start_for_archive(&nodes).await;
     let backups = nodes.cluster.folder().join("backups");
     fs::create_dir(&backups).expect("create a folder");
     let backup = format!("backup create --to file://{}", backups.display());

@@ -6,7 +6,7 @@ use abide_test_cluster::drill::{self, Ledger};
 use abide_test_cluster::rolling::Users;
 use abide_test_cluster::under_load::wait_until_known;
 use abide_test_cluster::{Cluster, Options};
-use abide_test_compatibility::{Programs, Release};
+use abide_test_compatibility::{Draws, Programs, Release, compare_replicas};
 
 const NODES: usize = 3;
 const USERS_PER_INGRESS: usize = 4;
@@ -35,10 +35,13 @@ async fn a_rolling_upgrade_with_a_downgrade_fails_no_request() {
     }
 }
 
-/// Starts a cluster under load, restarts one node after the other with the given server, and audits the responses.
+/// Starts a cluster under load, restarts one node after the other with the given server, and audits the responses. After
+/// each restart, the replicas must be equal.
 async fn roll(first: &Path, steps: &[(usize, &Path)]) {
     let (mut cluster, users) = start(first).await;
+    let mut draws = Draws::default();
     for &(node, server) in steps {
+        draws.add(&cluster).await;
         users.take_slowest();
         cluster.terminate(node).await;
         users.wait_for_progress("with a node stopped").await;
@@ -53,7 +56,11 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
             users.take_slowest(),
             users.failures().len()
         );
+        users
+            .pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS))
+            .await;
     }
+    draws.finish(&cluster).await;
     users.stop_and_audit().await;
     cluster.assert_healthy();
 }
@@ -62,12 +69,17 @@ async fn start(server: &Path) -> (Cluster, Users) {
     let uri = drill::serve(Ledger::default())
         .await
         .expect("serve the handlers");
-    let mut cluster = Cluster::prepare(NODES, Options::small());
+    let options = Options {
+        config: "worker.storage.flush-interval = \"1s\"".to_owned(),
+        ..Options::small()
+    };
+    let mut cluster = Cluster::prepare(NODES, options);
     for node in 0..NODES {
         cluster.set_program(node, server.to_owned());
         cluster.start_node(node);
     }
     cluster.wait_until_serving().await;
+    Draws::register(&cluster).await;
     cluster.register(&uri).await;
     for node in 0..NODES {
         wait_until_known(&cluster, node).await;
