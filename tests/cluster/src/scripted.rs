@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::server::SendResponse;
@@ -14,6 +15,7 @@ use h2::{RecvStream, SendStream};
 use http::{Request, Response};
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{RwLock, RwLockWriteGuard};
 
 /// What happens to a stream after the last chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,6 +116,7 @@ pub const CALL: u16 = 0x040D;
 /// A running endpoint. Dropping it stops it.
 pub struct ScriptedEndpoint {
     address: SocketAddr,
+    endpoint: Arc<Endpoint>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -125,13 +128,30 @@ impl ScriptedEndpoint {
         let endpoint = Arc::new(Endpoint {
             manifest: manifest(service, scripts.keys()),
             scripts,
+            attempts: AtomicUsize::new(0),
+            stalled: RwLock::default(),
         });
+        let served = Arc::clone(&endpoint);
         let task = tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                tokio::spawn(serve_connection(Arc::clone(&endpoint), socket));
+                tokio::spawn(serve_connection(Arc::clone(&served), socket));
             }
         });
-        Ok(ScriptedEndpoint { address, task })
+        Ok(ScriptedEndpoint {
+            address,
+            endpoint,
+            task,
+        })
+    }
+
+    /// Neither reads nor answers new attempts until the result is dropped.
+    pub async fn stall(&self) -> RwLockWriteGuard<'_, ()> {
+        self.endpoint.stalled.write().await
+    }
+
+    /// The number of attempts that have arrived.
+    pub fn attempts(&self) -> usize {
+        self.endpoint.attempts.load(Ordering::SeqCst)
     }
 
     /// The URI to register.
@@ -148,6 +168,8 @@ impl Drop for ScriptedEndpoint {
 
 struct Endpoint {
     manifest: Bytes,
+    attempts: AtomicUsize,
+    stalled: RwLock<()>,
     scripts: BTreeMap<String, Script>,
 }
 
@@ -191,6 +213,8 @@ async fn answer(
         let mut body = respond.send_response(response, false)?;
         return body.send_data(endpoint.manifest.clone(), true);
     }
+    endpoint.attempts.fetch_add(1, Ordering::SeqCst);
+    drop(endpoint.stalled.read().await);
     let handler = path.rsplit('/').next().unwrap_or_default();
     let Some(script) = endpoint.scripts.get(handler) else {
         respond.send_response(response(404, "text/plain"), true)?;

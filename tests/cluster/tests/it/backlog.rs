@@ -1,5 +1,6 @@
 //! More waiting invocations than a leader keeps in memory, and more calls than a cluster can complete.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -97,7 +98,10 @@ async fn pause(cluster: &Cluster, node: usize, paused: bool) {
 async fn send_all(cluster: &Cluster) {
     let send = async |number| cluster.send(0, "Shop/charge", &json!(number)).await;
     let sent = stream::iter(0..WAITING).map(send).buffered(32);
-    assert_eq!(sent.count().await as u64, WAITING);
+    let ids: BTreeSet<String> = sent.collect().await;
+    assert_eq!(ids.len() as u64, WAITING, "each call has its own id");
+    let stored = "select count(distinct id) as found from sys_invocation";
+    wait_for(cluster, 0, stored, json!(WAITING)).await;
 }
 
 /// Waits until a query returns `expected` in the column `found`.

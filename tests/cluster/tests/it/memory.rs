@@ -1,8 +1,11 @@
 //! Invocations share the memory that `worker.invoker.memory-limit` allows, and those that need too much are paused.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
+use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::scripted::{END, Script, ScriptedEndpoint, frame, output};
 use abide_test_cluster::{Cluster, Language, Options, Services};
 use futures::future::join_all;
 use serde_json::json;
@@ -32,22 +35,22 @@ async fn start() -> (Cluster, Services) {
     (cluster, services)
 }
 
-/// Waits until no invocation holds memory.
-async fn wait_until_released(cluster: &Cluster) {
+/// Waits until the memory that invocations hold is in a range.
+async fn wait_for_usage(cluster: &Cluster, bytes: RangeInclusive<usize>) {
     let url = format!("http://{}/metrics", cluster.node_address(0));
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
+    eventually(&format!("{bytes:?} bytes are in use"), async || {
         let metrics = cluster.api().get(&url).await.text();
         let pool = metrics.lines().find(|line| {
             line.starts_with("restate_memory_pool_usage_bytes") && line.contains("name=\"invoker\"")
         });
         let (_, used) = pool.unwrap().rsplit_once(' ').unwrap();
-        if used == "0" {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{used} bytes are still in use");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        require(bytes.contains(&used.parse().unwrap()), used)
+    })
+    .await;
+}
+
+async fn wait_until_released(cluster: &Cluster) {
+    wait_for_usage(cluster, 0..=0).await;
 }
 
 async fn wait_until_paused(cluster: &Cluster, id: &str) {
@@ -67,6 +70,39 @@ async fn wait_until_paused(cluster: &Cluster, id: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invocations_that_need_more_memory_than_there_is_take_turns() {
+    let (size, limit) = (128 * KIB, 1024 * KIB);
+    let (cluster, _services) = start().await;
+    let scripts = [(
+        "read".to_owned(),
+        Script::send([output("1"), frame(END, &[])]),
+    )];
+    let endpoint = ScriptedEndpoint::start("Slow", scripts.into())
+        .await
+        .unwrap();
+    cluster.register(&endpoint.uri()).await;
+    // The node holds each input until the endpoint has read it.
+    let stall = endpoint.stall().await;
+    let (input, mut ids) = (json!("x".repeat(size)), Vec::new());
+    for _ in 0..INVOCATIONS {
+        ids.push(cluster.send(0, "Slow/read", &input).await);
+    }
+    eventually("attempts arrive", async || {
+        require(1 < endpoint.attempts(), ())
+    })
+    .await;
+    let started = endpoint.attempts();
+    assert!(started * size <= limit, "{started} inputs are in memory");
+    wait_for_usage(&cluster, started * size..=limit).await;
+    drop(stall);
+    for id in ids {
+        assert_eq!(cluster.attach(0, &id).await.expect_success(), json!(1));
+    }
+    assert_eq!(endpoint.attempts(), INVOCATIONS, "waiting fails no attempt");
+    wait_until_released(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_steps_and_states_complete_and_release_their_memory() {
     let (mut cluster, _services) = start().await;
     // Ten steps of 64 KiB each: together more than the limit of one invocation, which applies to single messages.
     let input = json!({"count": 10, "size": 64 * KIB});
