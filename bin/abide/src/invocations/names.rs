@@ -44,10 +44,17 @@ enum Reading {
 struct Choice {
     best: Option<(Rank, String)>,
     equals: usize,
+    /// The readings that all matches have in common.
+    shared: Option<BTreeSet<Reading>>,
 }
 
 /// Targets come first, then unfinished invocations: the oldest, because the others may wait for it. Otherwise the newest.
-type Rank = ((bool, bool), i64);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_target: bool,
+    is_unfinished: bool,
+    by_age: i64,
+}
 
 /// The id for an id or a name.
 pub(super) async fn resolve(
@@ -59,21 +66,19 @@ pub(super) async fn resolve(
         return Ok(name.to_owned());
     }
     let only_targets = purpose == Purpose::Change && begins_with_service(server, name).await?;
-    let mut pages = Pages::all(Filter {
-        search: Some(name.to_owned()),
-        ..Filter::default()
-    });
-    let (mut choice, mut shared) = (Choice::default(), None::<BTreeSet<Reading>>);
-    while let Some(page) = pages.next(server).await? {
-        for found in page {
-            let mut readings = readings(name, &found);
-            let is_target = matches!(readings.first(), Some(Reading::Target { .. }));
-            if is_target || !only_targets {
-                readings.retain(|it| shared.as_ref().is_none_or(|shared| shared.contains(it)));
-                shared = Some(readings);
-                choice.add(found, is_target);
-            }
-        }
+    let mut choice = Choice::among(server, name, Some("unfinished"), only_targets).await?;
+    // A busy key can have millions of completed invocations. They are read only if they can change the result.
+    let is_settled =
+        choice
+            .best
+            .as_ref()
+            .is_some_and(|(rank, _)| match name.matches('/').count() {
+                0 => purpose == Purpose::Read,
+                1 => rank.is_target,
+                _ => false,
+            });
+    if !is_settled {
+        choice = Choice::among(server, name, None, only_targets).await?;
     }
     let Some((_, id)) = choice.best else {
         return Err(Failure::NotFound {
@@ -81,7 +86,7 @@ pub(super) async fn resolve(
             hint: "use an id, a key, an idempotency key, the value of a label, `label=value` or `Service/key`".to_owned(),
         });
     };
-    if choice.equals > 1 || shared.is_some_and(|shared| shared.is_empty()) {
+    if choice.equals > 1 || choice.shared.is_some_and(|shared| shared.is_empty()) {
         if purpose == Purpose::Change {
             return Err(Failure::Usage {
                 message: format!("several invocations have the name '{name}'"),
@@ -144,18 +149,57 @@ fn readings(text: &str, found: &Match) -> BTreeSet<Reading> {
 }
 
 impl Choice {
+    async fn among(
+        server: &Server,
+        name: &str,
+        status: Option<&str>,
+        only_targets: bool,
+    ) -> Result<Self, Failure> {
+        let mut pages = Pages::all(Filter {
+            search: Some(name.to_owned()),
+            status: status.map(str::to_owned),
+            ..Filter::default()
+        });
+        let mut choice = Self::default();
+        while let Some(page) = pages.next(server).await? {
+            for found in page {
+                let mut readings = readings(name, &found);
+                let is_target = matches!(readings.first(), Some(Reading::Target { .. }));
+                if is_target || !only_targets {
+                    readings.retain(|it| {
+                        choice
+                            .shared
+                            .as_ref()
+                            .is_none_or(|shared| shared.contains(it))
+                    });
+                    choice.shared = Some(readings);
+                    choice.add(found, is_target);
+                }
+            }
+        }
+        Ok(choice)
+    }
+
     fn add(&mut self, found: Match, is_target: bool) {
         let (is_unfinished, created) = (
             found.status != "completed",
             found.created_at.as_millisecond(),
         );
         let class = (is_target, is_unfinished);
-        match self.best.as_ref().map(|((best, _), _)| *best) {
+        match self
+            .best
+            .as_ref()
+            .map(|(best, _)| (best.is_target, best.is_unfinished))
+        {
             Some(best) if class < best => return,
             Some(best) if class == best => self.equals += 1,
             _ => self.equals = 1,
         }
-        let rank = (class, if is_unfinished { -created } else { created });
+        let rank = Rank {
+            is_target,
+            is_unfinished,
+            by_age: if is_unfinished { -created } else { created },
+        };
         self.best = self.best.take().max(Some((rank, found.id)));
     }
 }
