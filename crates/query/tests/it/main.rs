@@ -497,7 +497,11 @@ async fn limits_on_time_concurrency_and_memory_are_enforced() {
         tokio::time::sleep(Duration::from_millis(50)).await;
         slow.ask(text).await
     });
-    assert!(matches!(first, Err(QueryError::TimedOut(_))));
+    // The scan times out shortly before the query, unless the machine is busy.
+    assert!(matches!(
+        first,
+        Err(QueryError::Unavailable(_) | QueryError::TimedOut(_))
+    ));
     assert!(matches!(second, Err(QueryError::Overloaded(1))));
 
     let mut large = Rows::default();

@@ -17,7 +17,7 @@ const { tools } = await client.listTools();
 const results = [];
 for (const [name, args] of JSON.parse(calls)) {
     const { content, isError } = await client.callTool({ name, arguments: args });
-    results.push({ text: content[0].text, isError });
+    results.push({ text: content[0].text, notes: content.slice(1).map((part) => part.text), isError });
 }
 console.log(JSON.stringify({ tools: tools.map((tool) => tool.name), results }));
 await client.close();

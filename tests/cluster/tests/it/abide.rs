@@ -1,5 +1,7 @@
 //! Runs the commands of `abide` against real servers: their effect, their output as text and as JSON, and their errors.
 
+mod lists;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -330,7 +332,7 @@ fn tools(abide: &Abide) {
     let count = json!(["query", {"sql": "select count(*) as count from sys_service"}]);
     let deletion = json!(["query", {"sql": "delete from state"}]);
     for mode in ["legacy", "2026-07-28"] {
-        let calls = json!([["list_services", {}], count, deletion, call]);
+        let calls = json!([["list_services", {}], count, deletion, call, ["list_invocations", {"limit": "1"}]]);
         let reply = client(mode, &calls, &[]);
         let tools = reply["tools"].as_array().unwrap();
         assert!(tools.contains(&json!("explain_invocation")), "{tools:?}");
@@ -340,7 +342,15 @@ fn tools(abide: &Abide) {
             .iter()
             .map(|result| result["isError"] == true)
             .collect();
-        assert_eq!(failed, [false, false, true, true], "{mode}: {results:?}");
+        assert_eq!(
+            failed,
+            [false, false, true, true, false],
+            "{mode}: {results:?}"
+        );
+        assert!(
+            results[4]["notes"].to_string().contains("showing 1 of"),
+            "{results:?}"
+        );
         assert!(results[0]["text"].as_str().unwrap().contains("RustStore"));
 
         let reply = client(mode, &json!([call]), &["--allow-changes"]);

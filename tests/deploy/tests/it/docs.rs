@@ -103,6 +103,19 @@ fn translated_pages_have_the_same_commands() {
 }
 
 #[test]
+fn the_pages_need_only_a_clone() {
+    let root = root();
+    let readme = Page::read(&root, "README.md");
+    let first: Vec<_> = readme.commands().take(2).map(|it| &it.text).collect();
+    assert_eq!(first, ["./cluster.sh demo", "scripts/test"]);
+    let unpublished = Regex::new(r"@abide/|(ghcr\.io|oci://)\S*abide|releases/download").unwrap();
+    for name in pages(&root) {
+        let text = fs::read_to_string(root.join(&name)).unwrap();
+        assert_eq!(unpublished.find(&text), None, "{name}");
+    }
+}
+
+#[test]
 fn unknown_commands_are_reported() {
     let root = root();
     for wrong in [

@@ -3,6 +3,7 @@
 
 #![allow(clippy::too_many_lines, reason = "tests")]
 
+mod advice;
 mod archive;
 mod logs;
 mod metadata;

@@ -8,6 +8,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::counters::{self, add_later, count_to, values};
+use crate::abide::Abide;
 
 /// Long enough for several searches for expired data.
 const SEVERAL_CLEANUPS: Duration = Duration::from_secs(4);
@@ -132,4 +133,22 @@ async fn a_single_node_postpones_deletions_if_it_starts_a_year_later() {
     assert_unchanged(&cluster, 0).await;
     observe::problem(&cluster, 0, "clock-jumped").await;
     cluster.assert_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_ends_at_its_date_after_the_machine_was_suspended() {
+    let (cluster, clocks) = start(1).await;
+    let abide = Abide {
+        admin: cluster.admin(0),
+        ingress: cluster.ingress(0),
+    };
+    abide.prints(&["limits", "pause", "service:DrillCounter", "--until", "1h"]);
+    let held = eventually("a call waits for the rule", async || {
+        let id = abide.prints(&["call", "DrillCounter/k0/get", "--send"]);
+        let why = abide.prints(&["invocations", "why", &id]);
+        require(why.contains("service:DrillCounter"), &why).map(|()| id)
+    })
+    .await;
+    clocks[0].set_offset(8 * Clock::HOUR);
+    assert_eq!(cluster.attach(0, &held).await.expect_success(), 2);
 }

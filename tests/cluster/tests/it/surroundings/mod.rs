@@ -6,3 +6,4 @@ mod clocks;
 mod counters;
 mod disks;
 mod links;
+mod pods;

@@ -1,0 +1,109 @@
+//! Lists and journals are complete beyond the size of a page, and a change takes a name in one meaning.
+
+use abide_test_cluster::{Cluster, Language, Options, Services};
+use futures::{StreamExt as _, stream};
+use http::Method;
+use serde_json::json;
+
+use super::{Abide, SLOW};
+
+/// More than a leader remembers, and than one response contains.
+const MANY: usize = 1_250;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_are_complete_and_names_have_one_meaning() {
+    let services = Services::start(Language::Lifecycle).await;
+    let options = Options {
+        partitions: Some(1),
+        ..Options::small()
+    };
+    let cluster = Cluster::start(1, options).await;
+    cluster.register(&services.uri()).await;
+    let abide = Abide {
+        admin: cluster.admin(0),
+        ingress: cluster.ingress(0),
+    };
+    names(&abide).await;
+    lists(&cluster, &abide).await;
+
+    let input = json!({"count": 510, "size": 1});
+    let long = cluster.send(0, "TsBasics/largeSteps", &input).await;
+    cluster.attach(0, &long).await.expect_success();
+    let shown = abide.json(&["invocations", "show", &long]).remove(0);
+    assert_eq!(shown["steps"].as_array().unwrap().len(), 512);
+    abide.prints(&["invocations", "restart", &long, "--from", "1019"]);
+}
+
+async fn names(abide: &Abide) {
+    let ended = abide.prints(&["call", "TsStore/7/add", "1", "--send"]);
+    abide.until(&ended, "succeeded").await;
+    let labels = [
+        "-H",
+        "x-abide-label-after: TsStore/7",
+        "-H",
+        "x-abide-label-floor: 7",
+    ];
+    let other =
+        abide.prints(&[&["call", "TsStore/8/slowAdd", SLOW, "--send"], &labels[..]].concat());
+    let kill = |name| ["invocations", "kill", name, "--yes"];
+    abide.rejects(&kill("TsStore/7"), 1, &ended);
+    abide.rejects(&kill("7"), 2, "several invocations");
+    assert_eq!(
+        abide.json(&["invocations", "show", "TsStore/7"])[0]["id"],
+        ended
+    );
+    abide.prints(&["invocations", "purge", "TsStore/7", "--yes"]);
+    abide.rejects(&kill("TsStore/7"), 1, "does not exist");
+    let twice = [
+        "invocations",
+        "kill",
+        "after=TsStore/7",
+        "TsStore/8",
+        "--yes",
+    ];
+    assert_eq!(abide.prints(&twice), format!("{other} killed"));
+}
+
+async fn lists(cluster: &Cluster, abide: &Abide) {
+    let url = format!("{}/TsBasics/echo/send?delay=1h", cluster.ingress(0));
+    let headers = [
+        ("x-abide-label-tenant", "acme"),
+        ("content-type", "application/json"),
+    ];
+    let sends = stream::iter(0..MANY).map(async |_| {
+        let sent = cluster
+            .api()
+            .request(Method::POST, &url, &headers, "1")
+            .await;
+        sent.unwrap().expect_success();
+    });
+    sends.buffer_unordered(16).count().await;
+    for _ in 0..5 {
+        let id = abide.prints(&[
+            "call",
+            "TsStore/9/slowAdd",
+            SLOW,
+            "--send",
+            "-H",
+            "x-abide-label-tenant: acme",
+        ]);
+        abide.until(&id, "running").await;
+        abide.prints(&["invocations", "kill", &id, "--yes"]);
+    }
+    let count = |conditions: &[&str]| {
+        abide
+            .json(&[&["invocations", "list"], conditions].concat())
+            .len()
+    };
+    assert_eq!(count(&["acme", "--status", "failed"]), 5);
+    assert_eq!(count(&["acme", "--limit", "2000"]), MANY + 5);
+    assert_eq!(count(&["--status", "scheduled", "--limit", "2000"]), MANY);
+    let get = async |path| {
+        cluster
+            .api()
+            .get(&format!("{}{path}", cluster.admin(0)))
+            .await
+            .json()
+    };
+    assert_eq!(get("/api/v1/invocations?q=acme&key=9").await["count"], 5);
+}

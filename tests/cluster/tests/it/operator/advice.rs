@@ -1,0 +1,78 @@
+//! What the status advises and what clients get while nodes are dead.
+
+use abide_test_cluster::observe::{self, eventually, require};
+use abide_test_cluster::{Cluster, Language, Options, Services};
+use serde_json::json;
+
+async fn start() -> Cluster {
+    let options = Options {
+        partitions: Some(1),
+        ..Options::default()
+    };
+    let cluster = Cluster::start(3, options).await;
+    observe::healthy(&cluster).await;
+    cluster
+}
+
+/// The arguments of the commands that the status at `node` advises for a problem.
+async fn advised(cluster: &Cluster, node: usize, code: &str) -> Vec<String> {
+    let advice = super::text(&observe::problem(cluster, node, code).await["advice"]);
+    let commands = advice
+        .split('`')
+        .filter_map(|it| it.strip_prefix("abidectl "));
+    commands.map(str::to_owned).collect()
+}
+
+/// Runs the advice for a problem, which has to remove the third node.
+async fn remove_as_advised(cluster: &Cluster, code: &str) {
+    let commands = eventually("the advice has commands", async || {
+        let commands = advised(cluster, 0, code).await;
+        require(!commands.is_empty(), code).map(|()| commands)
+    });
+    for command in commands.await {
+        let arguments: Vec<_> = command.split(' ').chain(["--yes"]).collect();
+        let output = cluster.tool(0, &arguments).await;
+        assert_eq!(output.code, Some(0), "{command}: {}", output.stderr);
+    }
+    super::until(cluster, &["nodes", "list"], "removed", |rows| {
+        rows.len() == 2
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_node_is_removed_as_advised() {
+    let mut cluster = start().await;
+    cluster.kill(2);
+    let gaps = ["sql", "select result from sys_audit where kind = 'gap'"];
+    assert_eq!(cluster.operator(&gaps).await.len(), 1);
+    remove_as_advised(&cluster, "node-dead").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drained_node_is_removed_as_advised() {
+    let cluster = start().await;
+    cluster
+        .operator(&["nodes", "drain", "node3", "--yes"])
+        .await;
+    remove_as_advised(&cluster, "node-draining").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_a_quorum_answers_503_and_advises_a_recovery() {
+    let services = Services::start(Language::Rust).await;
+    let mut cluster = start().await;
+    cluster.register(&services.uri()).await;
+    let leader = cluster.leader_of(0).await.node;
+    cluster.kill((leader + 1) % 3);
+    cluster.kill((leader + 2) % 3);
+    cluster
+        .call(leader, "RustBasics/echo", &json!("a"))
+        .await
+        .expect_status(503);
+    assert_eq!(advised(&cluster, leader, "node-dead").await, [""; 0]);
+    assert_eq!(
+        advised(&cluster, leader, "metadata-quorum-lost").await,
+        ["recover metadata"]
+    );
+}
