@@ -5,7 +5,7 @@
 mod replays;
 mod traffic;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use abide_terminal::{Answer, confirm, json_lines, note};
 use reqwest::Method;
@@ -15,6 +15,9 @@ use self::traffic::{Share, Traffic};
 use crate::cli::{Cli, Deployments, DeploymentsCommand as Command, Ramp};
 use crate::failure::Failure;
 use crate::server::{Server, parameters, route};
+
+/// How often `ramp --wait` repeats why a stage is held. The reason contains counts, which change all the time.
+const HELD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs `abide deployments`.
 pub(crate) async fn run(
@@ -63,16 +66,19 @@ async fn change(server: &Server, id: &str, body: Value) -> Result<(), Failure> {
 }
 
 async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> {
-    change(
-        server,
-        id,
-        json!({"steps": options.steps, "every": options.every}),
-    )
-    .await?;
+    let mut body = json!({"steps": options.steps, "every": options.every});
+    if 0 < options.min_invocations {
+        body["min_invocations"] = options.min_invocations.into();
+    }
+    change(server, id, body).await.map_err(|failure| {
+        failure.advise(409, || {
+            "run `abide deployments` to see the address and the state of each deployment".to_owned()
+        })
+    })?;
     if !options.wait {
         return Ok(());
     }
-    let mut shown = None;
+    let (mut percent, mut held, mut held_at) = (0, None, None::<Instant>);
     loop {
         let traffic = Traffic::load(server).await?;
         let share = traffic.find(id)?;
@@ -90,10 +96,11 @@ async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> 
                 )),
             });
         };
-        let state = Some((ramp.percent, ramp.held.clone()));
-        if state != shown {
+        let is_news = ramp.held != held && held_at.is_none_or(|at| HELD_INTERVAL <= at.elapsed());
+        if ramp.percent != percent || is_news {
             note!("{ramp}");
-            shown = state;
+            (percent, held, held_at) =
+                (ramp.percent, ramp.held.clone(), is_news.then(Instant::now));
         }
         if ramp.next_at.is_none() {
             break;
@@ -114,8 +121,10 @@ async fn remove(server: &Server, share: &Share, force: bool, cli: &Cli) -> Resul
     }
     let path = route(&["deployments", id]) + &parameters(&[("force", force.then_some("true"))]);
     server.admin(Method::DELETE, &path, None).await.map_err(|failure| {
+        let lacks_handler = failure.to_string().contains("lacks the handler");
         failure.advise(409, || match share.services.iter().any(|it| 0 < it.percent) {
             true => "run `abide deployments` to see which deployments get new invocations".to_owned(),
+            false if lacks_handler => "keep the deployment running for this work, or register a version that has the handler".to_owned(),
             false => format!("run `abide invocations list --on {id} --status unfinished`, or `abide deployments move {id} --to DEPLOYMENT`"),
         })
     })?;

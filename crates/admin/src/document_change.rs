@@ -82,6 +82,11 @@ impl Context {
         Ok(answer)
     }
 
+    /// The schema with all acknowledged changes, which this node may not have seen yet.
+    pub(crate) async fn stored_schema(&self) -> Result<Schema, AdminError> {
+        self.parse_schema(&self.engine.read_document(keys::SCHEMA).await?.1)
+    }
+
     fn parse_schema(&self, stored: &[u8]) -> Result<Schema, AdminError> {
         let defaults = self.schema.borrow().defaults().clone();
         Schema::from_json(stored, defaults)

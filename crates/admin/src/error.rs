@@ -220,6 +220,12 @@ pub(crate) enum ReleaseError {
     )]
     HasInvocations(DeploymentId, u64),
     #[error(
+        "cannot delete deployment {0}: {2} will run on it, because the current deployment lacks the handler {1}; {3}, or use `force`"
+    )]
+    HasHandler(DeploymentId, String, String, String),
+    #[error("cannot ramp {0}: {1}")]
+    Unanswered(DeploymentId, String),
+    #[error(
         "cannot replay journals at deployment {0}: checks are untested with its SDK '{1}'; use at least {2}"
     )]
     UntestedSdk(DeploymentId, String, String),

@@ -1,8 +1,9 @@
 //! Reads the bodies and queries of requests as people write them.
 //!
 //! Names can have any spelling, such as `dryRun`. Unknown ones are ignored, because clients of the reference interface send some,
-//! and the response has a warning about each. Start at [`Json`].
+//! and the response has a warning about each. Only a misspelled safeguard is an error. Start at [`Json`].
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,14 +16,59 @@ use axum::extract::{FromRequest, FromRequestParts, OptionalFromRequest, Request}
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
-use http::{HeaderValue, Uri, header};
-use serde::Serialize;
+use http::{HeaderValue, StatusCode, Uri, header};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 /// The limits of the warnings in one response.
 const WARNINGS_MAX: usize = 10;
 const WARNING_CHARACTERS_MAX: usize = 300;
+
+/// Names that restrain a request. Without them, it would do what its sender wanted to prevent.
+const SAFEGUARDS: [&str; 4] = ["dry_run", "standby", "keep_private", "min_invocations"];
+
+/// Why a body or a query cannot be read.
+#[derive(Debug)]
+pub(crate) struct Rejection {
+    status: StatusCode,
+    pub(crate) text: String,
+}
+
+impl From<JsonRejection> for Rejection {
+    fn from(rejection: JsonRejection) -> Self {
+        Self {
+            status: rejection.status(),
+            text: rejection.body_text(),
+        }
+    }
+}
+
+impl From<QueryRejection> for Rejection {
+    fn from(rejection: QueryRejection) -> Self {
+        Self {
+            status: rejection.status(),
+            text: rejection.body_text(),
+        }
+    }
+}
+
+impl IntoResponse for Rejection {
+    fn into_response(self) -> Response {
+        (self.status, self.text).into_response()
+    }
+}
+
+/// The error for an unknown name that is a safeguard in a wrong spelling or place.
+fn lost_safeguard(kind: &str, name: &str, value: &str, known: &[&str]) -> Option<String> {
+    let meant = closest(name, known.iter().copied()).filter(|it| SAFEGUARDS.contains(it));
+    let shown: String = name.chars().take(WARNING_CHARACTERS_MAX).collect();
+    match meant {
+        Some(meant) => Some(format!("unknown {kind} `{shown}`; did you mean `{meant}`?")),
+        None => (respell(name, &SAFEGUARDS).filter(|_| value != "false"))
+            .map(|meant| format!("this request has no {kind} `{meant}`; nothing was changed")),
+    }
+}
 
 /// What is probably not meant in a request. As in Kubernetes, each is a header `warning` of the response.
 #[derive(Debug, Clone, Default)]
@@ -82,9 +128,9 @@ impl<T: Serialize> IntoResponse for Json<T> {
 }
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
-    type Rejection = JsonRejection;
+    type Rejection = Rejection;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, JsonRejection> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, Rejection> {
         let request = corrected(request, shape::at::<T>).await?;
         let axum::Json(body) =
             <axum::Json<T> as FromRequest<S>>::from_request(request, state).await?;
@@ -93,9 +139,9 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
 }
 
 impl<T: DeserializeOwned, S: Send + Sync> OptionalFromRequest<S> for Json<T> {
-    type Rejection = JsonRejection;
+    type Rejection = Rejection;
 
-    async fn from_request(request: Request, state: &S) -> Result<Option<Self>, JsonRejection> {
+    async fn from_request(request: Request, state: &S) -> Result<Option<Self>, Rejection> {
         let request = corrected(request, shape::at::<T>).await?;
         let body = <axum::Json<T> as OptionalFromRequest<S>>::from_request(request, state).await?;
         Ok(body.map(|axum::Json(body)| Self(body)))
@@ -103,26 +149,37 @@ impl<T: DeserializeOwned, S: Send + Sync> OptionalFromRequest<S> for Json<T> {
 }
 
 /// The request with the documented names, and without a byte order mark.
-async fn corrected(
-    request: Request,
-    shape_at: fn(&[&str]) -> Shape,
-) -> Result<Request, JsonRejection> {
+async fn corrected(request: Request, shape_at: fn(&[&str]) -> Shape) -> Result<Request, Rejection> {
     let (parts, body) = request.into_parts();
-    let bytes = Bytes::from_request(Request::new(body), &()).await?;
+    let bytes = Bytes::from_request(Request::new(body), &())
+        .await
+        .map_err(JsonRejection::from)?;
     let text = in_utf8(&bytes);
-    let warnings = Warnings::of(&parts);
+    let corrector = Corrector {
+        shape_at,
+        warnings: Warnings::of(&parts),
+        error: OnceCell::new(),
+    };
     let json = serde_json::from_slice(&text).ok();
-    let body = match json.and_then(|json| Corrector { shape_at, warnings }.value(json, &[])) {
+    let body = match json.and_then(|json| corrector.value(json, &[])) {
         Some(json) => Body::from(json.get().to_owned()),
         None => Body::from(text.into_owned()),
     };
-    Ok(Request::from_parts(parts, body))
+    match corrector.error.into_inner() {
+        Some(text) => Err(Rejection {
+            status: StatusCode::UNPROCESSABLE_ENTITY,
+            text,
+        }),
+        None => Ok(Request::from_parts(parts, body)),
+    }
 }
 
 /// Corrects names. The other text stays as it is, because handlers receive some of it.
 struct Corrector {
     shape_at: fn(&[&str]) -> Shape,
     warnings: Warnings,
+    /// The first misspelled safeguard.
+    error: OnceCell<String>,
 }
 
 impl Corrector {
@@ -162,6 +219,9 @@ impl Corrector {
             });
             if name.is_none() && value.get() != "null" {
                 self.warnings.add_unknown("field", written, known);
+                if let Some(text) = lost_safeguard("field", written, value.get(), known) {
+                    self.error.get_or_init(|| text);
+                }
             }
             let changed = name.and_then(|name| self.value(value, &[path, &[name]].concat()));
             let name = name.unwrap_or(written);
@@ -172,28 +232,38 @@ impl Corrector {
     }
 }
 
+/// The query of a route that has its safeguards in the body, so that one in the URL is noticed.
+#[derive(Deserialize)]
+pub(crate) struct NoParameters {}
+
 /// The parameters of a URL.
 #[derive(Debug)]
 pub(crate) struct Query<T>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
-    type Rejection = QueryRejection;
+    type Rejection = Rejection;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, QueryRejection> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Rejection> {
         let mut uri = parts.uri.clone();
         if let (Some(query), Shape::Fields(known)) = (uri.query(), shape::at::<T>(&[])) {
-            let pairs = query
-                .split('&')
-                .filter(|pair| !pair.is_empty())
-                .map(|pair| {
-                    let (written, value) = pair.split_at(pair.find('=').unwrap_or(pair.len()));
-                    let name = respell(written, known).unwrap_or_else(|| {
-                        Warnings::of(parts).add_unknown("parameter", written, known);
-                        written
-                    });
-                    [name, value].concat()
-                });
-            let corrected = format!("/?{}", pairs.collect::<Vec<_>>().join("&"));
+            let mut pairs = Vec::new();
+            for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+                let (written, value) = pair.split_at(pair.find('=').unwrap_or(pair.len()));
+                let name = respell(written, known);
+                if name.is_none() {
+                    if let Some(text) =
+                        lost_safeguard("parameter", written, value.trim_start_matches('='), known)
+                    {
+                        return Err(Rejection {
+                            status: StatusCode::BAD_REQUEST,
+                            text,
+                        });
+                    }
+                    Warnings::of(parts).add_unknown("parameter", written, known);
+                }
+                pairs.push([name.unwrap_or(written), value].concat());
+            }
+            let corrected = format!("/?{}", pairs.join("&"));
             uri = Uri::try_from(corrected).unwrap_or(uri);
         }
         Ok(Self(axum::extract::Query::try_from_uri(&uri)?.0))

@@ -107,7 +107,7 @@ pub(crate) fn finished(id: &InvocationId, finished: Finished, schema: &Schema) -
     } = finished;
     let mut response = match outcome {
         Outcome::Value(value) => {
-            let output = schema.resolve(&target.service, &target.handler);
+            let output = schema.resolve_retained(&target.service, &target.handler);
             let content_type = match output {
                 Ok(handler) => handler
                     .output

@@ -88,14 +88,14 @@ impl Record {
         schema: &Schema,
     ) -> Result<Produced, RecordError> {
         let service = schema.service(&subscription.service)?;
-        let handler = service.handler(&subscription.handler)?;
+        let handler = schema.resolve_retained(&service.name, &subscription.handler)?;
         if !service.supported {
             return Err(RecordError::Deprecated {
                 service: service.name.clone(),
                 deployment: service.deployment,
             });
         }
-        let key = if service.kind.is_keyed() {
+        let key = if handler.service_kind.is_keyed() {
             let key = self.key.as_deref().unwrap_or_default();
             Some(
                 std::str::from_utf8(key)

@@ -2,14 +2,16 @@
 //!
 //! Each node counts what its leaders see. Start at [`PartitionClient::figures`].
 
+pub mod ramps;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_rpc::Service;
-use abide_schema::{Comparison, Ramp, Tally};
-use abide_types::{DeploymentId, NodeId};
+use abide_types::NodeId;
 use prost::Message;
 
+use self::ramps::{RampCount, Review};
 use crate::PartitionClient;
 
 /// The upper limits of the buckets of durations, in milliseconds. A last bucket has all longer ones.
@@ -43,6 +45,9 @@ pub struct Report {
     /// The counts of ramps.
     #[prost(message, repeated, tag = "2")]
     pub ramps: Vec<RampCount>,
+    /// From the node that judges the ramps.
+    #[prost(message, repeated, tag = "3")]
+    pub reviews: Vec<Review>,
 }
 
 /// The figures of a handler at a deployment.
@@ -85,29 +90,6 @@ pub struct Period {
     pub durations: Vec<u64>,
 }
 
-/// The invocations on one side of a ramp in one step.
-#[derive(Clone, PartialEq, Message)]
-pub struct RampCount {
-    /// The id of the candidate.
-    #[prost(string, tag = "1")]
-    pub candidate: String,
-    /// See [`Ramp::started_at`].
-    #[prost(uint64, tag = "2")]
-    pub started_at: u64,
-    /// The index of the step.
-    #[prost(uint64, tag = "3")]
-    pub step: u64,
-    /// Whether the candidate ran them. Otherwise a current deployment did.
-    #[prost(bool, tag = "4")]
-    pub at_candidate: bool,
-    /// See [`Tally`].
-    #[prost(uint64, tag = "5")]
-    pub attempted: u64,
-    /// See [`Tally`].
-    #[prost(uint64, tag = "6")]
-    pub failing: u64,
-}
-
 /// The figures of a cluster.
 #[derive(Debug, Default)]
 pub struct Figures {
@@ -139,6 +121,7 @@ impl PartitionClient {
             answered.insert(node);
             all.series.extend(report.series);
             all.ramps.extend(report.ramps);
+            all.reviews.extend(report.reviews);
         }
         let leaders = self.leaders().borrow().by_node();
         let led = leaders.iter().filter(|(node, _)| answered.contains(node));
@@ -148,29 +131,6 @@ impl PartitionClient {
             has_all_leaders: led == usize::from(self.partition_count()),
             has_all_nodes: answered == nodes,
         }
-    }
-}
-
-impl Report {
-    /// The counts of a whole ramp, and those of its current step.
-    pub fn of_ramp(&self, candidate: DeploymentId, ramp: &Ramp) -> (Comparison, Comparison) {
-        let (candidate, mut sums) = (candidate.to_string(), [Comparison::default(); 2]);
-        let is_of_ramp = |count: &&RampCount| {
-            count.candidate == candidate && count.started_at == ramp.started_at.0
-        };
-        for count in self.ramps.iter().filter(is_of_ramp) {
-            let is_current = count.step == ramp.step as u64;
-            for sum in &mut sums[..=usize::from(is_current)] {
-                let side = if count.at_candidate {
-                    &mut sum.candidate
-                } else {
-                    &mut sum.current
-                };
-                let (attempted, failing) = (count.attempted, count.failing);
-                *side = *side + Tally { attempted, failing };
-            }
-        }
-        sums.into()
     }
 }
 

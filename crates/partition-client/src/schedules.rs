@@ -62,7 +62,7 @@ impl Run {
         definition: &state::ScheduleDefinition,
         time: &str,
     ) -> Result<Self, RunError> {
-        let handler = handler_of(schema, definition)?;
+        let handler = retained_handler_of(schema, definition)?;
         let key = definition.key.clone();
         let (key, idempotency_key) = match (handler.handler_kind, key) {
             (HandlerKind::Workflow, key) => {
@@ -82,17 +82,25 @@ impl Run {
     }
 }
 
-/// The handler that a schedule invokes.
+/// The handler that a new or changed schedule invokes. A current deployment must have it.
 pub fn handler_of<'a>(
     schema: &'a Schema,
     definition: &state::ScheduleDefinition,
 ) -> Result<&'a ResolvedHandler, RunError> {
+    schema.resolve(&definition.service, &definition.handler)?;
+    retained_handler_of(schema, definition)
+}
+
+fn retained_handler_of<'a>(
+    schema: &'a Schema,
+    definition: &state::ScheduleDefinition,
+) -> Result<&'a ResolvedHandler, RunError> {
     let service = schema.service(&definition.service)?;
-    let handler = service.handler(&definition.handler)?;
+    let handler = schema.resolve_retained(&service.name, &definition.handler)?;
     if !service.supported {
         return Err(RunError::Unsupported(service.name.clone()));
     }
-    match (service.kind.is_keyed(), &definition.key) {
+    match (handler.service_kind.is_keyed(), &definition.key) {
         (true, None) if handler.handler_kind != HandlerKind::Workflow => {
             Err(RunError::WithoutKey(service.name.clone()))
         }

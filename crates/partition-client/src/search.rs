@@ -3,6 +3,8 @@
 //! A name is looked up in the indexes of each partition. Without one, all rows are read. Start at
 //! [`PartitionClient::search_newest`].
 
+pub mod dependents;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 

@@ -6,8 +6,10 @@
 //! the defaults of the server applied. Start at [`Schema::resolve`].
 
 mod document;
+mod evidence;
 mod function;
 mod id_token;
+mod judgement;
 mod kafka;
 mod limits;
 mod notes;
@@ -17,6 +19,7 @@ mod payload;
 mod ramp;
 mod register;
 mod release;
+mod routing;
 mod schema;
 mod settings;
 mod subscriptions;
@@ -24,8 +27,10 @@ mod traffic;
 
 pub use abide_input::Rate;
 pub use document::DocumentError;
+pub use evidence::{Comparison, Evidence, Side, Tally};
 pub use function::{FunctionArn, FunctionArnError};
 pub use id_token::IdToken;
+pub use judgement::Judgement;
 pub use kafka::{KafkaCluster, KafkaProperties, Subscription, is_secret_property};
 pub use limits::{
     EXTENDED_RULES_FEATURE, Limits, Pattern, PatternError, Precondition, PreconditionFailed,
@@ -36,7 +41,7 @@ pub use object_state::{StateExpiry, StateLimits};
 pub use payload::{
     ContentTypeRule, ContentTypeRuleError, InputError, InputRule, InputRules, OutputRule,
 };
-pub use ramp::{Comparison, Judgement, Ramp, Tally};
+pub use ramp::{Ramp, RampPlan};
 pub use register::{
     Discovered, RegisterError, RegisterOptions, Registered, ServiceChanges, UpdateDeploymentError,
     UpdateServiceError, register, update_deployment, update_service,
@@ -53,4 +58,4 @@ pub use settings::{
     RetryPolicy,
 };
 pub use subscriptions::{KafkaClusterError, SubscriptionError};
-pub use traffic::{Release, ReleaseKind, TRAFFIC_FEATURE};
+pub use traffic::{RAMP_EVIDENCE_FEATURE, Release, ReleaseKind, TRAFFIC_FEATURE};

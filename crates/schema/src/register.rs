@@ -288,7 +288,21 @@ pub fn update_deployment(
     } else {
         old.services.clone()
     };
-    Ok(schema.with_deployment(Deployment {
+    let mut traffic = schema.traffic().clone();
+    // The evidence of a ramp is about the code and the handlers that it began with.
+    if overwrite || old.uri != discovered.uri {
+        traffic.ramps.remove(&id);
+    }
+    let is_standby = old.services.keys().any(|name| schema.is_standby(id, name));
+    for name in services.keys().filter(|_| overwrite) {
+        if let Some((candidate, ..)) = schema.side_of(id, name) {
+            traffic.ramps.remove(&candidate);
+        }
+        if is_standby && !old.services.contains_key(name) {
+            traffic.standby.insert((id, name.clone()));
+        }
+    }
+    let updated = Deployment {
         uri: discovered.uri,
         role: discovered.role,
         id_token: discovered.id_token,
@@ -298,7 +312,8 @@ pub fn update_deployment(
         sdk_version: discovered.sdk_version,
         services,
         ..old.clone()
-    }))
+    };
+    Ok(schema.with_traffic(updated, traffic))
 }
 
 /// Changes the latest revision of a service. The changes apply until the service is registered

@@ -2,11 +2,10 @@
 //!
 //! Each change returns the same schema if it is in effect already, so that it can be repeated.
 
-use std::time::Duration;
-
 use abide_types::{DeploymentId, Timestamp};
 
-use crate::ramp::Ramp;
+use crate::evidence::Evidence;
+use crate::ramp::{Ramp, RampPlan};
 use crate::register::{Discovered, RegisterError, RegisterOptions, Registered, register};
 use crate::schema::{Deployment, Schema};
 use crate::traffic::{Release, ReleaseKind, Traffic};
@@ -67,6 +66,15 @@ pub fn register_standby(
 
 /// Gives a deployment all new invocations of its services.
 pub fn promote(schema: &Schema, id: DeploymentId, at: Timestamp) -> Result<Schema, TrafficError> {
+    promote_for(schema, id, at, "")
+}
+
+fn promote_for(
+    schema: &Schema,
+    id: DeploymentId,
+    at: Timestamp,
+    reason: &str,
+) -> Result<Schema, TrafficError> {
     let mut deployment = known(schema, id)?.clone();
     let mut traffic = schema.traffic().clone();
     traffic.activate(id);
@@ -85,7 +93,7 @@ pub fn promote(schema: &Schema, id: DeploymentId, at: Timestamp) -> Result<Schem
             service.revision = schema.next_revision(name);
         }
     }
-    let release = release(&deployment, ReleaseKind::Promoted, at, "");
+    let release = release(&deployment, ReleaseKind::Promoted, at, reason);
     Ok(finish(schema, deployment, traffic, release))
 }
 
@@ -119,15 +127,14 @@ pub fn roll_back(
 pub fn start_ramp(
     schema: &Schema,
     id: DeploymentId,
-    steps: &[u8],
-    every: Duration,
+    plan: &RampPlan,
     at: Timestamp,
 ) -> Result<Schema, TrafficError> {
     let deployment = known(schema, id)?;
-    if !Ramp::are_valid(steps) {
+    if !Ramp::are_valid(&plan.steps) {
         return Err(TrafficError::Steps);
     }
-    if (schema.ramp(id)).is_some_and(|ramp| ramp.started_at == at && ramp.steps == steps) {
+    if (schema.ramp(id)).is_some_and(|ramp| ramp.started_at == at && ramp.plan == *plan) {
         return Ok(schema.clone());
     }
     let mut traffic = schema.traffic().clone();
@@ -155,13 +162,13 @@ pub fn start_ramp(
     if !(deployment.services.keys()).any(|name| traffic.is_standby(id, name)) {
         return Err(TrafficError::NoOther(id));
     }
-    if steps[0] == 100 {
-        return promote(schema, id, at);
+    if plan.steps[0] == 100 {
+        return promote_for(schema, id, at, &Evidence::default().summary());
     }
     let ramp = Ramp {
-        steps: steps.to_vec(),
+        plan: plan.clone(),
         step: 0,
-        every,
+        earlier_at: Vec::new(),
         started_at: at,
         step_at: at,
     };
@@ -170,11 +177,12 @@ pub fn start_ramp(
     Ok(finish(schema, deployment.clone(), traffic, release))
 }
 
-/// Begins the next step of a ramp, if there is one. A step of 100 % is the promotion.
+/// Begins the next stage of a ramp, if there is one. A stage of 100 % is the promotion, which records `evidence`.
 pub fn advance_ramp(
     schema: &Schema,
     id: DeploymentId,
     at: Timestamp,
+    evidence: &str,
 ) -> Result<Schema, TrafficError> {
     let deployment = known(schema, id)?;
     let mut traffic = schema.traffic().clone();
@@ -183,9 +191,10 @@ pub fn advance_ramp(
         .get_mut(&id)
         .filter(|ramp| ramp.next_at().is_some())
     {
+        ramp.earlier_at.push(ramp.step_at);
         (ramp.step, ramp.step_at) = (ramp.step + 1, at);
         if ramp.percent() == 100 {
-            return promote(schema, id, at);
+            return promote_for(schema, id, at, evidence);
         }
     }
     Ok(schema.with_traffic(deployment.clone(), traffic))

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use abide_types::{
-    DeploymentId, HandlerKind, InvocationId, InvocationTarget, ServiceKind, Timestamp,
-};
+use abide_types::{DeploymentId, HandlerKind, InvocationTarget, ServiceKind, Timestamp};
 
+use crate::evidence::Side;
 use crate::function::FunctionArn;
 use crate::id_token::IdToken;
 use crate::kafka::Kafka;
@@ -294,7 +293,7 @@ impl Schema {
         }
     }
 
-    /// Ends the ramps of services whose current deployment changes, because their comparison no longer holds.
+    /// Ends the ramps of services whose current revision changes, because their comparison no longer holds.
     fn changed(&self, deployments: BTreeMap<DeploymentId, Deployment>, traffic: Traffic) -> Self {
         let next = Self::indexed(
             deployments,
@@ -302,7 +301,12 @@ impl Schema {
             traffic,
             self.defaults.clone(),
         );
-        let current = |schema: &Self, name: &str| Some(schema.latest.get(name)?.deployment);
+        let current = |schema: &Self, name: &str| {
+            schema
+                .latest
+                .get(name)
+                .map(|it| (it.deployment, it.revision))
+        };
         let mut traffic = next.traffic().clone();
         for (name, candidate) in &next.candidates {
             if current(self, name) != current(&next, name) {
@@ -349,32 +353,18 @@ impl Schema {
         self.service(service)?.handler(handler)
     }
 
-    /// Like [`Self::resolve`], for calls of handlers. These can also reach handlers that only a candidate has.
-    pub fn resolve_callee(
+    /// The ramp that judges the invocations of a service at a deployment, with its candidate. This includes services that only
+    /// the candidate has.
+    pub fn side_of(
         &self,
+        deployment: DeploymentId,
         service: &str,
-        handler: &str,
-    ) -> Result<&ResolvedHandler, ResolveError> {
-        self.resolve(service, handler).or_else(|error| {
-            let candidate = self.candidates.get(service);
-            (candidate.and_then(|id| self.resolve_at(*id, service, handler).ok())).ok_or(error)
-        })
-    }
-
-    /// The deployment for an invocation that is not pinned.
-    pub fn deployment_for(
-        &self,
-        id: &InvocationId,
-        target: &InvocationTarget,
-    ) -> Option<DeploymentId> {
-        let current = self.latest.get(&target.service)?;
-        let candidate = self
-            .candidate_of(&target.service)
-            .filter(|(candidate, ramp)| {
-                ramp.includes(*candidate, id, target.key.as_deref())
-                    || !current.handlers.contains_key(&target.handler)
-            });
-        Some(candidate.map_or(current.deployment, |(candidate, _)| candidate))
+    ) -> Option<(DeploymentId, &Ramp, Side)> {
+        let of_service = self
+            .candidate_of(service)
+            .filter(|_| self.is_current(deployment, service));
+        (of_service.map(|(candidate, ramp)| (candidate, ramp, Side::Current)))
+            .or_else(|| Some((deployment, self.ramp(deployment)?, Side::Candidate)))
     }
 
     /// The candidate of a service, if it has a ramp.
@@ -441,6 +431,20 @@ impl Schema {
             .handler(handler)
     }
 
+    /// Like [`Self::resolve_at`], without allocating an error.
+    pub(crate) fn offer(
+        &self,
+        deployment: DeploymentId,
+        service: &str,
+        handler: &str,
+    ) -> Option<&ResolvedHandler> {
+        self.offered
+            .get(&deployment)?
+            .get(service)?
+            .handlers
+            .get(handler)
+    }
+
     /// Returns the latest revision of a service.
     pub fn service(&self, service: &str) -> Result<&ServiceView, ResolveError> {
         self.latest
@@ -503,8 +507,10 @@ impl Schema {
 
     /// Whether only other services can call the handler of `target`. False for unknown handlers.
     pub fn is_private(&self, target: &InvocationTarget) -> bool {
-        let handler = self.resolve(&target.service, &target.handler);
-        handler.is_ok_and(|handler| !handler.public)
+        let handler = self.resolve_retained(&target.service, &target.handler);
+        handler.is_ok_and(|handler| {
+            !handler.public || self.service(&target.service).is_ok_and(|it| !it.public)
+        })
     }
 
     /// Returns this schema without several deployments.

@@ -11,7 +11,9 @@ use crate::ramp::Ramp;
 
 /// The cluster feature that standby and ramps need.
 pub const TRAFFIC_FEATURE: &str = "traffic";
-/// The number of releases that are remembered.
+/// The cluster feature of nodes that judge a ramp by handler, and keep its minimum of invocations.
+pub const RAMP_EVIDENCE_FEATURE: &str = "ramp-evidence";
+/// The number of releases that are remembered, besides the last one of each deployment on standby.
 const RELEASES_MAX: usize = 50;
 
 /// The traffic of all services.
@@ -36,7 +38,7 @@ pub struct Release {
     pub services: Vec<String>,
     /// What happened.
     pub kind: ReleaseKind,
-    /// Why a ramp rolled back. Otherwise empty.
+    /// The evidence on which a ramp promoted or rolled back. Otherwise empty.
     pub reason: String,
 }
 
@@ -65,6 +67,12 @@ impl Traffic {
     pub(crate) fn remember(&mut self, release: Release) {
         self.releases.push(release);
         let excess = self.releases.len().saturating_sub(RELEASES_MAX);
-        self.releases.drain(..excess);
+        // Routing distinguishes a deployment that was rolled back from one that was never released.
+        let mut kept: BTreeSet<_> = self.standby.iter().map(|(id, _)| *id).collect();
+        for index in (0..self.releases.len()).rev() {
+            if !kept.remove(&self.releases[index].deployment) && index < excess {
+                self.releases.remove(index);
+            }
+        }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) enum DeploymentsCommand {
         /// Deployment
         deployment: String,
     },
-    /// Shift new invocations to a deployment in steps, and roll back if it fails more often
+    /// Shift new invocations to a deployment in stages, and roll back if a handler fails or hangs there
     Ramp(Ramp),
     /// End a ramp, or return new invocations to the earlier deployment
     Rollback {
@@ -31,7 +31,7 @@ pub(crate) enum DeploymentsCommand {
     },
     /// Move the unfinished invocations that pass the check to another deployment
     Move(Move),
-    /// Remove a deployment that has no traffic and no unfinished invocations
+    /// Remove a deployment that has no traffic, and that no invocation, schedule or subscription needs
     Remove {
         /// Deployment
         deployment: String,
@@ -63,10 +63,13 @@ pub(crate) struct Ramp {
     /// Use these ascending percentages; 100 is the promotion
     #[arg(long, value_name = "PERCENT,…", value_delimiter = ',', default_value = "5,25,100", value_parser = percent)]
     pub(crate) steps: Vec<i64>,
-    /// Stay in each step for this time
+    /// Stay in each stage for at least this time
     #[arg(long, value_name = "DURATION", default_value = "10m")]
     pub(crate) every: String,
-    /// Show the progress until the last step, and exit with 1 after a rollback
+    /// Stay in each stage until this many invocations have succeeded on the deployment
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    pub(crate) min_invocations: u64,
+    /// Show the progress until the last stage, and exit with 1 after a rollback
     #[arg(long)]
     pub(crate) wait: bool,
 }

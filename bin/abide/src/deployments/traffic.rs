@@ -51,12 +51,16 @@ pub(super) struct Ramp {
 struct Tally {
     attempted: u64,
     failing: u64,
+    /// Older servers lack these.
+    #[serde(flatten)]
+    other: Map<String, Value>,
 }
 
 #[derive(Deserialize)]
 struct Release {
     deployment: String,
     reason: Option<String>,
+    evidence: Option<String>,
 }
 
 impl Traffic {
@@ -107,14 +111,25 @@ impl Traffic {
 
     /// Why the last ramp of a deployment has rolled back.
     pub(super) fn reason_of(&self, id: &str) -> Option<&str> {
-        (self.releases.iter().rfind(|it| it.deployment == id))?
-            .reason
-            .as_deref()
+        self.last_release_of(id)?.reason.as_deref()
+    }
+
+    /// What the last ramp of a deployment had seen when it promoted or rolled back.
+    fn evidence_of(&self, id: &str) -> Option<&str> {
+        self.last_release_of(id)?.evidence.as_deref()
+    }
+
+    fn last_release_of(&self, id: &str) -> Option<&Release> {
+        self.releases.iter().rfind(|it| it.deployment == id)
     }
 
     pub(super) fn show(&self, json: bool) -> String {
         if json {
-            return json_lines(self.deployments.iter().map(|it| json!(it)));
+            return json_lines(self.deployments.iter().map(|share| {
+                let mut line = json!(share);
+                line["evidence"] = self.evidence_of(&share.id).into();
+                line
+            }));
         }
         if self.deployments.is_empty() {
             note!("there are no deployments yet; register one with `abide services register URL`");
@@ -137,11 +152,18 @@ impl Traffic {
             ]
         });
         let mut text = table(&["ID", "ADDRESS", "STATE", "AGE", "NEW INVOCATIONS"], rows);
-        for Share { id, ramp, .. } in &self.deployments {
+        for Share {
+            id, ramp, state, ..
+        } in &self.deployments
+        {
             match (ramp, self.reason_of(id)) {
                 (Some(ramp), _) => text += &format!("\n{id}: {ramp}\n"),
                 (None, Some(reason)) => text += &format!("\n{id} was rolled back: {reason}\n"),
-                (None, None) => {}
+                (None, None) => {
+                    if let Some(evidence) = self.evidence_of(id).filter(|_| state == "current") {
+                        text += &format!("\n{id} was promoted by its ramp: {evidence}\n");
+                    }
+                }
             }
         }
         text
@@ -182,13 +204,18 @@ impl fmt::Display for Ramp {
             current.failing,
             current.attempted
         )?;
+        for name in ["succeeded", "unfinished"] {
+            if let (Some(own), Some(other)) = (candidate.other.get(name), current.other.get(name)) {
+                write!(f, "; {name}: {own}, against {other}")?;
+            }
+        }
         match (&self.held, self.next_at) {
             (Some(reason), _) => write!(f, "; held, because {reason}"),
             (None, Some(at)) => {
                 let left = at.duration_since(Timestamp::now()).as_millis();
-                write!(f, "; next step: {}", until(left.try_into().unwrap_or(0)))
+                write!(f, "; next stage: {}", until(left.try_into().unwrap_or(0)))
             }
-            (None, None) => write!(f, "; this is the last step"),
+            (None, None) => write!(f, "; this is the last stage"),
         }
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use abide_types::DeploymentId;
 use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -15,7 +14,7 @@ use crate::context::Context;
 use crate::document_change::SchemaChange;
 use crate::error::{AdminError, BATCH_MAX};
 use crate::openapi::responses::{BadRequest, Conflict, ServerError};
-use crate::request::Json;
+use crate::request::{Json, Rejection};
 
 #[derive(Deserialize, ToSchema)]
 #[schema(as = BulkDeleteDeploymentsRequest)]
@@ -69,12 +68,12 @@ enum DeletionFailure {
 )]
 pub(super) async fn delete(
     State(context): State<Arc<Context>>,
-    body: Result<Json<DeleteBody>, JsonRejection>,
+    body: Result<Json<DeleteBody>, Rejection>,
 ) -> Result<Json<DeletedBody>, AdminError> {
     let Json(DeleteBody {
         deployment_ids,
         force,
-    }) = body.map_err(|rejection| AdminError::Body(rejection.body_text()))?;
+    }) = body.map_err(|rejection| AdminError::Body(rejection.text))?;
     if deployment_ids.len() > BATCH_MAX {
         return Err(AdminError::BatchTooLarge(deployment_ids.len()));
     }

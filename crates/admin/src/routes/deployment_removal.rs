@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use abide_partition_client::search::{Search, StatusFilter};
 use abide_schema::Schema;
 use abide_types::DeploymentId;
 use axum::extract::{Path, State};
@@ -27,8 +26,8 @@ pub(super) struct DeleteQuery {
 
 /// Delete a deployment
 ///
-/// Without `force`, only one that receives no new invocations and has no unfinished ones. The candidate of a ramp cannot be
-/// deleted.
+/// Without `force`, only one that receives no new invocations, and that no unfinished invocation, schedule or subscription
+/// needs. The candidate of a ramp cannot be deleted.
 #[utoipa::path(
     delete, path = "/deployments/{deployment}", operation_id = "delete_deployment", tag = "deployment",
     params(
@@ -44,20 +43,9 @@ pub(super) async fn delete(
 ) -> Result<StatusCode, AdminError> {
     let id = deployment_id(id)?;
     if !force {
-        check_traffic(&context.schema(), id, force)?;
-        let search = Search {
-            status: Some(StatusFilter::Unfinished),
-            deployment: Some(id),
-            ..Search::default()
-        };
-        let partitions = context.engine.partitions();
-        let count = partitions
-            .search_newest(&search, &|_| true, 0, false)
-            .await?
-            .count;
-        if 0 < count {
-            return Err(ReleaseError::HasInvocations(id, count).into());
-        }
+        let schema = context.stored_schema().await?;
+        check_traffic(&schema, id, force)?;
+        check_work(&context, &schema, id).await?;
     }
     let mut tried = false;
     context
@@ -73,6 +61,74 @@ pub(super) async fn delete(
         .await?;
     tracing::info!(deployment = %id, "deployment deleted");
     Ok(StatusCode::ACCEPTED)
+}
+
+/// Fails if accepted work needs a deployment.
+async fn check_work(
+    context: &Context,
+    schema: &Schema,
+    id: DeploymentId,
+) -> Result<(), AdminError> {
+    let deployment = schema
+        .deployment(id)
+        .ok_or(AdminError::NoDeploymentToDelete(id))?;
+    let runs_there = |service: &str, handler: &str| {
+        schema
+            .resolve_retained(service, handler)
+            .is_ok_and(|it| it.deployment == id)
+    };
+    let refuse = |service: &str, handler: &str, work: String, advice: &str| {
+        Err(
+            ReleaseError::HasHandler(id, format!("{service}/{handler}"), work, advice.to_owned())
+                .into(),
+        )
+    };
+    if let Some(it) = schema
+        .subscriptions()
+        .find(|it| runs_there(&it.service, &it.handler))
+    {
+        return refuse(
+            &it.service,
+            &it.handler,
+            format!("the invocations of subscription {}", it.id),
+            "delete the subscription",
+        );
+    }
+    // Also paused and ended schedules, which can be resumed and backfilled.
+    for schedule in context.engine.schedules().await? {
+        if let Some(it) = schedule
+            .definition
+            .filter(|it| runs_there(&it.service, &it.handler))
+        {
+            let work = format!("the invocations of schedule '{}'", schedule.name);
+            return refuse(
+                &it.service,
+                &it.handler,
+                work,
+                "change or delete the schedule",
+            );
+        }
+    }
+    let found = context
+        .engine
+        .partitions()
+        .dependents(schema, deployment)
+        .await?;
+    if let Some(((service, handler), count)) = found.waiting.first_key_value() {
+        let advice = format!(
+            "wait for those that `abide invocations list --service {service} --handler {handler} --status unfinished` shows, cancel them"
+        );
+        return refuse(
+            service,
+            handler,
+            format!("unfinished invocations ({count})"),
+            &advice,
+        );
+    }
+    match found.started {
+        0 => Ok(()),
+        count => Err(ReleaseError::HasInvocations(id, count).into()),
+    }
 }
 
 /// Fails if the traffic of a deployment forbids its deletion.

@@ -10,7 +10,7 @@ use abide_schema::{
     keep_restrictions, register_standby, update_deployment,
 };
 use abide_types::{DeploymentId, Timestamp};
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use http::{HeaderName, HeaderValue, StatusCode, Uri, header};
@@ -28,7 +28,7 @@ use crate::error::AdminError;
 use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, NotImplemented, ServerError,
 };
-use crate::request::Json;
+use crate::request::{Json, NoParameters, Query, Warnings};
 
 #[derive(OpenApi)]
 #[openapi(paths(
@@ -51,7 +51,9 @@ pub(crate) fn router(version: ApiVersion) -> RouteTable {
     RouteTable::default()
         .route(
             "/deployments",
-            get(list).post(move |context, request| register(context, version, request)),
+            get(list).post(move |context, warnings, _: Query<NoParameters>, request| {
+                register(context, warnings, version, request)
+            }),
         )
         .route("/deployments/bulk-delete", post(deployment_batches::delete))
         .route(
@@ -261,6 +263,7 @@ impl<'de> Deserialize<'de> for Headers {
 )]
 async fn register(
     State(context): State<Arc<Context>>,
+    Extension(warnings): Extension<Warnings>,
     version: ApiVersion,
     Json(body): Json<RegisterBody>,
 ) -> Result<Response, AdminError> {
@@ -307,8 +310,15 @@ async fn register(
         breaking: body.breaking,
         routing_headers,
     };
-    let (schema, registered) = store(&context, &discovered, &options, body.how).await?;
-    registration(version, &schema, registered, body.how.dry_run)
+    let (next, registered) = store(&context, &discovered, &options, body.how).await?;
+    warn_of_ended_ramps(&warnings, &schema, &next);
+    registration(version, &next, registered, body.how.dry_run)
+}
+
+fn warn_of_ended_ramps(warnings: &Warnings, before: &Schema, after: &Schema) {
+    for (id, _) in before.ramps().filter(|(id, _)| after.ramp(*id).is_none()) {
+        warnings.add(&format!("this change ends the ramp of {id}"));
+    }
 }
 
 /// Adds the discovered services to the schema, but does not store them in a dry run.
@@ -483,6 +493,8 @@ struct UpdateBody {
 async fn update(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
+    Extension(warnings): Extension<Warnings>,
+    _: Query<NoParameters>,
     Json(body): Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
     let id = deployment_id(id)?;
@@ -529,7 +541,7 @@ async fn update(
         sdk_version: endpoint.sdk_version,
         manifest: endpoint.manifest,
     };
-    let schema = context
+    let next = context
         .change_schema(|schema| {
             let next = update_deployment(schema, id, discovered.clone(), body.overwrite)?;
             let store = !body.dry_run && next != *schema;
@@ -539,7 +551,8 @@ async fn update(
             })
         })
         .await?;
-    show(&schema, id)
+    warn_of_ended_ramps(&warnings, &schema, &next);
+    show(&next, id)
 }
 
 /// Update a deployment in place, under /v2 only
@@ -558,9 +571,11 @@ async fn update(
 async fn update_under_v2(
     context: State<Arc<Context>>,
     id: Path<String>,
+    warnings: Extension<Warnings>,
+    query: Query<NoParameters>,
     body: Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
-    update(context, id, body).await
+    update(context, id, warnings, query, body).await
 }
 
 /// Checks that a URI is absolute. A URI without a path gets a slash.

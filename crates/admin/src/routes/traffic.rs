@@ -6,10 +6,11 @@ use std::time::Duration;
 use abide_access::Visible;
 use abide_partition_client::figures::{Figures, Query as FiguresQuery};
 use abide_schema::{
-    Deployment, Judgement, Ramp, ReleaseKind, Schema, Tally, promote, roll_back, start_ramp,
+    Comparison, Deployment, Judgement, RAMP_EVIDENCE_FEATURE, Ramp, RampPlan, ReleaseKind, Schema,
+    Tally, promote, roll_back, start_ramp,
 };
 use abide_types::{DeploymentId, Timestamp};
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::routing::{get, put};
 use serde::{Deserialize, Serialize};
 use utoipa::{OpenApi, ToSchema};
@@ -20,13 +21,16 @@ use super::values::Span;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::document_change::SchemaChange;
-use crate::error::AdminError;
+use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError,
 };
-use crate::request::Json;
+use crate::request::{Json, NoParameters, Query, Warnings};
 
 const EVERY_DEFAULT: Duration = Duration::from_secs(600);
+/// The time that a deployment has to answer before its ramp, and after a change that must not wait for it.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
+const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(OpenApi)]
 #[openapi(paths(show, change))]
@@ -88,18 +92,31 @@ struct ServiceShare {
 struct RampBody {
     #[schema(value_type = Vec<u32>)]
     steps: Vec<u8>,
-    /// The current step.
+    /// The share in the current stage.
     percent: u8,
     #[schema(value_type = String)]
     every: Span,
-    /// When the next step is due; null in the last one.
+    /// When the next stage is due; null in the last one.
     #[schema(required = true, format = DateTime)]
     next_at: Option<String>,
     candidate: TallyBody,
     current: TallyBody,
+    /// The same for each handler that was called.
+    handlers: Vec<HandlerBody>,
+    /// The invocations that must succeed at the candidate in each stage.
+    min_invocations: u64,
     /// Why the ramp cannot advance.
     #[schema(required = true)]
-    held: Option<&'static str>,
+    held: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = RampHandler)]
+struct HandlerBody {
+    /// `Service/handler`.
+    name: String,
+    candidate: TallyBody,
+    current: TallyBody,
 }
 
 /// Invocations since the ramp began.
@@ -109,6 +126,38 @@ struct TallyBody {
     attempted: u64,
     /// Those that failed at least once.
     failing: u64,
+    succeeded: u64,
+    /// Those that completed with an error of their handler.
+    failed: u64,
+    /// Those that were cancelled, killed or paused from outside.
+    interrupted: u64,
+    unfinished: u64,
+    /// The unfinished ones that take unusually long.
+    overdue: u64,
+}
+
+impl From<Tally> for TallyBody {
+    fn from(tally: Tally) -> Self {
+        let Tally {
+            attempted,
+            failing,
+            succeeded,
+            failed,
+            interrupted,
+            unfinished,
+            hanging: overdue,
+            ..
+        } = tally;
+        Self {
+            attempted,
+            failing,
+            succeeded,
+            failed,
+            interrupted,
+            unfinished,
+            overdue,
+        }
+    }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -122,6 +171,9 @@ pub(super) struct ReleaseBody {
     /// Why a ramp rolled back by itself.
     #[schema(required = true)]
     reason: Option<String>,
+    /// What a ramp had seen when it promoted or rolled back by itself.
+    #[schema(required = true)]
+    evidence: Option<String>,
 }
 
 /// Show the traffic of all deployments
@@ -154,15 +206,17 @@ struct ChangeBody {
     percent: Option<u64>,
     /// The ascending percentages of a ramp, in place of `percent`.
     steps: Option<Vec<i64>>,
-    /// The minimum duration of each step. The default is 10 minutes.
+    /// The minimum duration of each stage. The default is 10 minutes.
     #[schema(value_type = Option<String>)]
     every: Option<Span>,
+    /// The invocations that must succeed at the candidate in each stage. The default is 0.
+    min_invocations: Option<u64>,
 }
 
 enum Change {
     Promote,
     RollBack,
-    Ramp(Vec<u8>, Duration),
+    Ramp(RampPlan),
 }
 
 impl TryFrom<ChangeBody> for Change {
@@ -175,6 +229,13 @@ impl TryFrom<ChangeBody> for Change {
                 reason: reason.to_owned(),
             })
         };
+        let invocations_min = body.min_invocations.unwrap_or(0);
+        if 0 < invocations_min && body.steps.as_deref().is_none_or(|steps| steps == [100]) {
+            return invalid(
+                "min_invocations",
+                "use it with `steps` that begin below 100",
+            );
+        }
         match (body.percent, body.steps, body.every.map(Span::duration)) {
             (Some(100), None, None) => Ok(Self::Promote),
             (Some(0), None, None) => Ok(Self::RollBack),
@@ -186,7 +247,11 @@ impl TryFrom<ChangeBody> for Change {
                 let steps = steps
                     .into_iter()
                     .map(|step| u8::try_from(step).unwrap_or(0));
-                Ok(Self::Ramp(steps.collect(), every.unwrap_or(EVERY_DEFAULT)))
+                Ok(Self::Ramp(RampPlan {
+                    steps: steps.collect(),
+                    every: every.unwrap_or(EVERY_DEFAULT),
+                    invocations_min,
+                }))
             }
             _ => invalid(
                 "percent",
@@ -198,7 +263,7 @@ impl TryFrom<ChangeBody> for Change {
 
 /// Promote, roll back or ramp a deployment
 ///
-/// Affects invocations that are not pinned yet. Private services stay private.
+/// Affects invocations that are not pinned yet. Private services stay private. A ramp begins only if the deployment answers.
 #[utoipa::path(
     put, path = "/api/v1/deployments/{deployment}/traffic", operation_id = "change_traffic", tag = "deployment",
     params(("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr")),
@@ -211,15 +276,21 @@ impl TryFrom<ChangeBody> for Change {
 async fn change(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
+    Extension(warnings): Extension<Warnings>,
+    _: Query<NoParameters>,
     Json(body): Json<ChangeBody>,
 ) -> Result<Json<ShareBody>, AdminError> {
     let (id, change) = (deployment_id(id)?, Change::try_from(body)?);
+    let before = context.stored_schema().await?;
+    if let Change::Ramp(plan) = &change {
+        check_ramp(&context, &before, id, plan, &warnings).await?;
+    }
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let changed = context.change_schema(|schema| {
         let next = match &change {
             Change::Promote => promote(schema, id, now),
             Change::RollBack => roll_back(schema, id, now, ""),
-            Change::Ramp(steps, every) => start_ramp(schema, id, steps, *every, now),
+            Change::Ramp(plan) => start_ramp(schema, id, plan, now),
         }?;
         Ok(SchemaChange {
             next: (next != *schema).then(|| next.clone()),
@@ -228,6 +299,16 @@ async fn change(
     });
     let schema = changed.await?;
     tracing::info!(deployment = %id, "traffic changed");
+    let gains = |it: &&Deployment| {
+        it.services
+            .keys()
+            .any(|name| schema.is_current(it.id, name) && !before.is_current(it.id, name))
+    };
+    for deployment in schema.deployments().filter(gains) {
+        if let Err(cause) = contact(&context, deployment, WARNING_TIMEOUT).await {
+            warnings.add(&format!("the traffic has changed, but {cause}"));
+        }
+    }
     let deployment = schema
         .deployment(id)
         .ok_or(AdminError::DeploymentNotFound(id))?;
@@ -238,6 +319,45 @@ async fn change(
         &figures,
         &Visible::everything(),
     )))
+}
+
+/// Fails unless a ramp is valid, all nodes can follow its plan, and its candidate answers.
+async fn check_ramp(
+    context: &Context,
+    schema: &Schema,
+    id: DeploymentId,
+    plan: &RampPlan,
+    warnings: &Warnings,
+) -> Result<(), AdminError> {
+    start_ramp(schema, id, plan, Timestamp(0))?;
+    if !context.engine.has_feature(RAMP_EVIDENCE_FEATURE) {
+        if 0 < plan.invocations_min {
+            return Err(ReleaseError::Unsupported.into());
+        }
+        warnings.add("until all nodes are upgraded, a ramp can overlook a rare handler and hanging invocations");
+    }
+    let candidate = schema
+        .deployment(id)
+        .ok_or(AdminError::DeploymentNotFound(id))?;
+    let answer = contact(context, candidate, CONTACT_TIMEOUT).await;
+    answer.map_err(|cause| ReleaseError::Unanswered(id, cause).into())
+}
+
+/// Fails with the cause unless a deployment answers a discovery.
+async fn contact(
+    context: &Context,
+    deployment: &Deployment,
+    within: Duration,
+) -> Result<(), String> {
+    let id = deployment.id.to_string();
+    match tokio::time::timeout(within, context.engine.discover(deployment.into())).await {
+        Ok(Ok(_)) => Ok(()),
+        // The address can contain credentials.
+        Ok(Err(error)) => Err(error.to_string().replace(&deployment.uri, &id)),
+        Err(_) => Err(format!(
+            "the endpoint {id} has not answered within {within:?}"
+        )),
+    }
 }
 
 async fn figures_of_ramps(context: &Context, schema: &Schema) -> Figures {
@@ -288,29 +408,53 @@ fn share(
             None => TrafficState::Previous,
         },
         services: services.collect(),
-        ramp: schema.ramp(id).map(|ramp| ramp_body(id, ramp, figures)),
+        ramp: schema
+            .ramp(id)
+            .map(|ramp| ramp_body(id, ramp, figures, visible)),
     }
 }
 
-fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Figures) -> RampBody {
-    let (whole, step) = figures.report.of_ramp(id, ramp);
-    let tally = |Tally { attempted, failing }| TallyBody { attempted, failing };
+fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Figures, visible: &Visible) -> RampBody {
+    let (evidence, obstacle) = figures.report.reviewed(id, ramp);
+    let may_read = |service: &str| visible.covers_service(service);
+    let handlers = || {
+        evidence
+            .handlers()
+            .filter(|(name, _)| service_in(name).is_some_and(may_read))
+    };
+    let total: Comparison = handlers().map(|(_, both)| both).sum();
+    let handlers = handlers().map(|(name, both)| HandlerBody {
+        name: name.to_owned(),
+        candidate: both.candidate.into(),
+        current: both.current.into(),
+    });
+    let missing = (!figures.has_all_leaders).then_some("the counts of a partition are missing");
     RampBody {
-        steps: ramp.steps.clone(),
+        steps: ramp.plan.steps.clone(),
         percent: ramp.percent(),
-        every: Span(abide_partition_client::millis(ramp.every)),
+        every: Span(abide_partition_client::millis(ramp.plan.every)),
         next_at: ramp.next_at().map(time),
-        candidate: tally(whole.candidate),
-        current: tally(whole.current),
-        held: match Ramp::judge(whole, step) {
-            Judgement::Sound => {
-                (!figures.has_all_leaders).then_some("the counts of a partition are missing")
-            }
-            Judgement::Doubtful => {
-                Some("the candidate fails more often, but has had too few invocations to be sure")
-            }
-            Judgement::Worse(_) => Some("the candidate fails more often"),
+        candidate: total.candidate.into(),
+        current: total.current.into(),
+        handlers: handlers.collect(),
+        min_invocations: ramp.plan.invocations_min,
+        held: match evidence.judge(ramp) {
+            Judgement::Sound(_) => obstacle.or(missing).map(str::to_owned),
+            Judgement::Doubtful(text) | Judgement::Worse(text) => Some(readable(&text, may_read)),
         },
+    }
+}
+
+/// The service of a text that begins with `Service/handler`.
+fn service_in(text: &str) -> Option<&str> {
+    Some(text.split(' ').next()?.split_once('/')?.0)
+}
+
+/// A judgement, unless it is about a service that the client may not read.
+fn readable(judgement: &str, may_read: impl Fn(&str) -> bool) -> String {
+    match service_in(judgement).is_none_or(may_read) {
+        true => judgement.to_owned(),
+        false => "a handler of another service has not passed".to_owned(),
     }
 }
 
@@ -343,13 +487,15 @@ pub(super) fn releases(
         .filter(|(at, ..)| since <= *at)
         .collect();
     all.sort_by_key(|(at, ..)| *at);
-    let bodies = all
-        .into_iter()
-        .map(|(at, deployment, kind, reason)| ReleaseBody {
+    let bodies = all.into_iter().map(|(at, deployment, kind, reason)| {
+        let evidence = (!reason.is_empty()).then(|| readable(reason, &is_wanted));
+        ReleaseBody {
             at: time(at),
             deployment: deployment.to_string(),
             kind,
-            reason: (!reason.is_empty()).then(|| reason.to_owned()),
-        });
+            reason: evidence.clone().filter(|_| kind == "rolled-back"),
+            evidence,
+        }
+    });
     bodies.collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use abide_schema::{HttpVersion, IdToken};
+use abide_schema::{Deployment, HttpVersion, IdToken};
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::manifest::{self, Manifest, ManifestError};
 use bytes::{Bytes, BytesMut};
@@ -44,6 +44,18 @@ pub struct DiscoverRequest {
     pub additional_headers: BTreeMap<String, String>,
     /// Use HTTP/1.1 instead of HTTP/2.
     pub use_http_11: bool,
+}
+
+impl From<&Deployment> for DiscoverRequest {
+    fn from(deployment: &Deployment) -> Self {
+        Self {
+            uri: deployment.uri.clone(),
+            role: deployment.role.clone(),
+            id_token: deployment.id_token.clone(),
+            additional_headers: deployment.additional_headers.clone(),
+            use_http_11: deployment.http_version == HttpVersion::Http11,
+        }
+    }
 }
 
 /// The result of a discovery.

@@ -11,7 +11,9 @@ use abide_log_server::SALTED_JOURNAL_FEATURE;
 use abide_metadata::{NodeState as MembershipState, Nodes, Supports, View};
 use abide_partition_store::BLOB_FILES_FEATURE;
 use abide_processor::STATE_MACHINE_VERSION;
-use abide_schema::{EXTENDED_RULES_FEATURE, RATE_PERIODS_FEATURE, TRAFFIC_FEATURE};
+use abide_schema::{
+    EXTENDED_RULES_FEATURE, RAMP_EVIDENCE_FEATURE, RATE_PERIODS_FEATURE, TRAFFIC_FEATURE,
+};
 use abide_sealing::{SEALED_CALLS_FEATURE, SEALED_HEADERS_FEATURE};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +25,7 @@ use crate::state::{Member, NodeState};
 /// Pause after a failed attempt to write the entry.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The names of optional cluster features that this version supports.
-const FEATURES: [&str; 8] = [
+const FEATURES: [&str; 9] = [
     abide_metadata::BINCODE_FEATURE,
     SALTED_JOURNAL_FEATURE,
     SEALED_HEADERS_FEATURE,
@@ -32,6 +34,7 @@ const FEATURES: [&str; 8] = [
     BLOB_FILES_FEATURE,
     RATE_PERIODS_FEATURE,
     TRAFFIC_FEATURE,
+    RAMP_EVIDENCE_FEATURE,
 ];
 
 /// Checks the entry whenever the metadata changes.

@@ -103,7 +103,7 @@ impl<'a> MemberParts<'a> {
         let location = &self.running.state.config.location;
         let instances = RegisteredInstances::new(processors.router(), location);
         invoker.follow_instances(Arc::new(instances));
-        self.follow_releases(&processors, &schema);
+        self.follow_releases(&processors, &schema, Arc::clone(&invoker));
         Engine {
             processors: Arc::clone(member.processors.get_or_init(|| processors)),
             invoker,
@@ -118,6 +118,7 @@ impl<'a> MemberParts<'a> {
         &self,
         processors: &PartitionManager,
         schema: &watch::Receiver<Arc<Schema>>,
+        invoker: Arc<Invoker>,
     ) {
         let (state, stop) = (&self.running.state, &self.running.background);
         // With the clients, because the node waits for their tasks before it exits.
@@ -134,12 +135,16 @@ impl<'a> MemberParts<'a> {
         ));
         if let Some(server) = state.server.get().cloned() {
             let leads = move || server.is_leader();
-            let ramps = ramps::follow(
-                self.metadata.clone(),
-                processors.router(),
-                schema.clone(),
-                leads,
-            );
+            let parts = ramps::Parts {
+                metadata: self.metadata.clone(),
+                client: processors.router(),
+                figures: Arc::clone(processors.figures()),
+                contact: Box::new(move |request| {
+                    let invoker = Arc::clone(&invoker);
+                    async move { invoker.discover(&request).await.map(drop) }.boxed()
+                }),
+            };
+            let ramps = ramps::follow(parts, schema.clone(), leads);
             tokio::spawn(guard(
                 "ramps",
                 stop.clone().run_until_cancelled_owned(ramps).map(drop),

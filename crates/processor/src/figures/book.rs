@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use abide_partition_client::figures::{self as wire, Period, Query, RampCount, Report};
+use abide_partition_client::figures::ramps::{RampCount, Review};
+use abide_partition_client::figures::{self as wire, Period, Query, Report};
 use abide_partition_client::millis;
 use abide_rpc::{Handler, Reply};
-use abide_schema::{Schema, Tally};
+use abide_schema::{Evidence, Schema, Tally};
 use abide_types::{DeploymentId, NodeId, Timestamp};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -38,8 +39,9 @@ pub struct Figures(Mutex<Book>);
 struct Book {
     /// Sorted by their names.
     series: Vec<(Names, Series)>,
-    /// By candidate, start of the ramp, step, and whether the candidate ran them.
-    ramps: BTreeMap<(DeploymentId, Timestamp, usize, bool), Tally>,
+    /// By candidate and start of the ramp.
+    ramps: BTreeMap<(DeploymentId, Timestamp), Evidence>,
+    reviews: Vec<Review>,
 }
 
 impl Figures {
@@ -59,46 +61,60 @@ impl Figures {
         self.0.lock().series_of(subject, now).count(now, count);
     }
 
-    /// Counts an invocation if its service has a ramp, and its deployment is on one of the two sides.
-    pub(crate) fn count_for_ramp(&self, schema: &Schema, subject: Subject<'_>, tally: Tally) {
-        let (Some((candidate, ramp)), Some(deployment)) =
-            (schema.candidate_of(subject.service), subject.deployment)
+    /// Counts an invocation in the stage at `at`, if its deployment is on one side of a ramp.
+    pub(crate) fn count_for_ramp(
+        &self,
+        schema: &Schema,
+        subject: Subject<'_>,
+        at: Timestamp,
+        tally: Tally,
+    ) {
+        let Some((candidate, ramp, side)) = subject
+            .deployment
+            .and_then(|it| schema.side_of(it, subject.service))
         else {
             return;
         };
-        if deployment != candidate && !schema.is_current(deployment, subject.service) {
-            return;
-        }
+        let handler = format!("{}/{}", subject.service, subject.handler);
         let ramps = &mut self.0.lock().ramps;
-        let key = (
-            candidate,
-            ramp.started_at,
-            ramp.step,
-            deployment == candidate,
-        );
+        let key = (candidate, ramp.started_at);
         if !ramps.contains_key(&key) {
-            ramps.retain(|(id, at, ..), _| schema.ramp(*id).is_some_and(|it| it.started_at == *at));
+            ramps.retain(|(id, at), _| schema.ramp(*id).is_some_and(|it| it.started_at == *at));
         }
-        let sum = ramps.entry(key).or_default();
-        *sum = *sum + tally;
+        ramps
+            .entry(key)
+            .or_default()
+            .add(handler, ramp.stage_at(at), side, tally);
     }
 
-    /// The periods of all series, for [`Self::restore`].
+    /// Replaces what this node reports about the ramps that it judges.
+    pub(crate) fn publish(&self, reviews: Vec<Review>) {
+        self.0.lock().reviews = reviews;
+    }
+
+    /// The periods of all series and the counts of ramps, for [`Self::restore`].
     pub fn save(&self) -> Vec<u8> {
-        let series = self.0.lock().series(|_| true, 0, 1);
-        Report {
-            series,
-            ramps: Vec::new(),
-        }
-        .encode_to_vec()
+        let book = self.0.lock();
+        let report = Report {
+            series: book.series(|_| true, 0, 1),
+            ramps: book.ramp_counts(),
+            reviews: Vec::new(),
+        };
+        drop(book);
+        report.encode_to_vec()
     }
 
-    /// Adds saved periods. Returns false if they are damaged.
+    /// Adds saved figures. Returns false if they are damaged.
     pub fn restore(&self, saved: &[u8], now: Timestamp) -> bool {
         let Ok(report) = Report::decode(saved) else {
             return false;
         };
         let mut book = self.0.lock();
+        for count in &report.ramps {
+            if let Some(ramp) = count.ramp() {
+                count.add_to(book.ramps.entry(ramp).or_default());
+            }
+        }
         for saved in report.series {
             let subject = Subject {
                 service: &saved.service,
@@ -131,29 +147,26 @@ impl Figures {
 
     fn report(&self, query: &Query) -> Report {
         let book = self.0.lock();
-        let ramps =
-            (book.ramps.iter()).map(|((candidate, started_at, step, at_candidate), tally)| {
-                RampCount {
-                    candidate: candidate.to_string(),
-                    started_at: started_at.0,
-                    step: *step as u64,
-                    at_candidate: *at_candidate,
-                    attempted: tally.attempted,
-                    failing: tally.failing,
-                }
-            });
         Report {
             series: book.series(
                 |service| service == query.service,
                 query.since,
                 query.period_ms,
             ),
-            ramps: ramps.collect(),
+            ramps: book.ramp_counts(),
+            reviews: book.reviews.clone(),
         }
     }
 }
 
 impl Book {
+    fn ramp_counts(&self) -> Vec<RampCount> {
+        self.ramps
+            .iter()
+            .flat_map(|((id, at), evidence)| RampCount::all(*id, *at, evidence))
+            .collect()
+    }
+
     fn series(
         &self,
         is_wanted: impl Fn(&str) -> bool,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use abide_types::{DeploymentId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::ramp::Ramp;
+use crate::ramp::{Ramp, RampPlan};
 use crate::traffic::{Release, ReleaseKind, Traffic};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -25,6 +25,12 @@ struct RampDoc {
     every_ms: u64,
     started_at_ms: u64,
     step_at_ms: u64,
+    /// Older versions drop this field. Invocations of all earlier stages then count as those of the last one.
+    #[serde(default)]
+    earlier_at_ms: Vec<u64>,
+    /// 0 until all nodes have [`crate::RAMP_EVIDENCE_FEATURE`].
+    #[serde(default)]
+    invocations_min: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -56,11 +62,13 @@ impl From<&Traffic> for TrafficDoc {
         let standby = traffic.standby.iter();
         let ramps = traffic.ramps.iter().map(|(id, ramp)| RampDoc {
             candidate: id.to_string(),
-            steps: ramp.steps.clone(),
+            steps: ramp.plan.steps.clone(),
             step: ramp.step,
-            every_ms: u64::try_from(ramp.every.as_millis()).unwrap_or(u64::MAX),
+            every_ms: u64::try_from(ramp.plan.every.as_millis()).unwrap_or(u64::MAX),
             started_at_ms: ramp.started_at.0,
             step_at_ms: ramp.step_at.0,
+            earlier_at_ms: ramp.earlier_at.iter().map(|at| at.0).collect(),
+            invocations_min: ramp.plan.invocations_min,
         });
         let releases = traffic.releases.iter().map(|release| ReleaseDoc {
             at_ms: release.at.0,
@@ -92,9 +100,13 @@ impl TryFrom<TrafficDoc> for Traffic {
                 return Err(format!("step {} of {:?}", doc.step, doc.steps));
             }
             let ramp = Ramp {
-                steps: doc.steps,
+                plan: RampPlan {
+                    steps: doc.steps,
+                    every: Duration::from_millis(doc.every_ms),
+                    invocations_min: doc.invocations_min,
+                },
                 step: doc.step,
-                every: Duration::from_millis(doc.every_ms),
+                earlier_at: doc.earlier_at_ms.into_iter().map(Timestamp).collect(),
                 started_at: Timestamp(doc.started_at_ms),
                 step_at: Timestamp(doc.step_at_ms),
             };

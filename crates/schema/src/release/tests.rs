@@ -1,14 +1,15 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::time::Duration;
+
 use abide_service_protocol::manifest;
 use abide_types::{InvocationId, PartitionKey};
 use serde_json::json;
 
 use super::*;
-use crate::{Defaults, HttpVersion, ServiceChanges, update_service};
+use crate::{Defaults, HttpVersion, ServiceChanges, update_deployment, update_service};
 
 const NOW: Timestamp = Timestamp(1000);
-const MINUTE: Duration = Duration::from_secs(60);
 const V1: DeploymentId = DeploymentId(1);
 const V2: DeploymentId = DeploymentId(2);
 const V3: DeploymentId = DeploymentId(3);
@@ -16,16 +17,14 @@ const V3: DeploymentId = DeploymentId(3);
 type Register =
     fn(&Schema, Discovered, &RegisterOptions<'_>) -> Result<(Schema, Registered), RegisterError>;
 
-/// Registers handlers such as `S/h`, one for each service.
-fn try_add(
-    schema: &Schema,
-    id: DeploymentId,
-    how: Register,
-    handlers: &[&str],
-) -> Result<Schema, RegisterError> {
+/// An endpoint with handlers such as `S/h`, one for each service. `S/*/h` is that of an object.
+fn discovered(id: DeploymentId, handlers: &[&str]) -> Discovered {
     let services = handlers.iter().map(|path| {
         let (service, handler) = path.split_once('/').unwrap();
-        json!({"name": service, "ty": "SERVICE", "handlers": [{"name": handler}]})
+        let (ty, handler) = handler
+            .strip_prefix("*/")
+            .map_or(("SERVICE", handler), |it| ("VIRTUAL_OBJECT", it));
+        json!({"name": service, "ty": ty, "handlers": [{"name": handler}]})
     });
     let services: Vec<_> = services.collect();
     let body = json!({"protocolMode": "BIDI_STREAM", "minProtocolVersion": 5, "maxProtocolVersion": 7, "services": services});
@@ -34,7 +33,7 @@ fn try_add(
         server: None,
         body: body.to_string().as_bytes(),
     });
-    let discovered = Discovered {
+    Discovered {
         uri: format!("http://v{}/", id.0),
         role: None,
         id_token: None,
@@ -43,7 +42,15 @@ fn try_add(
         http_version: HttpVersion::Http2,
         sdk_version: None,
         manifest: manifest.unwrap(),
-    };
+    }
+}
+
+fn try_add(
+    schema: &Schema,
+    id: DeploymentId,
+    how: Register,
+    handlers: &[&str],
+) -> Result<Schema, RegisterError> {
     let options = RegisterOptions {
         id,
         at: NOW,
@@ -51,7 +58,7 @@ fn try_add(
         breaking: false,
         routing_headers: &[],
     };
-    Ok(stored(&how(schema, discovered, &options)?.0))
+    Ok(stored(&how(schema, discovered(id, handlers), &options)?.0))
 }
 
 fn add(schema: &Schema, id: DeploymentId, how: Register, handlers: &[&str]) -> Schema {
@@ -70,8 +77,16 @@ fn with_standby() -> Schema {
     add(&schema, V2, register_standby, &["S/h", "New/h"])
 }
 
+fn plan(steps: &[u8]) -> RampPlan {
+    RampPlan {
+        steps: steps.to_vec(),
+        every: Duration::from_secs(60),
+        invocations_min: 7,
+    }
+}
+
 fn ramping() -> Schema {
-    stored(&start_ramp(&with_standby(), V2, &[5, 50, 100], MINUTE, NOW).unwrap())
+    stored(&start_ramp(&with_standby(), V2, &plan(&[5, 50, 100]), NOW).unwrap())
 }
 
 /// How many of 1,000 new invocations a deployment gets.
@@ -132,9 +147,9 @@ fn a_ramp_ends_with_the_promotion() {
     let schema = ramping();
     assert!((30..70).contains(&share(&schema, V2)));
     assert_eq!(schema.service("New").unwrap().deployment, V2);
-    let schema = stored(&advance_ramp(&schema, V2, NOW).unwrap());
+    let schema = stored(&advance_ramp(&schema, V2, NOW, "").unwrap());
     assert!((450..550).contains(&share(&schema, V2)));
-    let schema = advance_ramp(&schema, V2, NOW).unwrap();
+    let schema = advance_ramp(&schema, V2, NOW, "").unwrap();
     assert_eq!((share(&schema, V2), schema.ramp(V2)), (1000, None));
     let kinds: Vec<_> = schema.releases().iter().map(|it| it.kind).collect();
     assert_eq!(kinds, [ReleaseKind::RampStarted, ReleaseKind::Promoted]);
@@ -145,6 +160,9 @@ fn other_changes_of_its_services_end_a_ramp() {
     let schema = ramping();
     for ended in [
         add(&schema, V3, register, &["S/h"]),
+        add(&schema, V1, register, &["S/h"]),
+        update_deployment(&schema, V1, discovered(V1, &["S/h"]), true).unwrap(),
+        update_deployment(&schema, V2, discovered(V3, &["S/h"]), false).unwrap(),
         promote(&schema, V1, NOW).unwrap(),
         roll_back(&schema, V2, NOW, "").unwrap(),
     ] {
@@ -162,7 +180,7 @@ fn other_changes_of_its_services_end_a_ramp() {
 #[test]
 fn invalid_changes_are_refused() {
     let ramp = |schema: &Schema, id, steps: &[u8]| {
-        start_ramp(schema, id, steps, MINUTE, Timestamp(2000)).unwrap_err()
+        start_ramp(schema, id, &plan(steps), Timestamp(2000)).unwrap_err()
     };
     for steps in [&[][..], &[0, 5], &[5, 5], &[25, 5], &[101]] {
         assert_eq!(ramp(&with_standby(), V2, steps), TrafficError::Steps);
@@ -183,4 +201,54 @@ fn invalid_changes_are_refused() {
         let replaced = try_add(&ramping(), id, register_standby, &["S/h"]);
         assert_eq!(replaced, Err(RegisterError::HasTraffic(id)));
     }
+}
+
+/// Where a call of a handler of `S` runs that a handler at `caller` makes.
+fn callee(schema: &Schema, caller: DeploymentId, handler: &str) -> Option<DeploymentId> {
+    let resolved = schema.resolve_call(caller, "S", handler).ok()?;
+    let target = resolved.target(resolved.service_kind.is_keyed().then(String::new));
+    schema.deployment_for(&InvocationId::new(PartitionKey(0), [0; 16]), &target)
+}
+
+#[test]
+fn a_dropped_handler_runs_where_it_was_released() {
+    let schema = add(&Schema::default(), V1, register, &["S/old"]);
+    let schema = add(&schema, V2, register, &["S/new"]);
+    assert_eq!(callee(&schema, V2, "old"), Some(V1));
+    let mut schema = roll_back(&schema, V2, NOW, "").unwrap();
+    schema = add(&schema, V3, register_standby, &["S/new"]);
+    // The rollback leaves the history of recent releases.
+    for other in (10..70).map(DeploymentId) {
+        schema = promote(
+            &add(&schema, other, register_standby, &["Other/h"]),
+            other,
+            NOW,
+        )
+        .unwrap();
+    }
+    assert_eq!(schema.releases().len(), 51);
+    assert_eq!([V1, V2].map(|it| callee(&schema, it, "new")), [Some(V2); 2]);
+    assert!(schema.resolve("S", "new").is_err());
+}
+
+#[test]
+fn only_its_own_invocations_reach_an_unreleased_deployment() {
+    let schema = add(&Schema::default(), V1, register, &["Other/h"]);
+    let schema = add(&schema, V2, register_standby, &["S/h"]);
+    assert_eq!(
+        [V1, V2].map(|it| callee(&schema, it, "h")),
+        [None, Some(V2)]
+    );
+    let grown = update_deployment(&schema, V2, discovered(V2, &["S/h", "Other/h"]), true).unwrap();
+    assert!(grown.is_current(V1, "Other"));
+}
+
+#[test]
+fn calls_keep_the_type_of_service_that_their_caller_knows() {
+    let schema = add(&Schema::default(), V1, register, &["S/*/h"]);
+    let schema = add(&schema, V2, register, &["S/h"]);
+    assert_eq!(
+        [V1, V2].map(|it| callee(&schema, it, "h")),
+        [Some(V1), Some(V2)]
+    );
 }

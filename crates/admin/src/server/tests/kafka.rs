@@ -287,3 +287,27 @@ async fn a_subscription_can_be_created_again_with_its_id() {
     assert_eq!(status, 422);
     assert!(text.contains("id: bad format"), "{text}");
 }
+
+#[tokio::test]
+async fn a_deployment_stays_for_a_subscription_to_a_dropped_handler() {
+    let api = with_a_cluster().await;
+    let path = format!(
+        "/deployments/{}",
+        api.schema().service("greeter").unwrap().deployment
+    );
+    assert_eq!(
+        subscribe(&api, "kafka://my-cluster/orders", "service://greeter/greet")
+            .await
+            .0,
+        201
+    );
+    for service in api.services.lock().unwrap().as_array_mut().unwrap() {
+        service["handlers"][0]["name"] = "renamed".into();
+    }
+    api.register(json!({"uri": "http://second/"})).await;
+    let (status, text) = api.ask("DELETE", &path, Value::Null).await;
+    assert!(
+        status == 409 && text.contains("subscription sub_"),
+        "{text}"
+    );
+}

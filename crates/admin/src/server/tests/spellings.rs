@@ -35,6 +35,48 @@ async fn a_deployment_has_one_address_in_any_spelling() {
 }
 
 #[tokio::test]
+async fn a_misspelled_or_misplaced_safeguard_changes_nothing() {
+    let api = api();
+    for name in [
+        "standy",
+        "stanby",
+        "stnadby",
+        "standbye",
+        "is_standby",
+        "dry_rnu",
+        "dryrn",
+        "dry",
+        "keep_privat",
+    ] {
+        let (status, text) = api
+            .ask(
+                "POST",
+                "/deployments",
+                json!({"uri": "http://endpoint/", name: true}),
+            )
+            .await;
+        assert!(
+            status == 422 && text.contains("did you mean"),
+            "{name}: {text}"
+        );
+    }
+    let body = json!({"uri": "http://endpoint/", "status": "new"});
+    assert_eq!(
+        api.ask("POST", "/deployments?standby=true", body.clone())
+            .await
+            .0,
+        400
+    );
+    assert_eq!(api.schema().deployments().count(), 0);
+    let path = format!(
+        "/deployments/{}?force=true&dryRun",
+        api.register(body).await
+    );
+    assert_eq!(api.ask("DELETE", &path, Value::Null).await.0, 400);
+    assert_eq!(api.schema().deployments().count(), 1);
+}
+
+#[tokio::test]
 async fn what_has_no_effect_causes_a_warning() {
     let api = api();
     api.register(json!({"uri": "http://endpoint/"})).await;

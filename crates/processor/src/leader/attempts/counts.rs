@@ -5,24 +5,14 @@
 
 use std::time::Duration;
 
+use abide_partition_client::millis;
 use abide_schema::Tally;
 use abide_state_machine::proto::{self as state, outcome::Outcome};
-use abide_types::{DeploymentId, InvocationTarget};
+use abide_types::{DeploymentId, InvocationTarget, Timestamp};
 
-use super::running::Running;
+use super::running::{Phase, Running};
 use crate::context::Context;
 use crate::figures::Subject;
-
-/// The code of cancelled and killed invocations. These say nothing about their deployment.
-const ABORTED: u32 = 409;
-const ATTEMPTED: Tally = Tally {
-    attempted: 1,
-    failing: 0,
-};
-const FAILING: Tally = Tally {
-    attempted: 0,
-    failing: 1,
-};
 
 /// Before the attempt is noted in `running`.
 pub(super) fn attempt_started(
@@ -33,14 +23,19 @@ pub(super) fn attempt_started(
     deployment: Option<DeploymentId>,
 ) {
     let schema = context.schema.borrow();
-    let Some((_, ramp)) = schema.candidate_of(&target.service) else {
+    let Some((_, ramp, _)) = deployment.and_then(|it| schema.side_of(it, &target.service)) else {
         return;
     };
     let is_first = running.started == 0 && row.pinned.is_none();
     if is_first {
-        (context.figures).count_for_ramp(&schema, subject(target, deployment), ATTEMPTED);
+        let due = Timestamp(row.created_at.max(row.execute_at));
+        let tally = Tally {
+            attempted: 1,
+            ..Tally::default()
+        };
+        (context.figures).count_for_ramp(&schema, subject(target, deployment), due, tally);
     }
-    running.is_in_ramp |= is_first || ramp.started_at.0 <= row.created_at;
+    running.is_in_ramp |= is_first || ramp.started_at.0 <= row.running_at;
 }
 
 /// Before the failure is noted in `running`.
@@ -51,8 +46,13 @@ pub(super) fn attempt_failed(context: &Context, running: &Running, target: &stat
         deployment: running.deployment,
     };
     context.figures.attempt_failed(subject, context.now());
-    if is_unblamed(running) {
-        (context.figures).count_for_ramp(&context.schema.borrow(), subject, FAILING);
+    if running.is_in_ramp && running.last_failure.is_none() {
+        let at = running.last_start_at.unwrap_or_default();
+        let tally = Tally {
+            failing: 1,
+            ..Tally::default()
+        };
+        (context.figures).count_for_ramp(&context.schema.borrow(), subject, at, tally);
     }
 }
 
@@ -67,19 +67,29 @@ pub(crate) struct Completion<'a> {
 pub(crate) fn completed(context: &Context, running: Option<&Running>, completion: &Completion<'_>) {
     let deployment = completion.pinned.or(running.and_then(|it| it.deployment));
     let subject = subject(completion.target, deployment);
-    let failure = match &completion.outcome.outcome {
-        Some(Outcome::Failure(failure)) => Some(failure.code),
-        _ => None,
-    };
-    (context.figures).completed(subject, failure.is_some(), completion.took, context.now());
-    if failure.is_some_and(|code| code != ABORTED) && running.is_some_and(is_unblamed) {
-        (context.figures).count_for_ramp(&context.schema.borrow(), subject, FAILING);
+    let has_failed = matches!(completion.outcome.outcome, Some(Outcome::Failure(_)));
+    let now = context.now();
+    (context.figures).completed(subject, has_failed, completion.took, now);
+    let attempted = running.filter(|it| 0 < it.started);
+    if attempted.is_some_and(|it| !it.is_in_ramp) {
+        return;
     }
-}
-
-/// Whether a failure of the invocation would be new to a ramp.
-fn is_unblamed(running: &Running) -> bool {
-    running.is_in_ramp && running.last_failure.is_none()
+    let schema = context.schema.borrow();
+    let Some((_, ramp, _)) = deployment.and_then(|it| schema.side_of(it, subject.service)) else {
+        return;
+    };
+    let due = Timestamp(now.0.saturating_sub(millis(completion.took)));
+    let mut tally = Tally::default();
+    // The code of a failure proves nothing, because a handler can return 409 like a kill. A kill does not await the attempt.
+    match attempted.filter(|it| matches!(it.phase, Phase::Ending) && !it.is_cancelled) {
+        Some(running) if has_failed => {
+            (tally.failed, tally.failing) = (1, running.last_failure.is_none().into())
+        }
+        Some(_) => (tally.succeeded, tally.succeeded_ms) = (1, millis(completion.took)),
+        None if attempted.is_some() || ramp.started_at <= due => tally.interrupted = 1,
+        None => return,
+    }
+    (context.figures).count_for_ramp(&schema, subject, due, tally);
 }
 
 fn subject(target: &InvocationTarget, deployment: Option<DeploymentId>) -> Subject<'_> {

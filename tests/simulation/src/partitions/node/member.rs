@@ -243,8 +243,14 @@ impl Member {
                 }
             }
         };
-        let (metadata, leads) = (self.metadata.clone(), || self.server.is_leader());
-        let ramps = ramps::follow(metadata, partitions.router(), schema.subscribe(), leads);
+        let parts = ramps::Parts {
+            metadata: self.metadata.clone(),
+            client: partitions.router(),
+            figures: Arc::clone(partitions.figures()),
+            // The simulated endpoint has no discovery.
+            contact: Box::new(|_| Box::pin(async { Ok(()) })),
+        };
+        let ramps = ramps::follow(parts, schema.subscribe(), || self.server.is_leader());
         tokio::join!(biased; publish, ramps);
     }
 

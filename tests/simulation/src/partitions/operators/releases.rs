@@ -10,7 +10,7 @@ use abide_metadata::{Txn, keys};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::OperateOutcome;
 use abide_partition_client::search::{Search, StatusFilter};
-use abide_schema::{ReleaseKind, Schema, TrafficError, roll_back, start_ramp};
+use abide_schema::{RampPlan, ReleaseKind, Schema, TrafficError, roll_back, start_ramp};
 use abide_types::{DeploymentId, Timestamp};
 
 use super::commands::end_drains;
@@ -105,7 +105,12 @@ fn start(
     settle(cluster, parts)?;
     let (schema, id) = catalogue::with_standby(&stored(cluster, parts), parts.settings(), path);
     store(cluster, parts, move |now| {
-        start_ramp(&schema, id, steps, EVERY, now)
+        let plan = RampPlan {
+            steps: steps.to_vec(),
+            every: EVERY,
+            invocations_min: 0,
+        };
+        start_ramp(&schema, id, &plan, now)
     })?;
     Ok(id)
 }

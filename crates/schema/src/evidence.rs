@@ -1,0 +1,185 @@
+//! What became of the invocations of a ramp, by handler, stage and side. Start at [`Evidence`].
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Add;
+
+/// The tallies of a ramp. An invocation belongs to the stage in which it was due, so that both sides of a stage have
+/// invocations of the same age.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Evidence(pub(crate) BTreeMap<String, Stages>);
+
+/// By the index of the stage.
+pub(crate) type Stages = BTreeMap<usize, Comparison>;
+
+/// Where an invocation ran.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    /// At the candidate.
+    Candidate,
+    /// At the current deployment of its service.
+    Current,
+}
+
+/// The tallies of both sides.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Comparison {
+    /// Of the candidate.
+    pub candidate: Tally,
+    /// Of the current deployments of its services.
+    pub current: Tally,
+}
+
+/// Numbers of invocations.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// Those that have begun.
+    pub attempted: u64,
+    /// Those with a failed attempt or result. One counts again if it also fails after a suspension.
+    pub failing: u64,
+    /// Those that completed with a value.
+    pub succeeded: u64,
+    /// Those that completed with an error of their handler, whatever its code is.
+    pub failed: u64,
+    /// Those that were cancelled, killed or paused from outside. They say nothing about their deployment.
+    pub interrupted: u64,
+    /// Those that run, wait or retry.
+    pub unfinished: u64,
+    /// The unfinished ones that are older than [`Evidence::patience`].
+    pub hanging: u64,
+    /// The sum of the durations of those that succeeded.
+    pub succeeded_ms: u64,
+    /// The age of the oldest unfinished one.
+    pub oldest_ms: u64,
+}
+
+impl Evidence {
+    /// Counts further invocations of `Service/handler`.
+    pub fn add(&mut self, handler: String, stage: usize, side: Side, tally: Tally) {
+        let sum = self.tally(handler, stage, side);
+        *sum = *sum + tally;
+    }
+
+    /// Joins another account of the same invocations. Either can lack some, so the higher number applies.
+    pub fn complement(&mut self, other: &Self) {
+        for (handler, stage, side, tally) in other.tallies() {
+            let known = self.tally(handler.to_owned(), stage, side);
+            *known = known.combine(tally, u64::max);
+        }
+    }
+
+    /// All tallies with their handlers and stages.
+    pub fn tallies(&self) -> impl Iterator<Item = (&str, usize, Side, Tally)> {
+        self.0.iter().flat_map(|(handler, stages)| {
+            stages.iter().flat_map(move |(stage, both)| {
+                [
+                    (Side::Candidate, both.candidate),
+                    (Side::Current, both.current),
+                ]
+                .map(|(side, tally)| (handler.as_str(), *stage, side, tally))
+            })
+        })
+    }
+
+    /// The sums of each `Service/handler` over all stages.
+    pub fn handlers(&self) -> impl Iterator<Item = (&str, Comparison)> {
+        (self.0.iter()).map(|(name, stages)| (name.as_str(), stages.values().copied().sum()))
+    }
+
+    /// States what a promotion rests on.
+    pub fn summary(&self) -> String {
+        let total: Comparison = self.handlers().map(|(_, both)| both).sum();
+        if total.candidate.judged() == 0 {
+            return "the candidate has had no invocations to judge, so it is untested".to_owned();
+        }
+        match self
+            .handlers()
+            .filter(|(_, both)| both.candidate.succeeded == 0)
+            .count()
+        {
+            0 => total.to_string(),
+            untested => format!(
+                "{total}; untested: {untested} of the {} called handlers had no success at the candidate",
+                self.0.len()
+            ),
+        }
+    }
+
+    fn tally(&mut self, handler: String, stage: usize, side: Side) -> &mut Tally {
+        let both = self.0.entry(handler).or_default().entry(stage).or_default();
+        match side {
+            Side::Candidate => &mut both.candidate,
+            Side::Current => &mut both.current,
+        }
+    }
+}
+
+impl Tally {
+    /// The invocations that were not interrupted.
+    pub(crate) fn judged(&self) -> u64 {
+        let known = self
+            .succeeded
+            .saturating_add(self.failed)
+            .saturating_add(self.unfinished);
+        known.max(self.attempted.saturating_sub(self.interrupted))
+    }
+
+    fn combine(self, other: Self, join: fn(u64, u64) -> u64) -> Self {
+        Self {
+            attempted: join(self.attempted, other.attempted),
+            failing: join(self.failing, other.failing),
+            succeeded: join(self.succeeded, other.succeeded),
+            failed: join(self.failed, other.failed),
+            interrupted: join(self.interrupted, other.interrupted),
+            unfinished: join(self.unfinished, other.unfinished),
+            hanging: join(self.hanging, other.hanging),
+            succeeded_ms: join(self.succeeded_ms, other.succeeded_ms),
+            oldest_ms: self.oldest_ms.max(other.oldest_ms),
+        }
+    }
+}
+
+impl Add for Tally {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        self.combine(other, u64::saturating_add)
+    }
+}
+
+impl std::iter::Sum for Comparison {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), |sum, it| Self {
+            candidate: sum.candidate + it.candidate,
+            current: sum.current + it.current,
+        })
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} succeeded", self.succeeded, self.judged())?;
+        let others = [
+            (self.failed, "failed"),
+            (
+                self.failing.saturating_sub(self.failed),
+                "had failed attempts",
+            ),
+            (self.hanging, "overdue"),
+            (self.unfinished.saturating_sub(self.hanging), "in progress"),
+            (self.interrupted, "more interrupted"),
+        ];
+        let mut others = others.into_iter().filter(|(count, _)| 0 < *count);
+        others.try_for_each(|(count, what)| write!(f, ", {count} {what}"))
+    }
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "candidate: {}; current deployment: {}",
+            self.candidate, self.current
+        )
+    }
+}

@@ -1,0 +1,321 @@
+//! Decides whether a ramp may advance, must wait or rolls back. Start at [`Evidence::judge`].
+//!
+//! Each handler is compared alone, and all are compared together. Each comparison covers the whole ramp, and the current
+//! stage alone, so that good earlier stages cannot hide a bad one. A rollback needs a difference that chance hardly explains.
+//! Waiting costs little, so a suspicion suffices for it.
+
+use std::time::Duration;
+
+use crate::evidence::{Comparison, Evidence, Stages, Tally};
+use crate::ramp::Ramp;
+
+/// Fewer invocations at the candidate, or fewer bad ones, do not end a ramp.
+const INVOCATIONS_MIN: u64 = 10;
+const BAD_MIN: f64 = 3.0;
+/// The failures that end a ramp although the current deployment has nothing to compare with.
+const UNCOMPARED_FAILURES_MIN: u64 = 20;
+/// Smaller differences between the shares of bad invocations are tolerated. Rounding must not decide about five points.
+const DIFFERENCE_MIN: f64 = 0.05 - 1e-9;
+/// A difference that is suspicious however many handlers there are.
+const DIFFERENCE_LARGE: f64 = 0.3;
+/// How many times better than chance a real difference must explain the counts, multiplied by the number of handlers. The
+/// factor for a rollback is high because a ramp is judged twice a second, and each look is another opportunity for chance.
+const ODDS_TO_ROLL_BACK: f64 = 3000.0;
+const ODDS_TO_WAIT: f64 = 5.0;
+/// An invocation hangs after the time of a stage, within these limits, unless its handler is usually slow.
+const PATIENCE_MIN: Duration = Duration::from_secs(10);
+const PATIENCE_MAX: Duration = Duration::from_secs(60);
+const PATIENCE_IN_MEANS: u64 = 4;
+/// A handler waits by design if it completes on neither side for a stage, and at least for this long.
+const LONG_WAIT_MIN: Duration = Duration::from_secs(30);
+
+/// How a candidate does, with the evidence for it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Judgement {
+    /// It may get more traffic.
+    Sound(String),
+    /// More invocations or more time must decide.
+    Doubtful(String),
+    /// It fails or hangs more often than the current deployments.
+    Worse(String),
+}
+
+impl Evidence {
+    /// Judges the candidate of a ramp.
+    pub fn judge(&self, ramp: &Ramp) -> Judgement {
+        let mut pooled = Stages::new();
+        // Handlers that only the candidate runs would distort the comparison.
+        let shared = self
+            .0
+            .values()
+            .filter(|it| it.values().any(|both| 0 < both.current.judged()));
+        for (stage, both) in shared.flatten() {
+            let sum = pooled.entry(*stage).or_default();
+            *sum = [*sum, *both].into_iter().sum();
+        }
+        let named = self.0.iter().map(|(name, stages)| (name.as_str(), stages));
+        let subjects = named
+            .chain([("the release", &pooled)])
+            .flat_map(|(name, stages)| {
+                let firsts = [Some(0), Some(ramp.step).filter(|it| 0 < *it)]
+                    .into_iter()
+                    .flatten();
+                firsts.map(move |first| Subject::new(name, stages, first, ramp))
+            });
+        let subjects: Vec<_> = subjects.collect();
+        let handlers = self.0.len().max(1) as f64;
+        if let Some(reason) = subjects
+            .iter()
+            .find_map(|it| Some(it.state(it.defect(handlers)?)))
+        {
+            return Judgement::Worse(reason);
+        }
+        let usual = Subject::new("", &pooled, 0, ramp)
+            .shares(Measure::Errors)
+            .current;
+        let doubt = subjects.iter().find_map(|it| {
+            Some(
+                it.state(
+                    it.missing_success()
+                        .or_else(|| it.suspicion(handlers, usual))?,
+                ),
+            )
+        });
+        let (succeeded, wanted) = (self.succeeded_in(ramp.step), ramp.plan.invocations_min);
+        match doubt {
+            Some(reason) => Judgement::Doubtful(reason),
+            None if succeeded < wanted => Judgement::Doubtful(format!(
+                "{succeeded} of the required {wanted} invocations have succeeded at the candidate in this stage"
+            )),
+            None => Judgement::Sound(self.summary()),
+        }
+    }
+
+    /// The invocations of a stage that have succeeded at the candidate.
+    pub fn succeeded_in(&self, stage: usize) -> u64 {
+        let sum: Comparison = self
+            .0
+            .values()
+            .filter_map(|it| it.get(&stage).copied())
+            .sum();
+        sum.candidate.succeeded
+    }
+
+    /// The age at which an unfinished invocation of `Service/handler` counts as hanging. It is the same on both sides, so
+    /// a handler that waits by design looks the same on both.
+    pub fn patience(&self, handler: &str, ramp: &Ramp) -> Duration {
+        let sum: Comparison = self
+            .0
+            .get(handler)
+            .into_iter()
+            .flat_map(Stages::values)
+            .copied()
+            .sum();
+        let mean = |tally: Tally| tally.succeeded_ms / tally.succeeded.max(1);
+        let slow = mean(sum.candidate)
+            .max(mean(sum.current))
+            .saturating_mul(PATIENCE_IN_MEANS);
+        Duration::from_millis(slow).max(ramp.plan.every.clamp(PATIENCE_MIN, PATIENCE_MAX))
+    }
+}
+
+/// One handler or all, in the stages from `first` on.
+struct Subject<'a> {
+    name: &'a str,
+    stages: &'a Stages,
+    first: usize,
+    ramp: &'a Ramp,
+    sum: Comparison,
+}
+
+impl<'a> Subject<'a> {
+    fn new(name: &'a str, stages: &'a Stages, first: usize, ramp: &'a Ramp) -> Self {
+        let sum = stages.range(first..=ramp.step).map(|(_, both)| *both).sum();
+        Self {
+            name,
+            stages,
+            first,
+            ramp,
+            sum,
+        }
+    }
+
+    fn state(&self, finding: &str) -> String {
+        let when = if self.first == 0 {
+            ""
+        } else {
+            " in this stage"
+        };
+        format!("{} {finding}{when} ({})", self.name, self.sum)
+    }
+
+    /// Whether only the candidate has run it, in the whole ramp.
+    fn is_uncompared(&self) -> bool {
+        self.stages.values().all(|both| both.current.judged() == 0)
+    }
+
+    /// A reason to roll back.
+    fn defect(&self, handlers: f64) -> Option<&'static str> {
+        let candidate = self.sum.candidate;
+        if candidate.judged() < INVOCATIONS_MIN {
+            return None;
+        }
+        if self.is_uncompared() {
+            let fails = UNCOMPARED_FAILURES_MIN <= candidate.failing
+                && candidate.judged() / 2 < candidate.failing;
+            return fails.then_some("fails in most invocations");
+        }
+        let is_worse = [Measure::Errors, Measure::FailedOrHanging]
+            .into_iter()
+            .any(|measure| {
+                let shares = self.shares(measure);
+                BAD_MIN <= shares.candidate.bad && shares.differ(ODDS_TO_ROLL_BACK * handlers)
+            });
+        is_worse.then_some(match candidate.failing < candidate.hanging {
+            true => "hangs more often",
+            false => "fails more often",
+        })
+    }
+
+    /// A reason to wait for the first success.
+    fn missing_success(&self) -> Option<&'static str> {
+        let Comparison { candidate, current } = self.sum;
+        if 0 < candidate.succeeded {
+            return None;
+        }
+        if candidate.judged() == 0 {
+            // Callers cancel a handler that hangs, for example after a timeout.
+            let is_one_sided = INVOCATIONS_MIN <= candidate.interrupted && 0 < current.succeeded;
+            return is_one_sided.then_some("was interrupted in every invocation at the candidate");
+        }
+        let has_waited =
+            self.ramp.plan.every.max(LONG_WAIT_MIN) <= Duration::from_millis(current.oldest_ms);
+        let waits_by_design = current.succeeded == 0 && has_waited;
+        let is_unproven =
+            self.is_uncompared() || (INVOCATIONS_MIN <= candidate.judged() && !waits_by_design);
+        let is_behind = current.judged() / 2 < current.succeeded;
+        let only_fails =
+            INVOCATIONS_MIN <= candidate.judged() && candidate.judged() / 2 < candidate.failing;
+        (is_behind || only_fails || (self.first == 0 && is_unproven))
+            .then_some("has not succeeded at the candidate")
+    }
+
+    /// A reason to wait for more invocations. `usual` has the errors of all handlers at the current deployments.
+    fn suspicion(&self, handlers: f64, usual: Share) -> Option<&'static str> {
+        let is_suspicious = |shares: Shares| {
+            let is_large =
+                BAD_MIN <= shares.candidate.bad && DIFFERENCE_LARGE <= shares.difference();
+            shares.differ(ODDS_TO_WAIT * if is_large { 1.0 } else { handlers })
+        };
+        let errors = self.shares(Measure::Errors);
+        let is_doubtful = match self.is_uncompared() {
+            true if usual.all == 0.0 => DIFFERENCE_MIN <= errors.difference(),
+            true => is_suspicious(Shares {
+                current: usual,
+                ..errors
+            }),
+            false => [
+                errors,
+                self.shares(Measure::FailedOrHanging),
+                self.shares(Measure::FailedOrUnfinished),
+            ]
+            .into_iter()
+            .any(is_suspicious),
+        };
+        is_doubtful.then_some("may fail or hang more often")
+    }
+
+    /// The candidate has had most of its invocations in late stages, and the current deployment in early ones. The latter are
+    /// weighted to the same proportions. Otherwise a late outage of a shared database would count against the candidate.
+    fn shares(&self, measure: Measure) -> Shares {
+        let odds = |stage: usize| {
+            let percent = f64::from(self.ramp.plan.steps[stage]);
+            percent / (100.0 - percent).max(1.0)
+        };
+        let (mut candidate, mut current) = (Share::default(), Share::default());
+        for (stage, both) in self.stages.range(self.first..=self.ramp.step) {
+            candidate.add(measure, &both.candidate, 1.0);
+            current.add(measure, &both.current, odds(*stage) / odds(self.ramp.step));
+        }
+        Shares {
+            measure,
+            candidate,
+            current,
+        }
+    }
+}
+
+/// Which invocations count as bad.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Measure {
+    /// Those with a failed attempt or result.
+    Errors,
+    FailedOrHanging,
+    FailedOrUnfinished,
+}
+
+/// Weighted numbers of invocations.
+#[derive(Clone, Copy, Default)]
+struct Share {
+    bad: f64,
+    all: f64,
+}
+
+impl Share {
+    fn add(&mut self, measure: Measure, tally: &Tally, weight: f64) {
+        let bad = match measure {
+            Measure::Errors => tally.failing,
+            Measure::FailedOrHanging => tally.failed.saturating_add(tally.hanging),
+            Measure::FailedOrUnfinished => tally.failed.saturating_add(tally.unfinished),
+        };
+        self.bad += weight * bad.min(tally.judged()) as f64;
+        self.all += weight * tally.judged() as f64;
+    }
+
+    fn rate(self) -> f64 {
+        if 0.0 < self.all {
+            self.bad / self.all
+        } else {
+            0.0
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Shares {
+    measure: Measure,
+    candidate: Share,
+    current: Share,
+}
+
+impl Shares {
+    fn difference(self) -> f64 {
+        self.candidate.rate() - self.current.rate()
+    }
+
+    /// A likelihood-ratio test: whether a higher rate at the candidate explains the counts `odds` times better than one
+    /// common rate. Unlike a test with standard errors, it does not overrate a few failures on the smaller side.
+    fn differ(self, odds: f64) -> bool {
+        if self.difference() < DIFFERENCE_MIN {
+            return false;
+        }
+        let common =
+            (self.candidate.bad + self.current.bad) / (self.candidate.all + self.current.all);
+        let term = |seen: f64, expected: f64| {
+            if 0.0 < seen {
+                seen * (seen / expected).ln()
+            } else {
+                0.0
+            }
+        };
+        let of_side = |Share { bad, all }| match self.measure {
+            // An invocation can count several times, so these follow a Poisson distribution, not a binomial one.
+            Measure::Errors => term(bad, all * common),
+            _ => term(bad, all * common) + term(all - bad, all * (1.0 - common)),
+        };
+        odds.ln() <= of_side(self.candidate) + of_side(self.current)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! Chooses the deployment for work that the cluster has accepted. Start at [`Schema::deployment_for`].
+//!
+//! Clients can call only the handlers of current deployments. A release can drop a handler that invocations, schedules or
+//! subscriptions still need. That work runs on a deployment that still has the handler.
+
+use abide_types::{DeploymentId, HandlerKind, InvocationId, InvocationTarget};
+
+use crate::schema::{ResolveError, ResolvedHandler, Schema};
+
+/// How suitable a deployment is for a handler that the current one lacks, the least suitable first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Preference {
+    NeverReleased,
+    RolledBack,
+    Previous,
+    Candidate,
+}
+
+impl Schema {
+    /// The deployment for an invocation that is not pinned.
+    pub fn deployment_for(
+        &self,
+        id: &InvocationId,
+        target: &InvocationTarget,
+    ) -> Option<DeploymentId> {
+        let InvocationTarget {
+            service, handler, ..
+        } = target;
+        // Only a shared handler can run without the lock of its key, or outside of a workflow's run.
+        let fits = |offer: &ResolvedHandler| {
+            offer.service_kind == target.service_kind
+                && [target.handler_kind, HandlerKind::Shared].contains(&offer.handler_kind)
+        };
+        let Some(current) = self.resolve(service, handler).ok().filter(|it| fits(it)) else {
+            let other = self.best_offer(service, handler, |offer, _| fits(offer));
+            return other
+                .map(|it| it.deployment)
+                .or_else(|| Some(self.service(service).ok()?.deployment));
+        };
+        let candidate = (self.candidate_of(service)).filter(|(candidate, ramp)| {
+            ramp.includes(ramp.step, *candidate, id, target.key.as_deref())
+        });
+        Some(candidate.map_or(current.deployment, |(candidate, _)| candidate))
+    }
+
+    /// Like [`Self::resolve`], but also finds a handler that only a candidate or a formerly released deployment has.
+    pub fn resolve_retained(
+        &self,
+        service: &str,
+        handler: &str,
+    ) -> Result<&ResolvedHandler, ResolveError> {
+        self.resolve(service, handler).or_else(|error| {
+            self.best_offer(service, handler, |_, it| it != Preference::NeverReleased)
+                .ok_or(error)
+        })
+    }
+
+    /// Like [`Self::resolve_retained`], for a call of a handler. It can always reach the handlers of its own deployment.
+    pub fn resolve_call(
+        &self,
+        caller: DeploymentId,
+        service: &str,
+        handler: &str,
+    ) -> Result<&ResolvedHandler, ResolveError> {
+        let own = || self.offer(caller, service, handler);
+        match self.resolve_retained(service, handler) {
+            Ok(found) if found.deployment == caller => Ok(found),
+            Ok(found) => Ok(own()
+                .filter(|it| it.service_kind != found.service_kind)
+                .unwrap_or(found)),
+            Err(error) => own().ok_or(error),
+        }
+    }
+
+    /// Like [`Self::resolve_call`], for a caller whose deployment is unknown.
+    pub fn resolve_callee(
+        &self,
+        service: &str,
+        handler: &str,
+    ) -> Result<&ResolvedHandler, ResolveError> {
+        self.resolve_retained(service, handler)
+    }
+
+    fn best_offer(
+        &self,
+        service: &str,
+        handler: &str,
+        is_wanted: impl Fn(&ResolvedHandler, Preference) -> bool,
+    ) -> Option<&ResolvedHandler> {
+        let supported = self.deployments().filter(|it| it.is_supported());
+        supported
+            .filter_map(|it| {
+                Some((
+                    self.offer(it.id, service, handler)?,
+                    self.preference(it.id, service),
+                ))
+            })
+            .filter(|(offer, preference)| is_wanted(offer, *preference))
+            .max_by_key(|(offer, preference)| (*preference, offer.revision))
+            .map(|(offer, _)| offer)
+    }
+
+    fn preference(&self, deployment: DeploymentId, service: &str) -> Preference {
+        if !self.is_standby(deployment, service) {
+            Preference::Previous
+        } else if self.ramp(deployment).is_some() {
+            Preference::Candidate
+        } else if self.releases().iter().any(|it| it.deployment == deployment) {
+            Preference::RolledBack
+        } else {
+            Preference::NeverReleased
+        }
+    }
+}
