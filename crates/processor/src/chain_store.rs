@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use abide_log::{BoxFuture, ChainStore, ChainStoreError, LogChain};
+use abide_log::{BoxFuture, ChainStore, ChainStoreError, LogChain, Salvaged};
 use abide_metadata::{CommitError, Metadata, Txn, Versioned, View, keys};
-use abide_types::PartitionId;
+use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
@@ -253,4 +253,10 @@ impl ChainStore for GrantedChains {
     fn subscribe(&self, partition: PartitionId) -> watch::Receiver<Arc<LogChain>> {
         self.chains.subscribe(partition)
     }
+}
+
+/// The first recovery after `history` that dropped records up to `applied`, if there is one.
+pub(crate) fn superseded(chain: &LogChain, history: Epoch, applied: Lsn) -> Option<&Salvaged> {
+    let mut later = chain.salvaged().iter().filter(|mark| history < mark.epoch);
+    later.find(|mark| mark.at <= applied)
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use abide_log::{Found, LogChain, Record, Salvaged};
+use abide_log::{Found, LogChain, Record};
 use abide_partition_store::PartitionStore;
 use abide_state_machine::StateMachine;
-use abide_types::{Epoch, Lsn, Timestamp};
+use abide_types::Timestamp;
 
+use crate::chain_store::superseded;
 use crate::context::Context;
 use crate::error::PartitionError;
 use crate::store_writes;
@@ -76,10 +77,4 @@ pub(super) fn check_history(
     }
     store.set_history(newest.epoch);
     Ok(true)
-}
-
-/// The first recovery after `history` that dropped records up to `applied`, if there is one.
-pub(super) fn superseded(chain: &LogChain, history: Epoch, applied: Lsn) -> Option<&Salvaged> {
-    let mut later = chain.salvaged().iter().filter(|mark| history < mark.epoch);
-    later.find(|mark| mark.at <= applied)
 }

@@ -5,7 +5,7 @@ use abide_partition_store::{ExportError, Exported, PartitionStore};
 use abide_snapshots::{Backups, PartitionSnapshots, SnapshotRef};
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
-use super::apply::superseded;
+use crate::chain_store::superseded;
 use crate::context::Context;
 use crate::error::PartitionError;
 use crate::snapshots::{Origin, SnapshotError, read_pointer};

@@ -11,10 +11,11 @@ use abide_rpc::proto::partition::{
     ArchiveStatus, Begun, TakeSnapshot, archive_reply::Kind as Answer,
 };
 use abide_snapshots::{Pointer, RepositoryError, Saved, SnapshotRef};
-use abide_types::{Lsn, Timestamp, error_chain};
+use abide_types::{Epoch, Lsn, Timestamp, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::tickets::{Ticket, Tickets, to_json};
+use crate::chain_store::superseded;
 use crate::context::CLOCK_SKEW_MAX;
 use crate::leader::state::LeaderState;
 use crate::snapshots::{SnapshotAuthor, SnapshotError, read_pointer};
@@ -58,8 +59,8 @@ impl SnapshotSchedule {
 
     /// The last record that all retained snapshots contain.
     pub(super) fn snapshot_lsn(&self) -> Option<Lsn> {
-        let oldest = self.retained.as_ref()?.first()?;
-        Some(Lsn(oldest.lsn))
+        // After a recovery of the log, an older snapshot can have a higher position.
+        self.retained.as_ref()?.iter().map(|it| Lsn(it.lsn)).min()
     }
 
     fn newest(&self) -> Option<&SnapshotRef> {
@@ -220,10 +221,19 @@ impl SnapshotSchedule {
         match pointer {
             Ok(pointer) => {
                 let applied = state.store.applied().0;
+                let epoch = Epoch(pointer.as_ref().map_or(0, |pointer| pointer.epoch));
+                let chain = state
+                    .context
+                    .chains
+                    .subscribe(state.partition)
+                    .borrow()
+                    .clone();
                 let mut retained = pointer.map_or_else(Vec::new, |pointer| pointer.retained);
                 let before = retained.len();
                 // The log can lack records of a snapshot if its data was lost and it began again.
                 retained.retain(|snapshot| snapshot.lsn <= applied);
+                // A recovery can also have replaced them, and then no replica restores the snapshot.
+                retained.retain(|it| superseded(&chain, epoch, Lsn(it.lsn)).is_none());
                 if retained.len() < before {
                     tracing::error!(partition = %state.partition, applied, "ignoring snapshots with records that this log does not have");
                 }
