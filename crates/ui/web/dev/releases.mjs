@@ -47,14 +47,18 @@ function changeTraffic(world, deployment, { percent, steps, every }) {
     const own = world.services.filter(({ name }) => offers(deployment, name));
     if (steps) {
         if (!/^\d+[smh]$/.test(every)) return [422, { message: `every: invalid duration '${every}'` }];
+        const sides = {
+            candidate: { attempted: 12, failing: 3, succeeded: 9, overdue: 0 },
+            current: { attempted: 228, failing: 1, succeeded: 227, overdue: 0 },
+        };
         world.ramps.set(id, {
             steps,
             percent: steps[0],
             every,
             next_at: iso(Date.now() + 10 * minute),
-            candidate: { attempted: 12, failing: 3 },
-            current: { attempted: 228, failing: 1 },
-            held: "the candidate fails more often, but has had too few invocations to be sure",
+            ...sides,
+            handlers: [{ name: "checkout/run", ...sides }],
+            held: "checkout/run may fail or hang more often",
         });
         record("ramp-started");
         return [200, shareOf(world, deployment)];

@@ -29,17 +29,18 @@ test("a deployment on standby is checked, ramped, promoted and rolled back", asy
     await checkInert(page);
 
     await button(page, "Ramp").click();
-    await dialog(page).getByLabel("Steps").fill("50, 5");
+    await dialog(page).getByLabel("Stages").fill("50, 5");
     await button(page, "Start ramp").click();
-    await page.getByText("Invalid steps").waitFor();
-    await dialog(page).getByLabel("Steps").fill("5% 50%");
-    await page.getByLabel("Duration of each step").fill("soon");
+    await page.getByText("Invalid stages").waitFor();
+    await dialog(page).getByLabel("Stages").fill("5% 50%");
+    await page.getByLabel("Duration of each stage").fill("soon");
     await button(page, "Start ramp").click();
     await page.getByText("invalid duration 'soon'").waitFor();
-    await page.getByLabel("Duration of each step").fill("1m");
+    await page.getByLabel("Duration of each stage").fill("1m");
     await button(page, "Start ramp").click();
     await page.getByText("3 of 12 invocations failing").waitFor();
-    await page.getByText("The ramp is on hold: the candidate fails more often").waitFor();
+    await page.getByText("The ramp is on hold: checkout/run may fail").waitFor();
+    await page.locator(".ramp .tr", { hasText: "checkout/run" }).getByText("9 vs. 227").waitFor();
     await page.locator(".toast").last().waitFor({ state: "detached", timeout: 10_000 });
     await checkView(page);
 

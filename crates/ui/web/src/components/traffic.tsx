@@ -1,6 +1,6 @@
 /** The traffic of deployments: their shares, the buttons that change them, and the progress of ramps. */
 import { useState } from "preact/hooks";
-import { type Ramp, type Share, type Traffic, automaticRollback, changeTraffic, parseSteps } from "../data/traffic";
+import { type Ramp, type RampHandler, type Share, type Traffic, changeTraffic, parseSteps } from "../data/traffic";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
 import { formatRelative, formatTime, parseTime } from "../lib/format";
@@ -9,6 +9,7 @@ import { Button, Note } from "./basics";
 import { confirm, toast } from "./dialog";
 import { Field, FormDialog } from "./form-dialog";
 import { describeError } from "./loaded";
+import { type Column, Table } from "./table";
 import "./traffic.css";
 
 /** The share of new invocations; a range if it differs between the services. */
@@ -55,10 +56,11 @@ export function RampButton({ share }: { share: Share }) {
     const [isOpen, setOpen] = useState(false);
     const [typed, setTyped] = useState("5, 25, 100");
     const [every, setEvery] = useState("10m");
+    const [minimum, setMinimum] = useState("0");
     const start = async () => {
         const steps = parseSteps(typed);
         if (!steps) throw new Error(t.invalidSteps);
-        await changeTraffic(share.id, { steps, every: every.trim() });
+        await changeTraffic(share.id, { steps, every: every.trim(), min_invocations: Number(minimum) || undefined });
         toast(steps[0] === 100 ? t.promoted : t.rampStarted);
     };
     return (
@@ -78,24 +80,35 @@ export function RampButton({ share }: { share: Share }) {
                     <Field label={t.every} hint={t.everyHint}>
                         <input class="field" required value={every} onInput={(e) => setEvery(e.currentTarget.value)} />
                     </Field>
+                    <Field label={t.minimum} hint={t.minimumHint}>
+                        <input
+                            class="field"
+                            type="number"
+                            min={0}
+                            value={minimum}
+                            onInput={(e) => setMinimum(e.currentTarget.value)}
+                        />
+                    </Field>
                 </FormDialog>
             )}
         </>
     );
 }
 
-/** The ramps of some deployments, and those of their automatic rollbacks that no later release has followed. */
+/** The ramps of some deployments, and the verdict of the last one unless another release has followed. */
 export function Ramps({ shares, traffic }: { shares: Share[]; traffic: Traffic }) {
     const t = messages.value.traffic;
     const latest = traffic.releases.findLast(({ deployment }) => shares.some(({ id }) => id === deployment));
     const share = shares.find(({ id }) => id === latest?.deployment);
-    const rollback = share && automaticRollback(share.id, traffic);
+    const evidence = latest?.evidence ?? latest?.reason;
+    const isPromoted = latest?.kind === "promoted";
+    const verdict = isPromoted ? t.promotedItself : t.rolledBackItself;
     return (
         <>
-            {rollback && (
-                <Note tone="amber">
+            {latest && share && evidence && (
+                <Note tone={isPromoted ? "grey" : "amber"}>
                     <span class="rollback-note">
-                        {t.rolledBackItself(share.address, formatTime(parseTime(rollback.at) ?? 0))} {rollback.reason}
+                        {verdict(share.address, formatTime(parseTime(latest.at) ?? 0))} {evidence}
                     </span>
                 </Note>
             )}
@@ -151,6 +164,30 @@ function RampCard({ share, ramp }: { share: Share; ramp: Ramp }) {
                     </Note>
                 )}
             </div>
+            {!!ramp.handlers?.length && <Handlers rows={ramp.handlers} />}
         </section>
     );
+}
+
+/** Each cell has the number of the candidate, and then that of the current deployment. */
+function Handlers({ rows }: { rows: RampHandler[] }) {
+    const t = messages.value.traffic;
+    const columns: Column<RampHandler>[] = [
+        {
+            title: t.handler,
+            width: "minmax(0, 2fr)",
+            narrow: "minmax(0, 1fr)",
+            cell: ({ name }) => <strong title={name}>{name}</strong>,
+        },
+    ];
+    for (const count of ["attempted", "succeeded", "failing", "overdue"] as const) {
+        columns.push({
+            title: t.counts[count],
+            width: "minmax(0, 1fr)",
+            narrow: count === "failing" ? "96px" : undefined,
+            align: "end",
+            cell: ({ candidate, current }) => t.versus(candidate[count], current[count]),
+        });
+    }
+    return <Table label={t.handler} columns={columns} rows={rows} keyOf={({ name }) => name} />;
 }

@@ -8,6 +8,11 @@ export interface Tally {
     failing: number;
 }
 
+/** The invocations of `Service/handler` on both sides of a ramp. */
+export interface RampHandler extends Record<"candidate" | "current", Tally & { succeeded: number; overdue: number }> {
+    name: string;
+}
+
 export interface Ramp {
     steps: number[];
     /** The current step. */
@@ -17,6 +22,8 @@ export interface Ramp {
     next_at: string | null;
     candidate: Tally;
     current: Tally;
+    /** Older servers lack it. */
+    handlers?: RampHandler[];
     /** Why it cannot advance. */
     held: string | null;
 }
@@ -37,6 +44,8 @@ export interface Release {
     kind: "registered" | "promoted" | "ramp-started" | "rolled-back";
     /** Why a ramp rolled back by itself. */
     reason: string | null;
+    /** What a ramp had seen when it promoted or rolled back by itself. */
+    evidence?: string | null;
 }
 
 /** Both lists have the oldest first. */
@@ -62,7 +71,7 @@ export function useTraffic() {
 }
 
 /** 100 promotes a deployment, and 0 rolls it back. */
-export type TrafficChange = { percent: 0 | 100 } | { steps: number[]; every: string };
+export type TrafficChange = { percent: 0 | 100 } | { steps: number[]; every: string; min_invocations?: number };
 
 export async function changeTraffic(id: string, body: TrafficChange) {
     await getJson<Share>(route("api", "v1", "deployments", id, "traffic"), { method: "PUT", body });
@@ -90,12 +99,6 @@ export function canRollBack(share: Share, traffic: Traffic): boolean {
     const isAlone = share.services.some(({ percent }) => percent === 100);
     const hasEarlier = alternativesTo(share, traffic).some(({ state }) => state === "previous" || state === "current");
     return share.state === "current" && isAlone && hasEarlier;
-}
-
-/** The rollback that a ramp made by itself, unless the traffic of the deployment has changed since. */
-export function automaticRollback(id: string, traffic: Traffic): Release | null {
-    const last = traffic.releases.findLast((release) => release.deployment === id);
-    return last?.kind === "rolled-back" && last.reason ? last : null;
 }
 
 /** Reads `5, 25, 100`. Null unless the percentages ascend within 1 to 100. */

@@ -73,9 +73,9 @@ scenario("a bad release is seen, undone and repaired", async (t) => {
     // A ramp of broken code rolls back by itself, and its invocations resume on the current deployment.
     const third = await registerStandby(page, broken);
     await button(page, "Ramp").click();
-    await page.getByRole("dialog").getByLabel("Steps").fill("50, 100");
+    await page.getByRole("dialog").getByLabel("Stages").fill("50, 100");
     await confirm(page, "Start ramp");
-    await page.getByText("Next step in").waitFor();
+    await page.getByText("Next stage in").waitFor();
     await Promise.all(Array.from({ length: 120 }, (_, at) => send(`B-${at}`, "none")));
     await page.getByText("rolled back automatically").waitFor();
     await status(page, "Standby").waitFor();
