@@ -120,14 +120,9 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
     flip(&file);
 
     let new = empty_cluster().await;
-    let refused = new
-        .tool(
-            0,
-            &[
-                "backup", "restore", "--from", &url, "--before", "now", "--paused", "--yes",
-            ],
-        )
-        .await;
+    let restore = ["backup", "restore", "--from", &url, "--yes"];
+    let paused = [&restore[..], &["--before", "now", "--paused"]].concat();
+    let refused = new.tool(0, &paused).await;
     assert!(
         refused.code == Some(1) && refused.stderr.contains(name),
         "{refused:?}"
@@ -146,9 +141,8 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
     assert_eq!(add(&new).await, 2);
 
     let hasty = empty_cluster().await;
-    hasty
-        .operator(&["backup", "restore", "--from", &url, "--no-verify", "--yes"])
-        .await;
+    let unverified = [&restore[..], &["--no-verify"]].concat();
+    hasty.operator(&unverified).await;
     let failed = status(&hasty, |it| {
         it.contains("[restore-failed]") && it.contains(name)
     })
