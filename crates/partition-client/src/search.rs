@@ -77,7 +77,6 @@ impl PartitionClient {
         search: &Search,
         may_read: MayRead<'_>,
         limit: usize,
-        _: bool,
     ) -> Result<Newest, ScanError> {
         let of_partition = |partition| async move {
             let mut newest = Newest::default();

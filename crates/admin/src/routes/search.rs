@@ -141,9 +141,7 @@ async fn search(
             complete: true,
         }));
     }
-    let newest = partitions
-        .search_newest(&search, &may_read, limit, false)
-        .await?;
+    let newest = partitions.search_newest(&search, &may_read, limit).await?;
     Ok(Json(SearchBody {
         invocations: newest
             .found
