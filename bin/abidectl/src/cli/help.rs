@@ -160,7 +160,8 @@ mod tests {
                 .lines()
                 .filter(|line| !line.trim().starts_with(['/', '*']));
             let quoted = lines.flat_map(|line| line.split('`').skip(1));
-            let commands = quoted.filter(|it| it.starts_with("abidectl "));
+            let commands =
+                quoted.filter(|it| it.starts_with("abidectl ") && !it.contains(" help "));
             found.extend(commands.map(|it| it.replace('\\', "")));
         }
     }

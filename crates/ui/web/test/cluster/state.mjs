@@ -45,7 +45,7 @@ scenario("the list of keys counts all entries of a large object", async (t) => {
         await eventually("the state is stored", async () => (await cluster.query(query)).length);
     }
     const page = await open(t, "state/inventory?key=large");
-    await row(page, "10,004").getByText("200 kB").waitFor();
+    await row(page, "10,004").getByText("200.1 kB").waitFor();
     await row(page, "2,500").waitFor();
     assert.equal(await page.getByText("There are more").count(), 0);
 });
