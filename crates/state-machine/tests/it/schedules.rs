@@ -269,6 +269,46 @@ fn a_backfill_runs_one_time_after_the_other_beside_regular_runs() {
     assert_eq!(schedule.history.len(), 3);
 }
 
+#[test]
+fn a_backfill_reports_the_result_of_a_workflow_that_already_ran_since_version_7() {
+    for (version, has_ended, failure) in [(7, true, None), (7, false, None), (6, true, Some(409))] {
+        let mut world = World::at_version(1, version);
+        put(&mut world, definition(Overlap::Skip));
+        let workflow = target("Wf", Some("tick@2000"), "run");
+        let id = workflow.invocation_id(None, 0);
+        let run = Some(state::ScheduledRun {
+            id: Bytes::from(id),
+            target: Some(state::Target::from(&workflow)),
+            completion_retention_ms: 60_000,
+            ..Default::default()
+        });
+        let regular = state::StepSchedule {
+            run: run.clone(),
+            ..run_at(&world, 2_000)
+        };
+        step(&mut world, regular);
+        if has_ended {
+            finish(&mut world, &id);
+        }
+        change(&mut world, None, range(2_000, 2_000));
+        let mut again = backfill_at(&world, 2_000);
+        again.backfill.as_mut().unwrap().run = run;
+        step(&mut world, again);
+        if !has_ended {
+            assert!(row(&world).unwrap().history.iter().all(|run| run.running));
+            finish(&mut world, &id);
+        }
+        assert_eq!(world.started, [id]);
+        let schedule = row(&world).unwrap();
+        let history = schedule.history.iter();
+        let results: Vec<_> = history
+            .map(|run| (run.running, run.failure.as_ref().map(|it| it.code)))
+            .collect();
+        assert_eq!(results, [(false, None), (false, failure)]);
+        assert_eq!(schedule.backfill.unwrap().running, 0);
+    }
+}
+
 fn range(from: u64, until: u64) -> Change {
     Change::Backfill(state::Backfill {
         done_until: from - 1,
