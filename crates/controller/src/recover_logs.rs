@@ -75,6 +75,10 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
         .unwrap_or(last.base().0);
     let floor = floor(&stores);
     let committed = voters.iter().map(|found| found.committed).max();
+    let gap = gap(partition, &chain, floor, statuses).filter(|_| stuck);
+    let catches_up = gap
+        .filter(|gap| floor < *gap)
+        .map(|gap| format!("a replica still applies the records below {gap}; repeat the command"));
     Some(LogSurvey {
         partition: partition.0.into(),
         version: stored.version,
@@ -82,11 +86,13 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
         base: last.base().0,
         needed: u32::try_from(needed).unwrap_or(u32::MAX),
         stuck,
-        kept: tail.max(floor),
+        kept: gap.unwrap_or(tail.max(floor)),
         known: tail.max(floor).max(committed.unwrap_or(0)),
         restarts_from_store: tail < floor,
         ordered: chain.salvage().is_some(),
-        obstacle: obstacle(view, partition, &stores, statuses).unwrap_or_default(),
+        obstacle: obstacle(view, partition, &stores, statuses)
+            .or(catches_up)
+            .unwrap_or_default(),
         voters,
         stores,
     })
@@ -129,12 +135,38 @@ fn voter(
         .segments
         .iter()
         .find(|held| held.epoch == last.epoch().0);
-    voter.tail = held
-        .map_or(0, |held| held.tail)
-        .max(log.trimmed)
-        .max(last.base().0);
+    voter.tail = tail_in(log, last);
     voter.committed = held.map_or(0, |held| held.committed).max(log.trimmed);
     Some(voter)
+}
+
+/// The first record of a closed segment that the best store needs and that no reachable log server has. This happens if
+/// the remaining replica has missed a change of the leader.
+fn gap(
+    partition: PartitionId,
+    chain: &LogChain,
+    floor: u64,
+    statuses: &NodeStatuses,
+) -> Option<u64> {
+    // Such a store is empty, or is about to be restored from a snapshot. It is not worth the later records.
+    if floor <= Lsn::FIRST.0 || floor < chain.first_lsn().0 {
+        return None;
+    }
+    chain.segments().iter().find_map(|segment| {
+        let logs = (segment.nodes())
+            .filter_map(|node| log_of(statuses.get(&node)?.as_ref().ok()?, partition));
+        let tails = logs.map(|log| tail_in(log, segment));
+        let missing = tails.fold(floor.max(segment.base().0), u64::max);
+        (missing < segment.end()?.0).then_some(missing)
+    })
+}
+
+/// The first record of a segment that a log server has not received.
+fn tail_in(log: &LogStatus, segment: &Segment) -> u64 {
+    let held = (log.segments.iter()).find(|held| held.epoch == segment.epoch().0);
+    held.map_or(0, |held| held.tail)
+        .max(log.trimmed)
+        .max(segment.base().0)
 }
 
 fn log_of(status: &NodeStatus, partition: PartitionId) -> Option<&LogStatus> {
@@ -248,6 +280,7 @@ pub async fn order(
         segment: Epoch(found.epoch),
         lost: lost.collect(),
         floor: Lsn(floor(&found.stores)),
+        has_gap: found.kept < found.base,
     };
     let ordered = chain.with_salvage(salvage).ok_or_else(unknown)?;
     let mut table = PartitionTable::clone(&view.partition_table);

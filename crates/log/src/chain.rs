@@ -204,6 +204,9 @@ pub struct Salvage {
     /// A reachable partition store has applied all records below this LSN. If no reachable replica
     /// has as many, the log restarts here, and the other stores are restored from that one.
     pub floor: Lsn,
+    /// No reachable replica has the record `floor` of a closed segment. No store could apply the
+    /// later ones, so the log restarts there as well.
+    pub has_gap: bool,
 }
 
 /// A takeover without a fence quorum. Records from `at` on may have been replaced.
@@ -323,11 +326,12 @@ impl LogChain {
             epoch: segment.epoch,
             at,
         };
-        let mut chain = self.extended(segment);
+        assert!(self.epoch() < segment.epoch, "epochs must increase");
+        let mut chain = self.clone();
         if restart {
-            let front = chain.segments.len() - 1;
-            chain.segments.drain(..front);
+            chain.segments.clear();
         }
+        chain = chain.extended(segment);
         chain.salvaged.push(mark);
         chain
     }
@@ -430,6 +434,8 @@ struct SalvageDocument {
     segment: u64,
     lost: Vec<MemberDocument>,
     floor: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_gap: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -491,6 +497,7 @@ impl From<&Salvage> for SalvageDocument {
             segment: salvage.segment.0,
             lost: salvage.lost.iter().map(lost).collect(),
             floor: salvage.floor.0,
+            has_gap: salvage.has_gap,
         }
     }
 }
@@ -516,6 +523,7 @@ impl TryFrom<SalvageDocument> for Salvage {
                 .map(lost)
                 .collect::<Result<_, ChainError>>()?,
             floor: Lsn(document.floor),
+            has_gap: document.has_gap,
         })
     }
 }
@@ -606,6 +614,7 @@ mod tests {
             segment: Epoch(1),
             lost: vec![(NodeId(1), StorageId(1 << 60))],
             floor: Lsn(1),
+            has_gap: false,
         };
         let ordered = before.with_salvage(order).unwrap();
         assert!(!published.is_lost(1, &ordered), "an operator decided");
@@ -630,6 +639,7 @@ mod tests {
             segment: Epoch(segment),
             lost: vec![(NodeId(2), StorageId(2 << 60))],
             floor: Lsn(20),
+            has_gap: false,
         };
         assert_eq!(chain.with_salvage(order(1)), None);
         let ordered = chain.with_salvage(order(4)).unwrap();

@@ -483,7 +483,7 @@ impl Takeover {
             return None;
         }
         let tail = tail.unwrap_or(last.base());
-        if tail < salvage.floor {
+        if tail < salvage.floor || salvage.has_gap {
             return Some(Stretch {
                 base: salvage.floor,
                 tail: salvage.floor,

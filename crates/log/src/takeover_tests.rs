@@ -119,6 +119,7 @@ fn check(script: &str, transcript: Expect) {
                     segment: chain.epoch(),
                     lost: words[1].split(',').map(replica).collect(),
                     floor: lsn(words[2]).unwrap_or_default(),
+                    has_gap: false,
                 };
                 chain = chain.with_salvage(order).unwrap();
                 continue;

@@ -350,6 +350,7 @@ impl Space {
             segment: last.epoch(),
             lost,
             floor: Lsn::ZERO,
+            has_gap: false,
         };
         state.orders = state.orders.checked_sub(1)?;
         state.chain = state.chain.with_salvage(salvage)?;
