@@ -29,6 +29,8 @@ const OVERDUE_MIN: Duration = Duration::from_secs(60);
 pub(super) struct SnapshotSchedule {
     /// The retained snapshots, the oldest first; `None` until the repository was read.
     retained: Option<Vec<SnapshotRef>>,
+    /// The oldest snapshot in the repository after the last upload. A former leader can have added it since the read.
+    oldest: Option<Lsn>,
     /// Whether the repository is being read.
     reading: bool,
     /// The ticket of the snapshot that is being taken.
@@ -47,6 +49,7 @@ impl SnapshotSchedule {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             retained: None,
+            oldest: None,
             reading: false,
             taking: None,
             trim_after: false,
@@ -60,7 +63,8 @@ impl SnapshotSchedule {
     /// The last record that all retained snapshots contain.
     pub(super) fn snapshot_lsn(&self) -> Option<Lsn> {
         // After a recovery of the log, an older snapshot can have a higher position.
-        self.retained.as_ref()?.iter().map(|it| Lsn(it.lsn)).min()
+        let known = self.retained.as_ref()?.iter().map(|it| Lsn(it.lsn));
+        known.chain(self.oldest).min()
     }
 
     fn newest(&self) -> Option<&SnapshotRef> {
@@ -274,6 +278,7 @@ impl SnapshotSchedule {
                 // Deleted snapshots can have the same position as retained ones, if there were no new records.
                 let surplus = retained.len().saturating_sub(retained_max);
                 retained.drain(..surplus);
+                self.oldest = Some(saved.snapshot_lsn);
                 self.problem = None;
                 self.due_since = None;
                 tickets.set(ticket, Ticket::Done(saved.snapshot));
@@ -341,6 +346,21 @@ pub(super) fn author(state: &LeaderState<'_>) -> SnapshotAuthor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_snapshot_from_before_a_recovery_does_not_raise_the_trim_point() {
+        let snapshot = |lsn| SnapshotRef {
+            id: String::new(),
+            lsn,
+            folder: String::new(),
+            created_at: 0,
+            bytes: 0,
+            metadata_sha256: String::new(),
+        };
+        let mut schedule = SnapshotSchedule::new(abide_clock::now());
+        schedule.retained = Some(vec![snapshot(245), snapshot(206)]);
+        assert_eq!(schedule.snapshot_lsn(), Some(Lsn(206)));
+    }
 
     #[test]
     fn a_snapshot_from_the_future_does_not_suppress_the_next_one() {
