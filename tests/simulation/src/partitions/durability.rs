@@ -66,12 +66,18 @@ impl Durability {
     pub(super) async fn watch(self, checks: Checks) {
         loop {
             sleep(INTERVAL).await;
-            for partition in self.settings.partition_ids() {
-                if let Err(violation) = self.check(partition) {
-                    checks.fail(format!("partition {partition}: {violation}"));
-                }
+            if let Err(violation) = self.check_all() {
+                checks.fail(violation);
             }
         }
+    }
+
+    /// Checks the rules now.
+    pub(super) fn check_all(&self) -> Result<(), String> {
+        self.settings.partition_ids().try_for_each(|partition| {
+            self.check(partition)
+                .map_err(|violation| format!("partition {partition}: {violation}"))
+        })
     }
 
     /// The last record that a log server has deleted.

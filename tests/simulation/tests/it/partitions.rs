@@ -6,6 +6,9 @@ use abide_clock::probe::Probe;
 use abide_simulation::partitions::lasting::{Lasting, survive};
 use abide_simulation::partitions::operators::backups::restore_backup;
 use abide_simulation::partitions::operators::commands::recover_outdated_metadata;
+use abide_simulation::partitions::operators::losses::{
+    lose_all_stores, lose_last_records, wait_until_trimmed,
+};
 use abide_simulation::partitions::operators::recover_logs::lose_first_records;
 use abide_simulation::partitions::operators::releases::release;
 use abide_simulation::partitions::scenario::{run_settled, stall_takeovers};
@@ -22,6 +25,48 @@ const SEEDS: u64 = 200;
 fn all_work_is_done_once_and_the_cluster_recovers() {
     let coverage = seeds::check(Scenario::Partitions, SEEDS);
     assert!(20 * SEEDS <= coverage.faults, "{coverage:?}");
+}
+
+#[test]
+fn the_seeds_begin_with_each_earlier_version() {
+    for version in 2..abide_state_machine::VERSION {
+        let mut seeds = (0..SEEDS).map(Settings::new);
+        assert!(seeds.any(|it| it.old_version == Some(version)), "{version}");
+    }
+}
+
+#[test]
+fn work_continues_after_a_recovery_that_loses_records() {
+    let mut lost = 0;
+    for seed in 0..8 {
+        let settings = Settings::sized(seed, 3, 2).with_snapshots();
+        let outcome = run_settled(settings, |cluster, parts| {
+            cluster.run_for(Duration::from_secs(2))?;
+            lose_last_records(cluster, parts).map(|records| lost += records)
+        });
+        assert_eq!(outcome, Ok(()), "seed {seed}");
+    }
+    assert!(100 < lost, "{lost} records were lost");
+}
+
+#[test]
+fn snapshots_and_trimmed_logs_replace_all_stores() {
+    for seed in 0..3 {
+        let mut settings = Settings::sized(seed, 3, 2).with_snapshots();
+        settings.has_operators = false;
+        let outcome = run_settled(settings, |cluster, parts| {
+            wait_until_trimmed(cluster, parts)?;
+            // This needs further snapshots.
+            wait_until_trimmed(cluster, parts)?;
+            lose_all_stores(cluster, parts)
+        });
+        assert_eq!(outcome, Ok(()), "seed {seed}");
+        assert!(
+            coverage::take()
+                .paths
+                .contains_key(&Probe::RestoredFromSnapshot)
+        );
+    }
 }
 
 #[test]

@@ -121,8 +121,6 @@ impl Member {
         let stopped = async {
             stop.notified().await;
             reports.leave().await;
-            // Stopped replicas have no status.
-            self.machine.statuses();
             // The process ends in any case.
             let _ = timeout(STOP_TIMEOUT, partitions.stop()).await;
         };

@@ -42,12 +42,22 @@ pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u6
     tracing::info!(survivor, damaged, absent, "lose the last records");
     coverage::count_fault();
     cluster.set_isolated(survivor, true);
-    for _ in 0..cluster.random().number(20..50) {
-        let (_, call) = parts.clients.call("Programs/scatter", Duration::ZERO);
-        cluster.run_for(Duration::from_millis(100))?;
-        call.abort();
+    scatter(cluster, parts)?;
+    if cluster.random().chance(0.5) {
+        // The survivor also misses the end of a segment.
+        for host in [damaged, absent] {
+            cluster.kill(host);
+            cluster.start(host);
+        }
+        scatter(cluster, parts)?;
     }
     let written = applied(parts, &parts.engines[absent]);
+    parts.durability.check_all().map_err(Violation)?;
+    let trimmed: Vec<_> = parts
+        .settings()
+        .partition_ids()
+        .map(|it| parts.durability.trimmed(it))
+        .collect();
     cluster.cut_power(absent);
     damage(cluster, parts, damaged);
     // Otherwise the snapshots would often replace the lost records.
@@ -57,22 +67,44 @@ pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u6
         .set_outage(cluster.random().chance(0.5));
     cluster.set_isolated(survivor, false);
     let kept = recover_from(cluster, parts, [survivor, damaged])?;
-    parts.durability.repository.set_outage(false);
     parts.clients.set_pace(Pace::Busy);
     let pause = cluster.random().millis(0..2000);
     cluster.run_for(pause)?;
     if cluster.random().chance(0.3) {
         parts.engines[absent].wipe();
+    } else if kept
+        .iter()
+        .zip(&trimmed)
+        .any(|(kept, trimmed)| kept < trimmed)
+    {
+        // A log server cannot undo a trim. `docs/recovery.md` tells operators to remove its directory.
+        parts.engines[absent].disk().wipe();
     }
     cluster.start(absent);
     cluster.run_for(STARTED_AFTER)?;
     parts.clients.set_pace(Pace::Slow);
+    if parts.settings().has_snapshots {
+        // The next leaders read the repository when the logs have passed the positions of lost records.
+        cluster.cut_all_power();
+        cluster.run_for(Duration::from_secs(3))?;
+    }
+    parts.durability.repository.set_outage(false);
     wait_until_complete(cluster, parts, MOVED_MAX)?;
     Ok(written
         .iter()
         .zip(kept)
         .map(|(written, kept)| written.0.saturating_sub(kept.0))
         .sum())
+}
+
+/// Lets the partitions exchange messages for some seconds.
+fn scatter(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    for _ in 0..cluster.random().number(14..24) {
+        let (_, call) = parts.clients.call("Programs/scatter", Duration::ZERO);
+        cluster.run_for(Duration::from_millis(150))?;
+        call.abort();
+    }
+    Ok(())
 }
 
 /// Restarts a node without its logs, and without every other partition store.
@@ -110,9 +142,10 @@ fn recover_from(
         let stored = engines[0]
             .on_disk(partition)
             .max(engines[1].on_disk(partition));
-        cluster.operate(hosts[0], move |metadata| async move {
+        let order = move |metadata| async move {
             recover(&metadata, &asked, partition).await;
-        })?;
+        };
+        cluster.begin_command(hosts[0], order);
         cluster.wait("a log was not recovered", RECOVERY_MAX, |_| {
             before < recoveries().len()
         })?;

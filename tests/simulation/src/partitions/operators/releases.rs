@@ -68,6 +68,12 @@ fn storm(
         if let (Some(router), Some(moves)) = (parts.engines[host].router(), moves) {
             cluster.begin_command(host, |_| keep_moving(router, id, Arc::clone(moves)));
         }
+        if moves.is_none() {
+            // A verdict needs several calls of one handler, and the jobs soon get stuck at the broken candidate.
+            for number in 0..10 {
+                parts.clients.call("Programs/scatter", EVERY / 10 * number);
+            }
+        }
         faults.storm(cluster, parts, 3)?;
         cluster.run_for(EVERY)?;
         cluster.abort_commands();
