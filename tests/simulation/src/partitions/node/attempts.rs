@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use abide_clock::{Instant, now, sleep};
 use abide_invoker::Invoker;
-use abide_invoker::api::{Attempt, AttemptHandle, Effect, Effects, Retry};
+use abide_invoker::api::{Attempt, AttemptHandle, Effect, Effects, Retry, ToAttempt};
 use abide_log::BoxFuture;
 use abide_processor::RunAttempts;
 use abide_types::InvocationId;
@@ -42,7 +42,8 @@ struct State {
     last_leaders: BTreeMap<InvocationId, LeaderId>,
     /// Invocations that a client may have resumed, which resets the count.
     released: Vec<InvocationId>,
-    running: BTreeMap<(LeaderId, String), u32>,
+    /// An attempt counts until its leader drops the handle. One that a move has stopped ends a little later.
+    running: BTreeMap<(LeaderId, String), Vec<mpsc::WeakSender<ToAttempt>>>,
     /// The starts of `Limited` in the last second.
     starts: VecDeque<Instant>,
 }
@@ -105,8 +106,9 @@ impl Attempts {
             }
         }
         let running = state.running.entry((leader, service.clone())).or_default();
-        *running += 1;
-        if matches!(&**service, "Scoped" | "Limited") && CONCURRENCY < *running {
+        running.retain(|handle| 0 < handle.strong_count());
+        let running = running.len() as u32 + 1;
+        if matches!(&**service, "Scoped" | "Limited") && CONCURRENCY < running {
             return Err(format!("a leader runs {running} attempts of {service}"));
         }
         if service == "Limited" {
@@ -123,15 +125,14 @@ impl Attempts {
         Ok(())
     }
 
-    fn ended(&self, leader: LeaderId, id: InvocationId, service: String, last: Option<&Effect>) {
+    fn ended(&self, leader: LeaderId, id: InvocationId, service: &str, last: Option<&Effect>) {
         let mut state = self.state.lock();
         if matches!(last, Some(Effect::Failed(failure)) if failure.retry == Retry::Policy)
-            && always_fails(&service)
+            && always_fails(service)
         {
             let (count, at) = state.failures.entry((id, leader)).or_insert((0, now()));
             (*count, *at) = (*count + 1, now());
         }
-        *state.running.entry((leader, service)).or_default() -= 1;
     }
 
     fn leader(&self, effects: &mpsc::Sender<Effects>) -> LeaderId {
@@ -186,20 +187,26 @@ impl RunAttempts for Watched {
         if let Err(violation) = attempts.started(leader, &attempt) {
             attempts.checks.fail(violation);
         }
+        let key = (leader, service.clone());
         let (sender, mut reported) = mpsc::channel::<Effects>(1);
         tokio::spawn(async move {
             while let Some(batch) = reported.recv().await {
                 let last = batch.effects.last();
                 if last.is_some_and(Effect::is_terminal) {
-                    attempts.ended(leader, id, service, last);
+                    attempts.ended(leader, id, &service, last);
                     // Without a leader, another one starts the next attempt.
                     return drop(effects.send(batch).await);
                 }
                 drop(effects.send(batch).await);
             }
-            attempts.ended(leader, id, service, None);
         });
-        self.invoker.start(slot, attempt, sender)
+        let handle = self.invoker.start(slot, attempt, sender);
+        let running = &mut self.attempts.state.lock().running;
+        running
+            .entry(key)
+            .or_default()
+            .push(handle.sender.downgrade());
+        handle
     }
 }
 
