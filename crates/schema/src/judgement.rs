@@ -9,8 +9,10 @@ use std::time::Duration;
 use crate::evidence::{Comparison, Evidence, Stages, Tally};
 use crate::ramp::Ramp;
 
-/// Fewer invocations at the candidate, or fewer bad ones, do not end a ramp.
+/// A handler with this many invocations at the candidate needs a success there.
 const INVOCATIONS_MIN: u64 = 10;
+/// Fewer invocations at the candidate, or fewer bad ones, do not end a ramp. A few clients that all get stuck there send no more.
+const INVOCATIONS_TO_ROLL_BACK: u64 = 5;
 const BAD_MIN: f64 = 3.0;
 /// The failures that end a ramp although the current deployment has nothing to compare with.
 const UNCOMPARED_FAILURES_MIN: u64 = 20;
@@ -28,6 +30,9 @@ const PATIENCE_MAX: Duration = Duration::from_secs(60);
 const PATIENCE_IN_MEANS: u64 = 4;
 /// A handler waits by design if it completes on neither side for a stage, and at least for this long.
 const LONG_WAIT_MIN: Duration = Duration::from_secs(30);
+
+/// The name of all handlers together.
+const POOLED: &str = "the release";
 
 /// How a candidate does, with the evidence for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,23 +59,32 @@ impl Evidence {
             *sum = [*sum, *both].into_iter().sum();
         }
         let named = self.0.iter().map(|(name, stages)| (name.as_str(), stages));
-        let subjects = named
-            .chain([("the release", &pooled)])
-            .flat_map(|(name, stages)| {
-                let firsts = [Some(0), Some(ramp.step).filter(|it| 0 < *it)]
-                    .into_iter()
-                    .flatten();
-                firsts.map(move |first| Subject::new(name, stages, first, ramp))
-            });
+        let subjects = named.chain([(POOLED, &pooled)]).flat_map(|(name, stages)| {
+            let firsts = [Some(0), Some(ramp.step).filter(|it| 0 < *it)]
+                .into_iter()
+                .flatten();
+            firsts.map(move |first| Subject::new(name, stages, first, ramp))
+        });
         let subjects: Vec<_> = subjects.collect();
         let handlers = self.0.len().max(1) as f64;
-        if let Some(reason) = subjects
+        if let Some((subject, defect)) = subjects
             .iter()
-            .find_map(|it| Some(it.state(it.defect(handlers)?)))
+            .find_map(|it| Some((it, it.defect(handlers)?)))
         {
-            return Judgement::Worse(reason);
+            let parts = subjects
+                .iter()
+                .filter(|it| it.name != POOLED && it.first == subject.first);
+            let worst = parts.max_by(|one, other| one.excess().total_cmp(&other.excess()));
+            return Judgement::Worse(match worst.filter(|_| subject.name == POOLED) {
+                Some(worst) => format!(
+                    "{}, and {}",
+                    worst.state("does worst"),
+                    subject.state(defect)
+                ),
+                None => subject.state(defect),
+            });
         }
-        let usual = Subject::new("", &pooled, 0, ramp)
+        let usual = Subject::new(POOLED, &pooled, 0, ramp)
             .shares(Measure::Errors)
             .current;
         let doubt = subjects.iter().find_map(|it| {
@@ -154,10 +168,17 @@ impl<'a> Subject<'a> {
         self.stages.values().all(|both| both.current.judged() == 0)
     }
 
+    /// The bad invocations at the candidate beyond those that the current deployment would have had.
+    fn excess(&self) -> f64 {
+        let [errors, outcomes] =
+            [Measure::Errors, Measure::FailedOrHanging].map(|it| self.shares(it));
+        errors.difference().max(outcomes.difference()) * errors.candidate.all
+    }
+
     /// A reason to roll back.
     fn defect(&self, handlers: f64) -> Option<&'static str> {
         let candidate = self.sum.candidate;
-        if candidate.judged() < INVOCATIONS_MIN {
+        if candidate.judged() < INVOCATIONS_TO_ROLL_BACK {
             return None;
         }
         if self.is_uncompared() {
@@ -165,11 +186,12 @@ impl<'a> Subject<'a> {
                 && candidate.judged() / 2 < candidate.failing;
             return fails.then_some("fails in most invocations");
         }
+        let comparisons = if self.name == POOLED { 1.0 } else { handlers };
         let is_worse = [Measure::Errors, Measure::FailedOrHanging]
             .into_iter()
             .any(|measure| {
                 let shares = self.shares(measure);
-                BAD_MIN <= shares.candidate.bad && shares.differ(ODDS_TO_ROLL_BACK * handlers)
+                BAD_MIN <= shares.candidate.bad && shares.differ(ODDS_TO_ROLL_BACK * comparisons)
             });
         is_worse.then_some(match candidate.failing < candidate.hanging {
             true => "hangs more often",

@@ -219,9 +219,9 @@ fn place_of<'a>(
     let (judged, ramp, side) =
         schema.side_of(stored.deployment().or_else(expected)?, &target.service)?;
     let stage = ramp.stage_at(Timestamp(row.created_at.max(row.execute_at)));
-    // The retries of an invocation that is not pinned follow the growing share. It had failed before the candidate got it.
+    // An invocation that is not pinned follows the growing share. It had failed or waited before the candidate got it.
     let has_changed_sides = row.pinned.is_none()
-        && 0 < tally.failing
+        && (0 < tally.failing || stored.deployment().is_none())
         && !ramp.includes(stage, candidate, id, target.key.as_deref())
         && schema
             .resolve(&target.service, &target.handler)

@@ -228,7 +228,7 @@ fn a_candidate_with_one_broken_handler_is_never_promoted_after_ten_calls() {
     ) {
         let mut trial = Trial::new(seed, Some(defect));
         let judgement = trial.run();
-        if 10 <= trial.defective_calls {
+        if 10 <= trial.defective_calls || matches!(judgement, Some(Judgement::Worse(_))) {
             assert!(
                 !matches!(judgement, Some(Judgement::Sound(_))),
                 "seed {seed}: {judgement:?}"
@@ -282,7 +282,7 @@ fn each_judgement_states_its_evidence() {
         judge(0, &[good]),
         judge(0, &[[(30, IsCancelled), (30, Hangs)]]),
         judge(0, &[[(30, IsCancelled), (30, Succeeds)]]),
-        judge(0, &[[(9, Fails), (400, Succeeds)]]),
+        judge(0, &[[(4, Fails), (400, Succeeds)]]),
         judge(0, &[[(10, Fails), (10, SucceedsAfterRetry)]]),
         judge(0, &[[(20, RetriesForever), (20, Hangs)]]),
         judge(0, &[[(20, Fails), (400, Fails)]]),
@@ -300,7 +300,7 @@ fn each_judgement_states_its_evidence() {
         Sound("candidate: 1000 of 1000 succeeded; current deployment: 19000 of 19000 succeeded")
         Sound("the candidate has had no invocations to judge, so it is untested")
         Doubtful("S/h was interrupted in every invocation at the candidate (candidate: 0 of 0 succeeded, 30 more interrupted; current deployment: 30 of 30 succeeded)")
-        Doubtful("S/h has not succeeded at the candidate (candidate: 0 of 9 succeeded, 9 failed; current deployment: 400 of 400 succeeded)")
+        Doubtful("S/h has not succeeded at the candidate (candidate: 0 of 4 succeeded, 4 failed; current deployment: 400 of 400 succeeded)")
         Worse("S/h fails more often (candidate: 0 of 10 succeeded, 10 failed; current deployment: 10 of 10 succeeded, 10 had failed attempts)")
         Worse("S/h fails more often (candidate: 0 of 20 succeeded, 20 had failed attempts, 20 in progress; current deployment: 0 of 20 succeeded, 20 in progress)")
         Doubtful("S/h has not succeeded at the candidate (candidate: 0 of 20 succeeded, 20 failed; current deployment: 0 of 400 succeeded, 400 failed)")

@@ -5,6 +5,9 @@
 //   /buggy          fails when it charges
 //   /good           like the first, with another result
 //
+// `/old`, `/shipping` and `/new` are versions of a cart. The second adds a handler, and the third also a service. The input
+// says how these two misbehave.
+//
 // Prints `listening on 127.0.0.1:PORT`, and `ran STEP KEY` for each step that it executes.
 import * as http2 from "node:http2";
 
@@ -32,7 +35,27 @@ function endpoint(version) {
   return restate.createEndpointHandler({ services: [order] });
 }
 
+function cart(version) {
+  const self = (ctx) => ctx.objectClient({ name: "Cart" }, ctx.key);
+  const act = async (ctx, fault) => {
+    // The first entry pins the invocation to its version.
+    ctx.set("version", version);
+    if (fault === "waits") await ctx.awakeable().promise;
+    if (version === "old") return version;
+    if (fault === "fails") throw new restate.TerminalError("Cancelled", { errorCode: 409 });
+    if (fault === "deadlocks") await self(ctx).look("");
+    if (fault === "audits") ctx.serviceSendClient({ name: "Audit" }).record();
+    return fault === "waits" ? ctx.objectClient({ name: "Cart" }, "depot").ship("") : version;
+  };
+  const handlers = { look: act, pay: act, ...(version !== "old" && { ship: act }) };
+  const services = [restate.object({ name: "Cart", options: { inactivityTimeout: 100 }, handlers })];
+  const record = () => Promise.reject(new Error("no table"));
+  if (version === "new") services.push(restate.service({ name: "Audit", handlers: { record } }));
+  return restate.createEndpointHandler({ services });
+}
+
 const versions = new Map(["first", "incompatible", "buggy", "good"].map((name) => [name, endpoint(name)]));
+for (const name of ["old", "shipping", "new"]) versions.set(name, cart(name));
 const server = http2.createServer((request, response) => {
   const handler = versions.get(request.url.split("/")[1]);
   if (handler) handler(request, response);

@@ -1,8 +1,12 @@
 //! Releases versions of a workflow with `abide` while orders are in flight: an incompatible one, a buggy one, a good one.
 
+mod dropped_handlers;
+mod ramps;
+
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use abide_test_cluster::observe::eventually;
 use abide_test_cluster::{Cluster, Language, Options, Services};
 use http::Method;
 use serde_json::{Value, json};
@@ -23,6 +27,10 @@ struct Shop {
 
 impl Shop {
     async fn open(nodes: usize) -> Shop {
+        Shop::with(nodes, "first").await
+    }
+
+    async fn with(nodes: usize, version: &str) -> Shop {
         let services = Services::start(Language::Orders).await;
         let cluster = Cluster::start(nodes, Options::small()).await;
         // The test kills the leader.
@@ -38,7 +46,7 @@ impl Shop {
             node,
         };
         shop.abide
-            .prints(&["services", "register", &shop.url("first")]);
+            .prints(&["services", "register", &shop.url(version)]);
         shop
     }
 
@@ -169,6 +177,16 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
     shop.cluster.kill(leader);
     shop.cluster.start_node(leader);
     shop.cluster.wait_until_serving().await;
+    // A leader that moves back later would interrupt steps, which then run twice.
+    eventually("the restarted node leads", async || {
+        for partition in 0..Options::FEW_PARTITIONS {
+            if shop.cluster.leader_of(partition.into()).await.node == leader {
+                return Ok(());
+            }
+        }
+        Err("it leads no partition".to_owned())
+    })
+    .await;
     assert_eq!(deployment(&shop.abide, &url)["state"], "candidate");
 
     for number in 0..120 {
@@ -221,7 +239,7 @@ async fn the_good_one_takes_over(shop: &Shop) {
     for old in ["buggy", "first"].map(|version| shop.url(version)) {
         let command = ["deployments", "move", &old, "--to", &good, "--resume"];
         let planned = abide.json(&[&command[..], &["--dry-run"]].concat());
-        assert!(WAITING <= planned.len(), "{planned:?}");
+        assert!(3 <= planned.len(), "{planned:?}");
         assert_eq!(abide.json(&command).len(), planned.len());
         abide.prints(&["deployments", "remove", &old]);
     }
@@ -237,7 +255,7 @@ async fn the_good_one_takes_over(shop: &Shop) {
             .sum::<u64>()
     };
     assert!(
-        20 <= sum("failed_attempts") && 100 <= sum("succeeded"),
+        9 <= sum("failed_attempts") && 100 <= sum("succeeded"),
         "{figures:?}"
     );
 }
@@ -264,14 +282,10 @@ async fn a_ramp_counts_each_of_its_invocations_once() {
     })
     .await;
     let (ramp, paused) = (&deployment(&shop.abide, &url)["ramp"], shop.count("paused"));
-    assert_eq!(
-        ramp["candidate"],
-        json!({"attempted": paused, "failing": paused})
-    );
-    assert_eq!(
-        ramp["current"],
-        json!({"attempted": WAITING - paused, "failing": 0})
-    );
+    let counts =
+        |side: &str| ["attempted", "failing", "succeeded"].map(|it| ramp[side][it].clone());
+    assert_eq!(counts("candidate"), [paused, paused, 0]);
+    assert_eq!(counts("current"), [WAITING - paused, 0, WAITING - paused]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -26,7 +26,7 @@ pub(super) fn attempt_started(
     let Some((_, ramp, _)) = deployment.and_then(|it| schema.side_of(it, &target.service)) else {
         return;
     };
-    let is_first = running.started == 0 && row.pinned.is_none();
+    let is_first = running.started == 0 && row.starts <= 1 && row.pinned.is_none();
     if is_first {
         let due = Timestamp(row.created_at.max(row.execute_at));
         let tally = Tally {

@@ -1,0 +1,217 @@
+//! Ramps from the old cart to the new one, with each kind of evidence.
+
+use futures::{StreamExt as _, stream};
+
+use super::*;
+
+impl Shop {
+    /// Gives the new cart half of the keys.
+    fn ramp(&self, options: &[&str]) {
+        let url = self.url("new");
+        self.abide
+            .prints(&["services", "register", &url, "--standby"]);
+        self.abide
+            .prints(&[&["deployments", "ramp", &url, "--steps", "50,100"], options].concat());
+    }
+
+    async fn send_many(&self, count: usize, handler: &str, fault: &str) -> Vec<String> {
+        let send = |key| async move {
+            self.cluster
+                .send(
+                    self.node,
+                    &format!("Cart/{fault}{key}/{handler}"),
+                    &json!(fault),
+                )
+                .await
+        };
+        stream::iter(0..count)
+            .map(send)
+            .buffered(16)
+            .collect()
+            .await
+    }
+
+    /// Pays until the candidate has failed `count` times.
+    async fn fail(&self, mut count: usize) {
+        for key in 0..1000 {
+            let answer = self
+                .cluster
+                .call(self.node, &format!("Cart/{key}/pay"), &json!("fails"))
+                .await;
+            count -= usize::from(answer.status == 409);
+            if count == 0 {
+                return;
+            }
+        }
+        panic!("the candidate gets no calls");
+    }
+
+    fn candidate(&self) -> Value {
+        deployment(&self.abide, &self.url("new"))
+    }
+
+    async fn until_held(&self, words: &str) {
+        self.until(words, || {
+            let candidate = self.candidate();
+            assert_eq!(candidate["state"], "candidate", "{candidate}");
+            candidate["ramp"]["held"]
+                .as_str()
+                .is_some_and(|it| it.contains(words))
+        })
+        .await;
+    }
+
+    /// Waits for the end of the ramp, and checks what the list says about it.
+    async fn expect_verdict(&self, words: &str) {
+        self.until("the ramp ends", || self.candidate()["ramp"].is_null())
+            .await;
+        let list = self.abide.prints(&["deployments"]);
+        assert!(list.contains(words), "{list}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rare_handler_and_a_new_service_are_judged_alone() {
+    let shop = Shop::with(1, "old").await;
+    shop.ramp(&["--every", "1h"]);
+    shop.send_many(300, "look", "").await;
+    shop.send_many(70, "pay", "fails").await;
+    shop.expect_verdict("was rolled back: Cart/pay ").await;
+
+    shop.ramp(&["--every", "1h"]);
+    shop.send_many(100, "look", "audits").await;
+    shop.expect_verdict("was rolled back: Audit/record fails in most")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cancellations_are_neutral_and_a_promotion_states_its_evidence() {
+    let shop = Shop::with(1, "old").await;
+    let abide = &shop.abide;
+    shop.ramp(&["--every", "1s", "--min-invocations", "5"]);
+    let ids = shop.send_many(40, "pay", "waits").await;
+    shop.until("all wait", || {
+        abide
+            .json(&["invocations", "--status", "suspended", "--limit", "100"])
+            .len()
+            == ids.len()
+    })
+    .await;
+    for (id, operation) in ids.iter().zip(["cancel", "kill"].iter().cycle()) {
+        shop.cluster.operate(0, id, operation).await;
+    }
+    shop.until_held("0 of the required 5").await;
+    assert_eq!(shop.candidate()["ramp"]["candidate"]["failing"], 0);
+    shop.send_many(50, "pay", "").await;
+    shop.expect_verdict("was promoted by its ramp: candidate: ")
+        .await;
+
+    abide.prints(&["deployments", "rollback", "Cart"]);
+    shop.ramp(&["--every", "1h"]);
+    let registered = abide.run(&["services", "register", &shop.url("old"), "--force"]);
+    assert!(
+        registered.stderr.contains("ends the ramp"),
+        "{}",
+        registered.stderr
+    );
+    shop.ramp(&["--every", "1s", "--wait"]);
+    shop.expect_verdict("was promoted by its ramp: the candidate has had no invocations")
+        .await;
+}
+
+/// These wait for the timeouts of a ramp, or restart nodes.
+mod drills {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_deadlock_holds_the_ramp_and_ends_it_despite_a_failover() {
+        let mut shop = Shop::with(3, "old").await;
+        shop.ramp(&["--every", "1s", "--min-invocations", "1"]);
+        shop.send_many(100, "pay", "deadlocks").await;
+        shop.until_held("Cart/pay has not succeeded").await;
+        let leader = shop.cluster.metadata_leader().await;
+        shop.cluster.kill(leader);
+        shop.send_many(30, "look", "").await;
+        shop.expect_verdict("was rolled back: Cart/pay ").await;
+        shop.expect_verdict("hangs more often").await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn failures_before_a_crash_still_hold_the_ramp() {
+        let mut shop = Shop::with(1, "old").await;
+        shop.ramp(&["--every", "1s", "--min-invocations", "1"]);
+        shop.fail(4).await;
+        shop.cluster.kill(0);
+        shop.cluster.start_node(0);
+        shop.cluster.wait_until_serving().await;
+        shop.send_many(30, "look", "").await;
+        // Several times the duration of the stage.
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        shop.until_held("candidate: 0 of 4 succeeded, 4 failed")
+            .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn counts_that_cannot_be_recovered_need_new_successes() {
+        let mut shop = Shop::with(1, "old").await;
+        let (url, json) = (
+            format!("{}/services/Cart", shop.cluster.admin(0)),
+            [("content-type", "application/json")],
+        );
+        let changed = shop.cluster.api().request(
+            Method::PATCH,
+            &url,
+            &json,
+            r#"{"journal_retention": "0s"}"#,
+        );
+        changed.await.unwrap().expect_success();
+        shop.ramp(&["--every", "5s"]);
+        shop.cluster.kill(0);
+        shop.cluster.start_node(0);
+        shop.cluster.wait_until_serving().await;
+        tokio::time::sleep(Duration::from_secs(7)).await;
+        shop.until_held("may have lost counts").await;
+        shop.send_many(30, "look", "").await;
+        shop.expect_verdict("was promoted").await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_handler_that_waits_on_both_versions_passes() {
+        let shop = Shop::with(1, "old").await;
+        shop.ramp(&["--every", "1s", "--min-invocations", "1"]);
+        shop.send_many(60, "pay", "waits").await;
+        shop.until_held("Cart/pay has not succeeded").await;
+        shop.send_many(30, "look", "").await;
+        shop.expect_verdict("untested: 1 of the 2 called handlers")
+            .await;
+        assert_eq!(shop.candidate()["state"], "current");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_candidate_that_has_stopped_is_not_promoted() {
+        let mut shop = Shop::with(1, "old").await;
+        let (url, other) = (shop.url("new"), Services::start(Language::Orders).await);
+        shop.ramp(&["--every", "5s"]);
+        drop(std::mem::replace(&mut shop.services, other));
+        let abide = &shop.abide;
+        shop.until("the ramp ends", || {
+            deployment(abide, &url)["ramp"].is_null()
+        })
+        .await;
+        let list = abide.prints(&["deployments"]);
+        assert!(
+            list.contains("rolled back: the candidate cannot be reached"),
+            "{list}"
+        );
+        abide.rejects(
+            &["deployments", "ramp", &url, "--steps", "100"],
+            1,
+            "cannot be reached",
+        );
+        let warning = abide.run(&["deployments", "promote", &url]).stderr;
+        assert!(
+            warning.contains("the traffic has changed, but"),
+            "{warning}"
+        );
+    }
+}
