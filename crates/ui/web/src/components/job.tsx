@@ -9,6 +9,7 @@ import "./job.css";
 
 const tones: Record<Outcome, Tone> = {
     passed: "green",
+    differs: "amber",
     incompatible: "red",
     unknown: "amber",
     refused: "amber",

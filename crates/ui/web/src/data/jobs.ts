@@ -7,11 +7,14 @@
 import { type Signal, signal } from "@preact/signals";
 import { getJson, route } from "../lib/api";
 import { persistently } from "../lib/resource";
-import { type Action, type Deployment, actOnAll } from "./invocations";
+import { type Action, type Deployment, actOnAll, createdAt } from "./invocations";
 import { type Counted, type Match, type SearchStatus, countMatches, pagesOf } from "./search";
 
-/** `refused` has passed the check, if there was one, but was not changed. `skipped` has no journal any more. */
-export type Outcome = "passed" | "incompatible" | "unknown" | "refused" | "skipped";
+/**
+ * `differs` is completed, and would now have another result. `refused` has passed the check, if there was one, but was not
+ * changed. `skipped` has no journal any more.
+ */
+export type Outcome = "passed" | "differs" | "incompatible" | "unknown" | "refused" | "skipped";
 
 export interface Result {
     id: string;
@@ -78,14 +81,15 @@ async function run(shown: Signal<Job | null>, { kind, count, batchSize, perform 
         stopping.abort();
         report({ state: "stopping" });
     };
-    const counts = { passed: 0, incompatible: 0, unknown: 0, refused: 0, skipped: 0 };
+    const counts = { passed: 0, differs: 0, incompatible: 0, unknown: 0, refused: 0, skipped: 0 };
     let job: Job = { kind, total: null, done: 0, counts, problems: [], state: "running", error: null, stop };
     report({});
     try {
         const all = await count(signal);
         report({ total: all.reduce((sum, { count }) => sum + count, 0) });
         for (const counted of all) {
-            for await (const page of pagesOf(counted, signal)) {
+            const pages = pagesOf(counted, signal);
+            for await (const page of kind === "cancel" ? callersFirst(pages) : pages) {
                 for (let at = 0; at < page.length; at += batchSize) {
                     signal.throwIfAborted();
                     // A request that was sent is not aborted, so that its changes are counted.
@@ -101,6 +105,16 @@ async function run(shown: Signal<Job | null>, { kind, count, batchSize, perform 
     }
 }
 
+/** A callee that is cancelled first makes its caller compensate, and the caller's own cancellation would interrupt that. */
+async function* callersFirst(pages: AsyncIterable<Match[]>): AsyncGenerator<Match[]> {
+    const callees: Match[] = [];
+    for await (const page of pages) {
+        callees.push(...page.filter((row) => row.invoked_by_id));
+        yield page.filter((row) => !row.invoked_by_id);
+    }
+    yield callees.sort((a, b) => createdAt(a) - createdAt(b));
+}
+
 function added(job: Job, results: Result[]): Partial<Job> {
     const counts = { ...job.counts };
     for (const { outcome } of results) counts[outcome] += 1;
@@ -111,6 +125,7 @@ function added(job: Job, results: Result[]): Partial<Job> {
 interface Replayed extends Pick<Result, "target" | "step" | "reason" | "message"> {
     invocation_id: string;
     verdict: "compatible" | "incompatible" | "unknown";
+    other_result?: boolean;
     moved?: boolean;
 }
 
@@ -118,9 +133,10 @@ async function replay(url: string, batch: Match[], options: object = {}): Promis
     const body = { invocation_ids: batch.map(({ id }) => id), ...options };
     // The server starts replays for 30 s, and each may take as long again.
     const { results } = await getJson<{ results: Replayed[] }>(url, { method: "POST", body, timeout: 90_000 });
-    return results.map(({ invocation_id: id, verdict, moved, ...rest }) => {
+    return results.map(({ invocation_id: id, verdict, moved, other_result: differs, ...rest }) => {
         if (rest.target === null) return { id, outcome: "skipped" };
         if (verdict !== "compatible") return { id, outcome: verdict, ...rest };
+        if (differs && moved === undefined) return { id, outcome: "differs", ...rest };
         return { id, outcome: moved === false ? "refused" : "passed", ...rest };
     });
 }

@@ -7,7 +7,7 @@ import type { Action } from "./invocations";
 export type Repair = Action | "resume-on-latest" | "wake" | "complete-awakeable";
 
 export type Advice =
-    | Extract<Repair, "resume" | "resume-on-latest" | "wake" | "complete-awakeable" | "cancel">
+    | Extract<Repair, "resume" | "resume-on-latest" | "wake" | "complete-awakeable" | "cancel" | "kill">
     | "release"
     | "start-service"
     | "change-rule";
@@ -38,6 +38,8 @@ export interface Chain {
     /** The invocation, the one for which it waits, and so on. */
     links: Link[];
     end: "cause" | "deadlock" | "cut";
+    /** False if it awaits too many invocations to examine all of them. */
+    complete?: boolean;
     /** What to do with the last link. */
     advice: Advice | null;
 }

@@ -736,6 +736,7 @@ export const en = {
         completed: "has completed. Its result arrives shortly.",
         other: (cause: string) => `waits for: ${cause}`,
         deadlock: "These invocations wait for each other: a deadlock.",
+        wider: "It awaits too many invocations to examine all of them.",
         deeper: "The chain is longer. Open the last invocation to follow it.",
     },
     payload: {

@@ -138,6 +138,7 @@ export const enJobs = {
     changed: (changed: number, total: number) => `Done for ${n(changed)} of ${invocations(total)}`,
     outcomes: {
         passed: "Compatible",
+        differs: "Other result",
         incompatible: "Incompatible",
         unknown: "Unknown",
         refused: "Not changed",
@@ -189,7 +190,14 @@ export const zhJobs: typeof enJobs = {
     moved: (moved, total) => `已迁移 ${n(moved)}/${n(total)}`,
     wouldMove: (moved, total) => `可迁移 ${n(moved)}/${n(total)}`,
     changed: (changed, total) => `已处理 ${n(changed)}/${n(total)} 个调用`,
-    outcomes: { passed: "兼容", incompatible: "不兼容", unknown: "未知", refused: "未更改", skipped: "无执行记录" },
+    outcomes: {
+        passed: "兼容",
+        differs: "结果不同",
+        incompatible: "不兼容",
+        unknown: "未知",
+        refused: "未更改",
+        skipped: "无执行记录",
+    },
     step: (index) => `步骤 ${index}`,
     problems: "未通过的调用",
     firstOf: (shown, all) => `共 ${n(all)} 个，这里列出前 ${n(shown)} 个。`,
@@ -256,7 +264,7 @@ export const enRepair = {
     explain: {
         "resume-on-latest":
             "The handler continues on the current deployment without a check. Its earlier steps must be the same in that code.",
-        wake: "The sleep that is due first ends now, and the handler continues.",
+        wake: "The awaited sleep that is due first ends now, and the handler continues.",
         start: "The invocation starts now instead of at its scheduled time.",
     },
     done: { "resume-on-latest": "Invocation resumed", wake: "Sleep ended", start: "Invocation started" },
@@ -270,6 +278,7 @@ export const enRepair = {
         wake: "You can end this wait early.",
         "complete-awakeable": "If the other program will not respond, resolve or reject the awakeable yourself.",
         cancel: "Cancel one of them to end the deadlock.",
+        kill: "A cancellation has not ended the deadlock. Kill one of them.",
         "change-rule": "Change or delete the rule to let it start.",
     },
     openLimits: "Open limits",
@@ -300,7 +309,7 @@ export const zhRepair: typeof enRepair = {
     },
     explain: {
         "resume-on-latest": "处理器不经检查直接在当前部署上继续。新代码中此前的步骤必须与原来一致。",
-        wake: "最早到期的休眠立即结束，处理器继续运行。",
+        wake: "正在等待的休眠中最早到期的一个立即结束，处理器继续运行。",
         start: "调用立即开始，不再等到计划时间。",
     },
     done: { "resume-on-latest": "调用已恢复", wake: "休眠已结束", start: "调用已开始" },
@@ -312,6 +321,7 @@ export const zhRepair: typeof enRepair = {
         wake: "可以提前结束这次等待。",
         "complete-awakeable": "如果对方程序不会响应，可以手动完成或拒绝该 Awakeable。",
         cancel: "取消其中一个调用即可解除死锁。",
+        kill: "取消未能解除死锁，请强制终止其中一个调用。",
         "change-rule": "修改或删除该规则后，调用即可开始。",
     },
     openLimits: "打开限制规则",

@@ -718,6 +718,7 @@ export const zh: Messages = {
         completed: "已完成，结果即将送达。",
         other: (cause) => `正在等待：${cause}`,
         deadlock: "这些调用互相等待，形成了死锁。",
+        wider: "它等待的调用太多，无法全部检查。",
         deeper: "等待链还在继续，请打开最后一个调用查看。",
     },
     payload: {

@@ -47,6 +47,7 @@ export function Why({ chain: { data, error, reload } }: { chain: Resource<Chain>
                         </li>
                     ))}
                     {data.end === "cut" && <li class="muted">{t.why.deeper}</li>}
+                    {data.end === "cause" && data.complete === false && <li class="muted">{t.why.wider}</li>}
                     {data.end === "deadlock" && <li>{t.why.deadlock}</li>}
                 </ol>
             )}
