@@ -18,6 +18,8 @@ fn main() -> io::Result<()> {
         "Invocation.invoked_by_target",
         "Invocation.last_failure",
         "Invocation.deferred",
+        "Invocation.retry",
+        "RecordEvent.retry",
         "Operate.deployment",
         "Operate.last_failure",
         "Command.kind.change_schedule",

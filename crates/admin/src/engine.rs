@@ -10,8 +10,8 @@ use abide_invoker::{
 use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
 use abide_partition_client::PartitionClient as Partitions;
 use abide_partition_client::api::{
-    DeploymentChoice, InvocationFilter, InvocationInfo, NewInvocation, OperateOutcome, Operation,
-    RestartOutcome, ResumeError, RouteError, ScheduleOutcome, StateChange,
+    DeploymentChoice, InvocationFilter, InvocationInfo, MayRead, NewInvocation, OperateOutcome,
+    Operation, RestartOutcome, ResumeError, RouteError, ScheduleOutcome, StateChange,
 };
 use abide_partition_client::rows::{JournalPayload, StateSummary};
 use abide_partition_client::scan::ScanError;
@@ -117,7 +117,11 @@ pub(crate) trait Engine: Send + Sync {
     ) -> Result<ScheduleOutcome, RouteError>;
     async fn schedule(&self, name: &str) -> Result<Option<Schedule>, ScanError>;
     async fn schedules(&self) -> Result<Vec<Schedule>, ScanError>;
-    async fn list(&self, filter: InvocationFilter) -> Result<Vec<InvocationInfo>, ScanError>;
+    async fn list(
+        &self,
+        filter: InvocationFilter,
+        may_read: MayRead<'_>,
+    ) -> Result<Vec<InvocationInfo>, ScanError>;
     async fn summary(&self, filter: SummaryFilter) -> Result<Summary, RouteError>;
     /// `None` for an invocation that does not exist. Those whose partition does not answer are missing.
     async fn describe(&self, ids: &[InvocationId])
@@ -274,8 +278,12 @@ impl Engine for ClusterEngine {
         self.partitions.schedules().await
     }
 
-    async fn list(&self, filter: InvocationFilter) -> Result<Vec<InvocationInfo>, ScanError> {
-        self.partitions.list(filter).await
+    async fn list(
+        &self,
+        filter: InvocationFilter,
+        may_read: MayRead<'_>,
+    ) -> Result<Vec<InvocationInfo>, ScanError> {
+        self.partitions.list(filter, may_read).await
     }
 
     async fn summary(&self, filter: SummaryFilter) -> Result<Summary, RouteError> {

@@ -12,7 +12,7 @@ use abide_partition_client::api::{AttachOutcome, Finished, NewInvocation, Outcom
 use abide_partition_client::instance_directory::InstanceDirectory;
 use abide_partition_client::{ORDERED_IDS_SINCE, PartitionClient};
 use abide_schema::Schema;
-use abide_service_protocol::{Failure, NotificationId, invocation_code};
+use abide_service_protocol::{Failure, invocation_code};
 use abide_types::{AwakeableId, InvocationId, InvocationTarget, Timestamp, with_mark};
 use bytes::Bytes;
 use http::request::Parts;
@@ -530,8 +530,7 @@ impl IngressService {
             let reason = String::from_utf8_lossy(&body);
             Outcome::Failure(Failure::new(invocation_code::INTERNAL, reason))
         };
-        let signal = NotificationId::Signal(id.signal);
-        let done = self.partitions.signal(id.invocation, signal, outcome).await;
+        let done = self.partitions.complete_awakeable(id, outcome).await;
         done.map_err(routing(Attempted::Awakeable))?;
         Ok(HandledRequest::completed(response::completed()))
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_schema::Retention;
-use abide_service_protocol::{Failure, RawEntry};
-use abide_types::{DeploymentId, InvocationId, InvocationTarget, TraceContext};
+use abide_service_protocol::{Await, Failure, RawEntry};
+use abide_types::{DeploymentId, InvocationId, InvocationTarget, RunTag, TraceContext};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -34,6 +34,8 @@ pub type Guard = Box<dyn std::any::Any + Send + Sync>;
 pub struct Attempt {
     /// The invocation.
     pub invocation: InvocationId,
+    /// The tag for the ids of its awakeables.
+    pub run: RunTag,
     /// This attempt's number.
     pub attempt: AttemptId,
     /// The handler.
@@ -152,8 +154,8 @@ pub enum Effect {
         /// The name of the state entry.
         name: Bytes,
     },
-    /// The handler waits for an awakeable in this encoded `abide_service_protocol::Await`. Nothing is stored.
-    Awaiting(Bytes),
+    /// The handler waits for these notifications, and stays connected.
+    Awaiting(Await),
     /// The deployment is unreachable. Precedes `Failed`.
     Unreachable(Demand),
     /// Terminal: the handler is suspended.

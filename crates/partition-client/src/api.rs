@@ -149,6 +149,8 @@ pub struct StateChange {
 pub enum Operation {
     /// Ask the handler to stop. An invocation that has not started ends at once.
     Cancel,
+    /// Like `Cancel`, but a handler that was cancelled before is not interrupted again.
+    CancelInBulk,
     /// End it and the invocations that it called at once.
     Kill,
     /// Continue an invocation that is paused, backing off or suspended.
@@ -269,6 +271,9 @@ pub struct InvocationFilter {
     /// Maximum number over all partitions [default: 1000].
     pub limit: usize,
 }
+
+/// Whether the client may read an invocation.
+pub type MayRead<'a> = &'a (dyn Fn(&InvocationInfo) -> bool + Sync);
 
 /// Why a partition did not answer a request.
 #[derive(Debug, Clone, thiserror::Error)]

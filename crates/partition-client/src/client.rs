@@ -12,11 +12,11 @@ use std::time::Duration;
 use abide_clock::{Backoff, Instant, random, sleep, time_of_day};
 use abide_rpc::Fabric;
 use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
-use abide_service_protocol::{Failure, NotificationId, NotificationResult, RawEntry};
+use abide_service_protocol::{Failure, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
-    HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKind, Timestamp,
-    partition_of,
+    AwakeableId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKind,
+    Timestamp, partition_of,
 };
 use bytes::Bytes;
 use tokio::sync::{Mutex, watch};
@@ -272,30 +272,20 @@ impl PartitionClient {
         }
     }
 
-    /// Delivers a signal, such as the result of an awakeable, to an invocation. Returns when it is
+    /// Delivers the result of an awakeable to the run that created it. Returns when it is
     /// durably accepted. An unknown or completed invocation ignores it.
-    pub async fn signal(
+    pub async fn complete_awakeable(
         &self,
-        id: InvocationId,
-        signal: NotificationId,
+        id: AwakeableId,
         outcome: Outcome,
     ) -> Result<(), RouteError> {
-        use state::signal::Signal;
-        let partition = self.partition_of(&id);
-        let signal = match signal {
-            NotificationId::Signal(index) => Signal::Index(index),
-            NotificationId::NamedSignal(name) => Signal::Name(name),
-            // Completions are not signals and cannot come from outside.
-            NotificationId::Completion(_) => return Ok(()),
-        };
-        let outcome = match NotificationResult::from(outcome.clone()) {
-            NotificationResult::Void => None,
-            _ => Some(abide_state_machine::outcome_to_stored(outcome)),
-        };
+        let partition = self.partition_of(&id.invocation);
         let command = Kind::Signal(state::Signal {
-            id: Bytes::from(id),
-            signal: Some(signal),
-            outcome,
+            id: Bytes::from(id.invocation),
+            signal: Some(state::signal::Signal::Index(id.signal)),
+            outcome: Some(abide_state_machine::outcome_to_stored(outcome)),
+            run: id.run.0,
+            is_inherited: false,
             // Stays the same when the request is retried, so that the state machine ignores
             // duplicates.
             request_id: request_id(),
@@ -351,8 +341,9 @@ impl PartitionClient {
         operation: Operation,
     ) -> Result<OperateOutcome, RouteError> {
         let partition = self.partition_of(&id);
+        let is_bulk = operation == Operation::CancelInBulk;
         let operation = match operation {
-            Operation::Cancel => state::Operation::Cancel,
+            Operation::Cancel | Operation::CancelInBulk => state::Operation::Cancel,
             Operation::Kill => state::Operation::Kill,
             Operation::Resume => state::Operation::Resume,
             Operation::Pause => state::Operation::Pause,
@@ -362,7 +353,8 @@ impl PartitionClient {
         let command = Kind::Operate(state::Operate {
             id: Bytes::from(id),
             operation: operation as i32,
-            // Stays the same when the request is retried; see `signal`.
+            is_bulk,
+            // Stays the same when the request is retried; see `complete_awakeable`.
             request_id: request_id(),
             ..Default::default()
         });

@@ -1,24 +1,25 @@
 //! Finds out what an invocation waits for.
 //!
-//! Follows the chain from the invocation to the holder of its key, the invocation that it has called, and so on. Start at
+//! Searches from the invocation to the holder of its key, to each invocation whose result it awaits, and so on. Start at
 //! [`PartitionClient::explain`].
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use abide_service_protocol::{Command, NotificationId, NotificationResult};
-use abide_state_machine::{VERSION, attach_target_id, keys};
+use abide_state_machine::{keys, proto as state};
 use abide_types::{InvocationId, Timestamp};
 
 use crate::api::InvocationStatus;
-use crate::inspect::{Inspected, OpenStep};
+use crate::inspect::{Detail, Inspected};
+use crate::outline::OpenStep;
 use crate::rows::page_of;
 use crate::scan::{ScanError, ScanRequest};
 use crate::{PartitionClient, Stored};
 
-/// The longest chain that is followed.
+/// The longest chain that is returned, unless it is a deadlock.
 const LINKS_MAX: usize = 10;
-/// The entries that are searched for open steps. These are among the last ones, as a rule.
-pub const ENTRIES_MAX: u32 = 1000;
+/// The most invocations that a search reads.
+const READS_MAX: usize = 500;
 /// The most invocations in a queue that are counted.
 const QUEUE_MAX: usize = 100;
 
@@ -26,9 +27,11 @@ const QUEUE_MAX: usize = 100;
 #[derive(Debug)]
 pub struct Chain {
     /// Empty if the first invocation does not exist.
-    pub links: Vec<(Inspected, Cause)>,
+    pub links: Vec<(Arc<Inspected>, Cause)>,
     /// Why it ends.
     pub end: ChainEnd,
+    /// False if it awaits more invocations than were read, so that a deadlock can be among the others.
+    pub is_complete: bool,
 }
 
 /// Why a chain ends.
@@ -88,66 +91,110 @@ impl Cause {
             _ => None,
         }
     }
+
+    fn needs_repair(&self) -> bool {
+        matches!(self, Self::Paused | Self::Retry { .. })
+    }
 }
 
 impl PartitionClient {
-    /// Follows what an invocation waits for.
-    pub async fn explain(&self, mut id: InvocationId) -> Result<Chain, ScanError> {
-        let mut links: Vec<(Inspected, Cause)> = Vec::new();
-        let end = loop {
-            // A later one has ended since the last request.
-            let Some(inspected) = self.inspect(id, ENTRIES_MAX).await? else {
-                break ChainEnd::Cause;
-            };
-            let cause = self.cause(&inspected).await?;
-            let next = cause.next();
-            links.push((inspected, cause));
-            match next {
-                None => break ChainEnd::Cause,
-                Some(next) if links.iter().any(|(it, _)| it.stored.info.id == next) => {
-                    break ChainEnd::Deadlock;
-                }
-                Some(_) if links.len() == LINKS_MAX => break ChainEnd::Cut,
-                Some(next) => id = next,
+    /// Follows what an invocation waits for. Of several chains, it returns a deadlock, or else one that ends at a failing or
+    /// paused invocation, or else the first.
+    pub async fn explain(&self, id: InvocationId) -> Result<Chain, ScanError> {
+        // A depth-first search. Each pending link has the length of the path to it.
+        let mut pending = self.links_of(id, 0).await?;
+        let mut read = BTreeSet::from([id]);
+        let (mut path, mut best) = (Vec::new(), Vec::<(_, Cause)>::new());
+        let mut is_complete = true;
+        while let Some((depth, inspected, cause)) = pending.pop() {
+            let (next, needs_repair) = (cause.next(), cause.needs_repair());
+            path.truncate(depth);
+            path.push((inspected, cause));
+            if path.iter().any(|(it, _)| Some(it.stored.info.id) == next) {
+                return Ok(Chain {
+                    links: path,
+                    end: ChainEnd::Deadlock,
+                    is_complete: true,
+                });
             }
+            let mut further = Vec::new();
+            if let Some(next) = next.filter(|next| read.insert(*next)) {
+                is_complete = read.len() <= READS_MAX;
+                if is_complete {
+                    further = self.links_of(next, path.len()).await?;
+                }
+            }
+            let is_better =
+                (best.last()).is_none_or(|(_, cause)| needs_repair && !cause.needs_repair());
+            if further.is_empty() && is_better {
+                best.clone_from(&path);
+            }
+            pending.extend(further);
+        }
+        let end = match LINKS_MAX < best.len() {
+            true => ChainEnd::Cut,
+            false => ChainEnd::Cause,
         };
-        Ok(Chain { links, end })
+        best.truncate(LINKS_MAX);
+        Ok(Chain {
+            links: best,
+            end,
+            is_complete,
+        })
     }
 
-    async fn cause(&self, inspected: &Inspected) -> Result<Cause, ScanError> {
+    /// A link for each cause of an invocation, the most likely one last. None if the invocation does not exist.
+    async fn links_of(
+        &self,
+        id: InvocationId,
+        depth: usize,
+    ) -> Result<Vec<(usize, Arc<Inspected>, Cause)>, ScanError> {
+        let Some(inspected) = self.inspect(id, Detail::Waits).await?.map(Arc::new) else {
+            return Ok(Vec::new());
+        };
+        let mut causes = match inspected.stored.info.status {
+            // A handler that waits stays connected until its inactivity timeout.
+            InvocationStatus::Suspended | InvocationStatus::Running => awaited(&inspected),
+            _ => Vec::new(),
+        };
+        if causes.is_empty() {
+            causes.push(self.cause_of_status(&inspected.stored).await?);
+        }
+        let link = |cause| (depth, Arc::clone(&inspected), cause);
+        Ok(causes.into_iter().rev().map(link).collect())
+    }
+
+    async fn cause_of_status(&self, stored: &Stored) -> Result<Cause, ScanError> {
         use InvocationStatus as Status;
-        let Stored { info, row, attempt } = &inspected.stored;
+        let Stored { info, row, attempt } = stored;
         Ok(match info.status {
-            Status::Pending | Status::Ready if attempt.waits_for_rule.is_some() => {
-                Cause::Limit(attempt.waits_for_rule.clone())
+            Status::Pending if row.status() == state::Status::Inboxed => {
+                self.queued(stored).await?
             }
-            Status::Pending if row.flow.is_some() => Cause::Limit(None),
-            Status::Pending => self.queued(&inspected.stored).await?,
+            Status::Ready if attempt.waits_for_rule.is_none() => Cause::Ready,
+            Status::Pending | Status::Ready => Cause::Limit(attempt.waits_for_rule.clone()),
             Status::Scheduled => Cause::Scheduled,
-            Status::Ready => Cause::Ready,
             Status::BackingOff => Cause::Retry {
                 is_limited: attempt.retries_limited,
             },
             Status::Paused => Cause::Paused,
             Status::Completed => Cause::Completed,
-            Status::Suspended => waiting(inspected).unwrap_or(Cause::Signal),
-            // A handler that waits stays connected until its inactivity timeout.
-            Status::Running => waiting(inspected).unwrap_or(Cause::Running),
+            Status::Suspended => Cause::Signal,
+            Status::Running => Cause::Running,
         })
     }
 
     async fn queued(&self, stored: &Stored) -> Result<Cause, ScanError> {
         let (info, target) = (&stored.info, &stored.info.target);
         let key = target.key.as_deref().unwrap_or_default();
-        let lock = self
-            .row(info.partition, keys::lock(&target.service, key))
-            .await?;
+        let service = keys::service_in(stored.row.flow.as_deref(), &target.service);
+        let lock = self.row(info.partition, keys::lock(&service, key)).await?;
         let holder =
             lock.and_then(|lock| InvocationId::from_bytes(lock.get(..InvocationId::LENGTH)?));
         if let Some(holder) = holder.filter(|holder| *holder != info.id) {
             return Ok(Cause::Holder(holder));
         }
-        let inbox = keys::inbox_of(&target.service, key);
+        let inbox = keys::inbox_of(&service, key);
         let request = ScanRequest {
             rows_max: QUEUE_MAX,
             ..page_of(vec![inbox.clone()..keys::prefix_end(&inbox)])
@@ -160,37 +207,23 @@ impl PartitionClient {
     }
 }
 
-/// The step that most likely holds up the handler. A sleep beside something else is its timeout.
-fn waiting(inspected: &Inspected) -> Option<Cause> {
-    let (steps, results) = (inspected.open_steps(), inspected.results());
-    let causes = steps.into_iter().map(|step| of_step(&results, step));
-    let signal = (!inspected.awakeables().is_empty()).then_some(Cause::Signal);
-    causes.chain(signal).min_by_key(|cause| match cause {
-        Cause::Working(_) | Cause::Running => (0, Timestamp(0)),
-        Cause::Sleep(until) => (2, *until),
-        _ => (1, Timestamp(0)),
-    })
-}
-
-fn of_step(results: &BTreeMap<NotificationId, NotificationResult>, step: OpenStep) -> Cause {
-    match step.command {
-        Command::Run { .. } => step.name.map_or(Cause::Running, Cause::Working),
-        Command::Sleep { wake_up_at, .. } => Cause::Sleep(wake_up_at),
-        Command::GetPromise { key, .. } => Cause::Promise(key),
-        Command::AttachInvocation { target, .. } => {
-            Cause::Callee(attach_target_id(&target, VERSION))
-        }
-        Command::Call(call) => {
-            let id = NotificationId::Completion(call.invocation_id_completion);
-            let callee = match results.get(&id) {
-                Some(NotificationResult::InvocationId(id)) => id.parse().ok(),
-                _ => None,
-            };
-            callee.map_or_else(
-                || Cause::Step(format!("{}/{}", call.service, call.handler)),
-                Cause::Callee,
-            )
-        }
-        _ => Cause::Step(step.name.unwrap_or_else(|| step.kind.to_owned())),
-    }
+/// What a handler awaits, beginning with what most likely holds it up. Calls of keys precede others, because a deadlock
+/// needs a key. A sleep beside something else is its timeout.
+fn awaited(inspected: &Inspected) -> Vec<Cause> {
+    let steps = inspected.awaited_steps().filter_map(|(_, step)| {
+        Some(match step.clone() {
+            OpenStep::Run(name) if name.is_empty() => (0, Cause::Running),
+            OpenStep::Run(name) => (0, Cause::Working(name)),
+            OpenStep::Call { callee, is_keyed } => {
+                (if is_keyed { 1 } else { 2 }, Cause::Callee(callee?))
+            }
+            OpenStep::Promise(name) => (2, Cause::Promise(name)),
+            OpenStep::Other(name) => (2, Cause::Step(name)),
+            OpenStep::Sleep(until) => (until.0.max(3), Cause::Sleep(until)),
+        })
+    });
+    let signal = inspected.awaits_signal().then_some((2, Cause::Signal));
+    let mut causes: Vec<_> = steps.chain(signal).collect();
+    causes.sort_by_key(|(rank, _)| *rank);
+    causes.into_iter().map(|(_, cause)| cause).collect()
 }

@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_rpc::Service;
-use abide_types::NodeId;
+use abide_schema::{Evidence, Ramp};
+use abide_types::{DeploymentId, NodeId};
 use prost::Message;
 
-use self::ramps::{RampCount, Review};
+use self::ramps::{RampCount, Review, evidence_of};
 use crate::PartitionClient;
 
 /// The upper limits of the buckets of durations, in milliseconds. A last bucket has all longer ones.
@@ -99,6 +100,24 @@ pub struct Figures {
     pub has_all_leaders: bool,
     /// Whether all nodes answered.
     pub has_all_nodes: bool,
+}
+
+impl Report {
+    /// What the nodes have counted for a ramp.
+    pub fn counted(&self, candidate: DeploymentId, ramp: &Ramp) -> Evidence {
+        evidence_of(&self.ramps, candidate, ramp)
+    }
+
+    /// The same, complemented by the [`Review`] of the ramp, and its obstacle.
+    pub fn reviewed(&self, candidate: DeploymentId, ramp: &Ramp) -> (Evidence, Option<&str>) {
+        let mut evidence = self.counted(candidate, ramp);
+        let review = (self.reviews.iter())
+            .find(|it| it.candidate == candidate.to_string() && it.started_at == ramp.started_at.0);
+        if let Some(review) = review {
+            evidence.complement(&evidence_of(&review.stored, candidate, ramp));
+        }
+        (evidence, review.and_then(|it| it.obstacle.as_deref()))
+    }
 }
 
 impl PartitionClient {

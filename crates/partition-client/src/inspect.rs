@@ -1,32 +1,44 @@
 //! Reads one invocation with its journal, and changes it on that basis. Start at [`PartitionClient::inspect`].
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use abide_service_protocol::replay::Recording;
-use abide_service_protocol::{
-    Await, Command, Notification, NotificationId, NotificationResult, ProtocolVersion, RawEntry,
-};
+use abide_service_protocol::{Await, ErrorCode, NotificationId, ProtocolVersion, RawEntry};
 use abide_state_machine::keys::{self, TimerKey, TimerKind};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
-use abide_types::{AwakeableId, DeploymentId, InvocationId, Timestamp};
+use abide_types::{AwakeableId, DeploymentId, InvocationId, RunTag, Timestamp};
 use bytes::Bytes;
 
-use crate::api::{OperateOutcome, RouteError};
+use crate::api::{InvocationStatus, OperateOutcome, RouteError};
 use crate::client::unexpected;
+use crate::outline::{OpenStep, Outline};
 use crate::protocol::{Request, Response};
 use crate::rows::{decode_entry, only_key, page_of};
 use crate::scan::{ScanError, ScanRequest};
 use crate::{PartitionClient, Stored};
 
-/// Larger journals are not read completely.
+/// Larger journals cannot be replayed.
 pub const JOURNAL_BYTES_MAX: usize = 32 << 20;
 
-/// An invocation and the end of its journal.
+/// What to keep of a journal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    /// What an unfinished invocation waits for.
+    Waits,
+    /// Also the entries, for a replay.
+    Entries,
+}
+
+/// An invocation, and what its whole journal shows.
 #[derive(Debug, Clone)]
 pub struct Inspected {
     /// The invocation.
     pub stored: Stored,
+    outline: Outline,
+    /// The notifications that the handler awaits, if it has reported them.
+    awaited: Option<BTreeSet<NotificationId>>,
+    /// The first entries, up to [`JOURNAL_BYTES_MAX`].
     journal: Vec<RawEntry>,
 }
 
@@ -41,20 +53,12 @@ pub enum NoRecording {
     TooLarge,
 }
 
-/// A command without a result.
-pub(crate) struct OpenStep {
-    pub(crate) command: Command,
-    pub(crate) completion: u32,
-    pub(crate) name: Option<String>,
-    pub(crate) kind: &'static str,
-}
-
 impl PartitionClient {
-    /// An invocation with up to `entries_max` of its last entries.
+    /// Reads an invocation and its journal.
     pub async fn inspect(
         &self,
         id: InvocationId,
-        entries_max: u32,
+        detail: Detail,
     ) -> Result<Option<Inspected>, ScanError> {
         let partition = self.partition_of(&id);
         let request = ScanRequest {
@@ -70,22 +74,28 @@ impl PartitionClient {
             return Ok(None);
         };
         // Entries never change, so these belong to the row even if others were added since.
-        let length = stored.row.journal_length;
-        let range =
-            keys::journal(&id, length.saturating_sub(entries_max))..keys::journal(&id, length);
-        let (mut journal, mut bytes) = (Vec::new(), 0);
-        if range.start < range.end {
+        let range = keys::journal(&id, 0)..keys::journal(&id, stored.row.journal_length);
+        let (mut outline, mut journal, mut bytes) = (Outline::default(), Vec::new(), 0);
+        let is_needed = detail == Detail::Entries || stored.row.status() != Status::Completed;
+        if range.start < range.end && is_needed {
             self.for_each_row(partition, page_of(vec![range]), |row| {
                 bytes += row.value.len();
-                if JOURNAL_BYTES_MAX < bytes {
-                    return Ok(ControlFlow::Break(()));
+                let entry = decode_entry(partition, row.value)?;
+                outline.add(&entry);
+                if detail == Detail::Entries && bytes <= JOURNAL_BYTES_MAX {
+                    journal.push(entry);
                 }
-                journal.push(decode_entry(partition, row.value)?);
                 Ok(ControlFlow::Continue(()))
             })
             .await?;
         }
-        Ok(Some(Inspected { stored, journal }))
+        let awaited = awaited(&stored, &outline);
+        Ok(Some(Inspected {
+            stored,
+            outline,
+            awaited,
+            journal,
+        }))
     }
 
     /// Pins an invocation to another deployment, unless it runs or its journal has changed.
@@ -109,7 +119,7 @@ impl PartitionClient {
         }
     }
 
-    /// Ends the next sleep of an invocation, or its delay. Returns whether it has one.
+    /// Ends the first sleep that an invocation awaits, or its delay. Returns whether it has one.
     pub async fn wake(&self, inspected: &Inspected) -> Result<bool, RouteError> {
         let Some(timer) = inspected.next_timer() else {
             return Ok(false);
@@ -124,7 +134,7 @@ impl PartitionClient {
 }
 
 impl Inspected {
-    /// What a replay needs. Requires all entries.
+    /// What a replay needs. Requires [`Detail::Entries`].
     pub fn recording(&self) -> Result<Recording, NoRecording> {
         let Stored { info, row, .. } = &self.stored;
         if self.journal.is_empty() && row.status() == Status::Completed {
@@ -139,6 +149,7 @@ impl Inspected {
             .and_then(|pinned| pinned.protocol.try_into().ok());
         Ok(Recording {
             id: info.id,
+            run: self.run(),
             service: info.target.service.clone(),
             key: info.target.key.clone(),
             handler: info.target.handler.clone(),
@@ -153,93 +164,115 @@ impl Inspected {
         })
     }
 
+    /// The tag in the ids of its awakeables.
+    pub fn run(&self) -> RunTag {
+        RunTag(self.stored.row.run)
+    }
+
+    /// Whether its journal has a cancellation.
+    pub fn is_cancelled(&self) -> bool {
+        self.stored.row.cancelled
+    }
+
     /// The awakeables for which the handler is known to wait. SDKs before protocol 7 tell that only when they suspend.
     pub fn awakeables(&self) -> Vec<AwakeableId> {
-        let (invocation, results) = (self.stored.info.id, self.results());
-        let open = self
-            .awaited()
-            .into_iter()
-            .filter(|id| !results.contains_key(id));
-        let signals = open.filter_map(|id| id.awakeable());
-        signals
-            .map(|signal| AwakeableId { invocation, signal })
-            .collect()
+        let signals = (self.awaited.iter().flatten()).filter_map(NotificationId::awakeable);
+        signals.map(|signal| self.awakeable(signal)).collect()
     }
 
-    /// Also true if an operator has paused it while no step was open, because a pause forgets what was awaited.
+    fn awakeable(&self, signal: u32) -> AwakeableId {
+        AwakeableId {
+            invocation: self.stored.info.id,
+            run: self.run(),
+            signal,
+        }
+    }
+
+    /// Whether the handler may still need the result of an awakeable that it has created. A replay confirms the number of an
+    /// awakeable only if a later command has waited for it. Requires [`Detail::Entries`].
     pub fn may_await_awakeable(&self) -> bool {
-        let row = &self.stored.row;
-        let has_failed = row.last_failure.is_some() || row.paused_by.is_some();
-        let is_hidden = row.status() == Status::Paused && !has_failed;
-        !self.awakeables().is_empty() || (is_hidden && self.open_steps().is_empty())
+        let last = self.stored.row.last_awakeable;
+        let mut awaited = (NotificationId::FIRST_AWAKEABLE..=last).map(NotificationId::Signal);
+        let mut completed = (self.outline.results.keys()).filter_map(NotificationId::awakeable);
+        self.hides_wait()
+            || !self.awakeables().is_empty()
+            || awaited.any(|id| !self.has_result(&id))
+            || completed.any(|index| last < index)
+            || !self.outline.late_awakeables.is_empty()
+            || self.has_passed_on_awakeable()
     }
 
-    /// Whether the entries have a notification.
+    /// Whether its attempt may have ended in a wait that it has not reported.
+    fn hides_wait(&self) -> bool {
+        let Stored { info, row, .. } = &self.stored;
+        let has_trees = (row.pinned.as_ref())
+            .is_some_and(|it| u32::from(ProtocolVersion::V7.number()) <= it.protocol);
+        match &info.last_failure {
+            _ if self.awaited.is_some() => false,
+            // The handler has thrown an error, so that it did not wait.
+            Some((_, _, Some(code))) if code == ErrorCode::Rt0007.as_str() => false,
+            Some(_) => !has_trees,
+            None => !has_trees || row.status() == Status::Paused && row.paused_by.is_none(),
+        }
+    }
+
+    /// Whether an entry, such as a call or a value of the state, has the id of one of its open awakeables.
+    fn has_passed_on_awakeable(&self) -> bool {
+        let example = self.awakeable(0).to_string();
+        // The index changes at most the last seven characters.
+        let prefix = &example[..example.len() - 7];
+        self.journal.iter().any(|entry| {
+            let text = String::from_utf8_lossy(&entry.payload);
+            let ids =
+                (text.match_indices(prefix)).filter_map(|(at, _)| text.get(at..at + example.len()));
+            ids.flat_map(str::parse)
+                .any(|id: AwakeableId| !self.has_result(&NotificationId::Signal(id.signal)))
+        })
+    }
+
+    /// Whether the journal has a completion, or the result of an awakeable.
     pub fn has_result(&self, id: &NotificationId) -> bool {
-        self.results().contains_key(id)
+        self.outline.results.contains_key(id)
     }
 
-    pub(crate) fn awaited(&self) -> Vec<NotificationId> {
-        let Stored { row, attempt, .. } = &self.stored;
-        let tree = match row.status() {
-            Status::Suspended => &row.awaiting,
-            _ => &attempt.awaiting,
-        };
-        Await::decode(tree.clone())
-            .map_or_else(|_| Vec::new(), |tree| tree.leaves().cloned().collect())
+    /// Whether the handler is known to await an awakeable or a named signal.
+    pub(crate) fn awaits_signal(&self) -> bool {
+        let mut awaited = self.awaited.iter().flatten();
+        awaited.any(|id| !matches!(id, NotificationId::Completion(_)))
     }
 
-    pub(crate) fn results(&self) -> BTreeMap<NotificationId, NotificationResult> {
-        let entries = self.journal.iter().filter(|entry| entry.is_notification());
-        let notifications = entries.filter_map(|entry| Notification::decode(entry).ok());
-        notifications.map(|it| (it.id, it.result)).collect()
-    }
-
-    /// The open steps. Of a suspended handler, only those that it awaits.
-    pub(crate) fn open_steps(&self) -> Vec<OpenStep> {
-        let (results, awaited) = (self.results(), self.awaited());
-        let is_suspended = self.stored.row.status() == Status::Suspended;
-        let open = |entry: &RawEntry| {
-            let command = Command::decode(entry).ok()?;
-            let completion = match command {
-                Command::Sleep { completion, .. } => completion,
-                _ => entry.result_completion()?,
-            };
-            let id = NotificationId::Completion(completion);
-            let is_open = !results.contains_key(&id) && (!is_suspended || awaited.contains(&id));
-            is_open.then_some(OpenStep {
-                command,
-                completion,
-                name: Some(entry.command_name()).filter(|name| !name.is_empty()),
-                kind: entry.message_type()?.name(),
+    /// The steps that the handler awaits, with their completions.
+    ///
+    /// If it has not reported them, these are the open steps. A sleep then counts only as the last entry, because a timeout
+    /// stays open after it has lost its race.
+    pub(crate) fn awaited_steps(&self) -> impl Iterator<Item = (&u32, &OpenStep)> {
+        let Outline { open, last, .. } = &self.outline;
+        open.iter()
+            .filter(move |(completion, step)| match &self.awaited {
+                Some(awaited) => awaited.contains(&NotificationId::Completion(**completion)),
+                None => !matches!(step, OpenStep::Sleep(_)) || *last == Some(**completion),
             })
-        };
-        self.journal
-            .iter()
-            .filter(|entry| entry.is_command())
-            .filter_map(open)
-            .collect()
     }
 
-    pub(crate) fn next_timer(&self) -> Option<TimerKey> {
+    fn next_timer(&self) -> Option<TimerKey> {
+        let Stored { info, row, .. } = &self.stored;
         let timer = |kind, due, completion_id| TimerKey {
             due,
             kind,
-            invocation: self.stored.info.id,
+            invocation: info.id,
             completion_id,
         };
-        let row = &self.stored.row;
-        match row.status() {
-            Status::Completed => None,
-            Status::Scheduled => Some(timer(TimerKind::Start, Timestamp(row.execute_at), 0)),
+        match info.status {
+            // The end of a sleep does not end a back-off.
+            InvocationStatus::Completed | InvocationStatus::BackingOff => None,
+            InvocationStatus::Scheduled => {
+                Some(timer(TimerKind::Start, Timestamp(row.execute_at), 0))
+            }
             _ => {
                 let sleeps = self
-                    .open_steps()
-                    .into_iter()
-                    .filter_map(|step| match step.command {
-                        Command::Sleep { wake_up_at, .. } => {
-                            Some(timer(TimerKind::Sleep, wake_up_at, step.completion))
-                        }
+                    .awaited_steps()
+                    .filter_map(|(completion, step)| match step {
+                        OpenStep::Sleep(due) => Some(timer(TimerKind::Sleep, *due, *completion)),
                         _ => None,
                     });
                 sleeps.min_by_key(|timer| timer.due)
@@ -256,4 +289,21 @@ impl Inspected {
     pub fn can_wake(&self) -> bool {
         self.next_timer().is_some()
     }
+}
+
+/// The missing notifications of the handler's last wait, other than the cancellation that each wait includes.
+fn awaited(stored: &Stored, outline: &Outline) -> Option<BTreeSet<NotificationId>> {
+    let is_invoked = stored.row.status() == Status::Invoked;
+    let tree = match is_invoked {
+        true => &stored.attempt.awaiting,
+        false => &stored.row.awaiting,
+    };
+    let tree = Await::decode(tree.clone()).ok()?;
+    if tree.is_satisfied(|id| outline.results.get(id).copied()) {
+        // A handler that runs has continued. A paused one waits for nothing else.
+        return (!is_invoked).then(BTreeSet::new);
+    }
+    let is_missing =
+        |id: &&NotificationId| **id != NotificationId::CANCEL && !outline.results.contains_key(id);
+    Some(tree.leaves().filter(is_missing).cloned().collect())
 }

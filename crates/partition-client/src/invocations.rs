@@ -13,7 +13,7 @@ use abide_types::{DeploymentId, InvocationId, PartitionId, Timestamp};
 use prost::Message as _;
 
 use crate::PartitionClient;
-use crate::api::{InvocationFilter, InvocationInfo, InvocationStatus};
+use crate::api::{InvocationFilter, InvocationInfo, InvocationStatus, MayRead};
 use crate::codec::describe;
 use crate::rows::{only_key, page_of};
 use crate::scan::{AttemptInfo, ScanError, ScanRequest, ScanRow};
@@ -23,7 +23,11 @@ const LIST_DEFAULT: usize = 1000;
 
 impl PartitionClient {
     /// Invocations of all partitions.
-    pub async fn list(&self, filter: InvocationFilter) -> Result<Vec<InvocationInfo>, ScanError> {
+    pub async fn list(
+        &self,
+        filter: InvocationFilter,
+        may_read: MayRead<'_>,
+    ) -> Result<Vec<InvocationInfo>, ScanError> {
         let limit = match filter.limit {
             0 => LIST_DEFAULT,
             limit => limit,
@@ -40,7 +44,7 @@ impl PartitionClient {
         for partition in (0..self.partition_count()).map(PartitionId) {
             self.for_each_row(partition, request.clone(), |row| {
                 let info = read(partition, row, now)?;
-                found.extend(info.filter(|info| matches(&filter, info)));
+                found.extend(info.filter(|info| matches(&filter, info) && may_read(info)));
                 Ok(match found.len() < limit {
                     true => ControlFlow::Continue(()),
                     false => ControlFlow::Break(()),
@@ -268,7 +272,7 @@ mod tests {
     }
 
     async fn listed(filter: InvocationFilter) -> Vec<(InvocationId, &'static str)> {
-        let infos = partitions().client().list(filter).await.unwrap();
+        let infos = partitions().client().list(filter, &|_| true).await.unwrap();
         let shown = infos.iter().map(|info| (info.id, info.status.name()));
         shown.collect()
     }

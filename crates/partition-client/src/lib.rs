@@ -25,6 +25,7 @@ mod invocations;
 mod leaders;
 mod metrics;
 mod names;
+mod outline;
 pub mod protocol;
 mod responder;
 pub mod rows;

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use crate::api::{InvocationInfo, InvocationStatus, Outcome};
+use crate::api::{InvocationInfo, InvocationStatus, MayRead, Outcome};
 use crate::invocations::stored_statuses;
 use crate::rows::{only_key, page_of};
 use crate::scan::{ScanError, ScanRequest, ScanRow};
@@ -66,9 +66,6 @@ pub struct Newest {
     /// The number of all matches.
     pub count: u64,
 }
-
-/// Whether the client may read an invocation.
-pub type MayRead<'a> = &'a (dyn Fn(&InvocationInfo) -> bool + Sync);
 
 impl PartitionClient {
     /// Counts the matches and returns the newest.

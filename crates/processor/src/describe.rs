@@ -172,6 +172,9 @@ fn of_effects(effects: &AttemptEffects) -> Value {
         Some(Effect::RunProposal(run)) => entry("run-proposal", run),
         Some(Effect::Suspended(_)) => json!({ "effect": "suspended" }),
         Some(Effect::End(_)) => json!({ "effect": "end" }),
+        Some(Effect::AwaitsAwakeable(index)) => {
+            json!({ "effect": "awaits-awakeable", "index": index })
+        }
         Some(Effect::ExpireState(_)) => json!({ "effect": "expire-state" }),
         None => json!({ "effect": "unknown" }),
     });

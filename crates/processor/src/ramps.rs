@@ -7,39 +7,16 @@ mod monitor;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use abide_clock::{sleep, time_of_day};
-use abide_invoker::{DiscoverError, DiscoverRequest};
 use abide_metadata::{Metadata, Txn, keys};
-use abide_partition_client::PartitionClient;
 use abide_schema::{Ramp, Schema, advance_ramp, roll_back};
 use abide_types::{DeploymentId, Timestamp};
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use tokio::sync::watch;
 
-use self::monitor::{Change, Monitor};
-use crate::Figures;
-
-/// How often a ramp is judged.
-const INTERVAL: Duration = Duration::from_millis(500);
-
-/// Checks that an endpoint answers.
-pub type Contact =
-    Box<dyn Fn(DiscoverRequest) -> BoxFuture<'static, Result<(), DiscoverError>> + Send + Sync>;
-
-/// The parts of a node that ramps need.
-pub struct Parts {
-    /// Stores the schema.
-    pub metadata: Metadata,
-    /// Reads counts and invocations.
-    pub client: PartitionClient,
-    /// Reports the findings to the admin API of any node.
-    pub figures: Arc<Figures>,
-    /// Reaches candidates.
-    pub contact: Contact,
-}
+use self::monitor::{Change, INTERVAL, Monitor};
+pub use self::monitor::{Contact, Parts};
 
 /// Looks after the ramps while `leads` returns true. Ends when the schema is no longer followed.
 pub async fn follow(

@@ -72,15 +72,6 @@ impl Schema {
         }
     }
 
-    /// Like [`Self::resolve_call`], for a caller whose deployment is unknown.
-    pub fn resolve_callee(
-        &self,
-        service: &str,
-        handler: &str,
-    ) -> Result<&ResolvedHandler, ResolveError> {
-        self.resolve_retained(service, handler)
-    }
-
     fn best_offer(
         &self,
         service: &str,

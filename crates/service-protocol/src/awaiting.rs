@@ -227,6 +227,12 @@ impl Await {
         self.nodes.iter().flat_map(|node| &node.leaves)
     }
 
+    /// The highest index of an awakeable in the tree, or 0.
+    pub fn last_awakeable(&self) -> u32 {
+        let awakeables = self.leaves().filter_map(NotificationId::awakeable);
+        awakeables.max().unwrap_or(0)
+    }
+
     /// Whether the handler has to resume. `lookup` returns whether a notification in the journal is
     /// a failure, or `None` if it is not in the journal.
     pub fn is_satisfied(

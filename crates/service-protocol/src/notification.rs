@@ -23,10 +23,18 @@ impl NotificationId {
     /// The signal that cancels an invocation.
     pub const CANCEL: Self = Self::Signal(1);
 
+    /// The index of a handler's first awakeable.
+    pub const FIRST_AWAKEABLE: u32 = 17;
+
+    /// Whether a handler can await it again after it has arrived.
+    pub fn can_repeat(&self) -> bool {
+        *self == Self::CANCEL || matches!(self, Self::NamedSignal(_))
+    }
+
     /// The index of the signal, if it belongs to an awakeable.
     pub const fn awakeable(&self) -> Option<u32> {
         match self {
-            Self::Signal(index @ 17..) => Some(*index),
+            Self::Signal(index @ Self::FIRST_AWAKEABLE..) => Some(*index),
             _ => None,
         }
     }

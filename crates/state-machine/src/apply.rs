@@ -18,8 +18,8 @@ use crate::position::OutboxPosition;
 use crate::proto::{self, command::Kind};
 use crate::store::{Store, StoreError};
 use crate::term::{
-    BACKLOG_SINCE, EXPIRY_SINCE, RULES_SINCE, SCHEDULES_SINCE, STATE_LIMITS_SINCE, TERMS_SINCE,
-    Term, VERSION,
+    BACKLOG_SINCE, EXPIRY_SINCE, RULES_SINCE, SAFEGUARDS_SINCE, SCHEDULES_SINCE,
+    STATE_LIMITS_SINCE, TERMS_SINCE, Term, VERSION,
 };
 use crate::waits::Waits;
 
@@ -238,6 +238,11 @@ impl Transaction<'_> {
     /// Whether the behaviour of [`EXPIRY_SINCE`] is in force.
     pub(crate) fn has_expiry(&self) -> bool {
         EXPIRY_SINCE <= self.term.version
+    }
+
+    /// Whether the behaviour of [`SAFEGUARDS_SINCE`] is in force.
+    pub(crate) fn has_safeguards(&self) -> bool {
+        SAFEGUARDS_SINCE <= self.term.version
     }
 
     /// The time by which retention is measured. Earlier than `at` while the clock is in doubt.

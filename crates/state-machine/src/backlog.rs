@@ -61,6 +61,7 @@ impl Transaction<'_> {
         let key = keys::backlog(&id, &deferred);
         self.store.put(key.clone(), Bytes::new());
         invocation.deferred = Some(Box::new(deferred));
+        invocation.retry = None;
         self.save_unmodified(&id, &invocation);
         let lane = Box::new(stored);
         self.actions.push(Action::Deferred { id, key, lane });
@@ -92,8 +93,14 @@ impl Transaction<'_> {
         id: &InvocationId,
         invocation: &mut Invocation,
     ) -> Result<Option<Lane>, StoreError> {
-        if invocation.deferred.is_none() {
+        let Some(deferred) = &mut invocation.deferred else {
             return Ok(None);
+        };
+        if deferred.attempts.is_some() && self.has_safeguards() {
+            invocation.retry = Some(Box::new(proto::Retry {
+                attempts: deferred.attempts.take(),
+                ..Default::default()
+            }));
         }
         self.store.put(keys::invoked(id), Bytes::new());
         self.unlist(id, invocation)

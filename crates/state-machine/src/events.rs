@@ -76,17 +76,20 @@ impl Transaction<'_> {
         self.append_event(id, invocation, Kind::Suspended(awaiting.clone()))
     }
 
-    /// Records an event that the leader reported.
+    /// Records an event that the leader reported, and the back-off that follows it.
     pub(crate) fn record_event(&mut self, record: proto::RecordEvent) -> Result<(), StoreError> {
-        let Some(kind) = record.event.and_then(|event| event.kind) else {
+        let Some((id, mut invocation)) =
+            self.invoked(&record.id, record.incarnation, record.start)?
+        else {
             return Ok(());
         };
-        if let Some((id, mut invocation)) =
-            self.invoked(&record.id, record.incarnation, record.start)?
-        {
+        if let Some(kind) = record.event.and_then(|event| event.kind) {
             self.append_event(&id, &mut invocation, kind)?;
-            self.save_unmodified(&id, &invocation);
         }
+        if let Some(retry) = record.retry.filter(|_| self.has_safeguards()) {
+            self.back_off(&id, &mut invocation, retry)?;
+        }
+        self.save_unmodified(&id, &invocation);
         Ok(())
     }
 

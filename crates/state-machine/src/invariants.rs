@@ -143,6 +143,10 @@ impl Check<'_> {
     fn backlog(&mut self) -> Result<(), CheckError> {
         let (mut expected, mut lengths) = (BTreeSet::new(), BTreeMap::new());
         for (id, row) in &self.invocations {
+            ensure!(
+                row.retry.is_none() || row.status() == Status::Invoked && row.deferred.is_none(),
+                "{id} has a retry, but is not in the memory of the leader"
+            );
             if let Some(deferred) = &row.deferred {
                 ensure!(
                     row.status() == Status::Invoked,
@@ -211,15 +215,18 @@ impl Check<'_> {
             ensure!(wait.is_some(), "{id} is suspended and awaits nothing");
         }
         let mut completed = BTreeSet::new();
-        let notifications = journal.iter().filter(|entry| entry.is_notification());
-        for notification in notifications.flat_map(Notification::decode) {
+        for (index, entry) in (0..).zip(&journal).filter(|(_, it)| it.is_notification()) {
+            let Ok(notification) = Notification::decode(entry) else {
+                continue;
+            };
             if let NotificationId::Completion(completion) = notification.id {
                 ensure!(
                     completed.insert(completion),
                     "the journal of {id} has completion {completion} twice"
                 );
             }
-            if let Some(wait) = &mut wait {
+            let may_be_consumed = index < row.replayed && notification.id.can_repeat();
+            if let Some(wait) = wait.as_mut().filter(|_| !may_be_consumed) {
                 wait.complete(&notification.id, IsFailure(notification.is_failure()));
             }
         }

@@ -1,6 +1,5 @@
 //! The notifications in a journal: passing them to running handlers, and resuming suspended ones.
 
-use abide_service_protocol::awaiting::{IsFailure, Progress};
 use abide_service_protocol::{
     Await, MessageClass, MessageType, Notification, NotificationId, RawEntry,
 };
@@ -9,8 +8,10 @@ use bytes::Bytes;
 
 use crate::action::Action;
 use crate::apply::Transaction;
+use crate::cancellation::Origin;
 use crate::journal_rows::visit_journal;
 use crate::proto::{self, Invocation, Status};
+use crate::repeats::remember_request;
 use crate::store::StoreError;
 use crate::waits::Wait;
 
@@ -48,8 +49,7 @@ impl Transaction<'_> {
                 entry,
             }),
             Status::Suspended => {
-                let awaiting = invocation.awaiting.clone();
-                if self.should_resume(id, invocation, awaiting, Some(&notification_id))? {
+                if self.should_resume(id, invocation, Some(&notification_id))? {
                     self.start(id, invocation);
                 }
             }
@@ -61,44 +61,47 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Whether a handler that awaits `awaiting` has to resume. `newest` is the notification that
-    /// was just appended, if the wait was already evaluated before it.
-    pub(crate) fn should_resume(
+    /// Suspends a handler, or starts it again if the journal has what it awaits. The caller saves the invocation.
+    pub(crate) fn suspend(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        awaiting: Bytes,
+        replayed: u32,
+    ) -> Result<(), StoreError> {
+        invocation.awaiting = awaiting.clone();
+        if self.has_safeguards() {
+            invocation.replayed = replayed;
+            let last = Await::decode(awaiting.clone()).map_or(0, |tree| tree.last_awakeable());
+            invocation.last_awakeable = invocation.last_awakeable.max(last);
+        }
+        if self.should_resume(id, invocation, None)? {
+            self.start(id, invocation);
+            return Ok(());
+        }
+        self.stop(id, invocation, Status::Suspended)?;
+        self.record_suspension(id, invocation, &awaiting)
+    }
+
+    /// Whether the wait of a handler has ended. `newest` is the notification that was just appended, if
+    /// the wait was already evaluated before it.
+    fn should_resume(
         &mut self,
         id: &InvocationId,
         invocation: &Invocation,
-        awaiting: Bytes,
         newest: Option<&NotificationId>,
     ) -> Result<bool, StoreError> {
-        let incarnation = invocation.incarnation;
-        let mut wait = match self.waits.take(id, incarnation, &awaiting) {
-            Some(wait) => wait,
-            None => {
-                // The invoker decoded it before it was proposed. If it fails here nevertheless,
-                // resume: a spurious wake-up is harmless, a missed one blocks the handler forever.
-                let Ok(tree) = Await::decode(awaiting.clone()) else {
-                    return Ok(true);
-                };
-                Wait {
-                    incarnation,
-                    awaiting,
-                    progress: Progress::new(&tree),
-                    next: 0,
-                }
-            }
+        // The invoker decoded it before it was proposed. If it fails here nevertheless, resume: a
+        // spurious wake-up is harmless, a missed one blocks the handler forever.
+        let Some(mut wait) = (self.waits.take(id, invocation)).or_else(|| Wait::of(invocation))
+        else {
+            return Ok(true);
         };
-        let is_awaited = newest.is_none_or(|newest| wait.progress.awaits(newest));
-        if is_awaited {
+        if newest.is_none_or(|newest| wait.progress.awaits(newest)) {
             visit_journal(self.store, id, invocation, wait.next, &mut |entry| {
-                if is_notification(entry.ty)
-                    && let Ok(notification) = Notification::decode(&entry)
-                {
-                    let failed = notification.is_failure();
-                    wait.progress.complete(&notification.id, IsFailure(failed));
-                }
+                wait.add(&entry)
             })?;
-            wait.next = invocation.journal_length;
-            if wait.progress.is_satisfied() {
+            if wait.has_ended() {
                 return Ok(true);
             }
         }
@@ -120,8 +123,8 @@ impl Transaction<'_> {
     }
 
     /// Appends a signal to an invocation. It is ignored if the invocation is unknown or completed,
-    /// or if the same request was already applied (clients retry when a reply was lost in a
-    /// failover).
+    /// if it is for an awakeable of another run, or if the same request was already applied (clients
+    /// retry when a reply was lost in a failover).
     pub(crate) fn signal(&mut self, signal: proto::Signal) -> Result<(), StoreError> {
         use proto::signal::Signal;
         let Some(id) = InvocationId::from_bytes(&signal.id) else {
@@ -138,12 +141,19 @@ impl Transaction<'_> {
                 true => signal.request_id,
                 false => Bytes::new(),
             };
-            return self.cancel(&id, false, request).map(drop);
+            let origin = match signal.is_inherited {
+                true => Origin::Inherited,
+                false => Origin::Direct,
+            };
+            return self.cancel(&id, origin, false, request).map(drop);
         }
         let Some(mut invocation) = self.load(&id)? else {
             return Ok(());
         };
+        let is_for_other_run =
+            name.awakeable().is_some() && signal.run != invocation.run && self.has_safeguards();
         if invocation.status() == Status::Completed
+            || is_for_other_run
             || !remember_request(&mut invocation, signal.request_id)
         {
             return Ok(());
@@ -211,29 +221,4 @@ impl Transaction<'_> {
         })?;
         Ok(callees)
     }
-}
-
-/// The number of external signal requests that an invocation remembers to detect retries. The
-/// ingress retries within moments, so a few are enough.
-const RECENT_REQUESTS_MAX: usize = 8;
-
-/// Whether an external request was applied to the invocation. Signals from other invocations have no
-/// request id, because the outbox delivers them exactly once.
-pub(crate) fn has_request(invocation: &Invocation, request: &Bytes) -> bool {
-    !request.is_empty() && invocation.recent_requests.contains(request)
-}
-
-/// Whether the request is new. Remembers it if so.
-pub(crate) fn remember_request(invocation: &mut Invocation, request: Bytes) -> bool {
-    if request.is_empty() {
-        return true;
-    }
-    if has_request(invocation, &request) {
-        return false;
-    }
-    if invocation.recent_requests.len() >= RECENT_REQUESTS_MAX {
-        invocation.recent_requests.remove(0);
-    }
-    invocation.recent_requests.push(request);
-    true
 }

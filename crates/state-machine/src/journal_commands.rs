@@ -8,7 +8,7 @@ use abide_service_protocol::{
     Outcome, RawEntry, SignalId, SignalResult,
 };
 use abide_types::{
-    HandlerKind, InvocationId, InvocationTarget, ServiceKind, Timestamp, parse_limit_key,
+    HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKind, Timestamp, parse_limit_key,
 };
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
@@ -17,7 +17,7 @@ use crate::action::Action;
 use crate::apply::Transaction;
 use crate::convert::outcome_to_stored;
 use crate::keys::{self, TimerKey, TimerKind};
-use crate::proto::{self, Invocation, Sink, SinkKind, Status, attempt_effect};
+use crate::proto::{self, Invocation, Sink, SinkKind, attempt_effect};
 use crate::store::StoreError;
 use crate::term::ORDERED_IDS_SINCE;
 
@@ -54,25 +54,21 @@ impl Transaction<'_> {
                     invocation.pinned.get_or_insert(pinned);
                 }
                 Some(Kind::Command(entry)) => {
+                    self.note_progress(&mut invocation);
                     self.command_entry(&id, &mut invocation, entry, effect.callee, effect.ack)?;
                     if let Some(failure) = self.take_state_excess(&invocation) {
                         return self.complete(&id, invocation, failure);
                     }
                 }
                 Some(Kind::RunProposal(entry)) => {
+                    self.note_progress(&mut invocation);
                     let entry = raw_entry(entry);
                     if let Ok(notification) = Notification::decode(&entry) {
                         self.notify_entry(&id, &mut invocation, entry, notification.id)?;
                     }
                 }
                 Some(Kind::Suspended(awaiting)) => {
-                    if self.should_resume(&id, &invocation, awaiting.clone(), None)? {
-                        self.start(&id, &mut invocation);
-                    } else {
-                        self.stop(&id, &mut invocation, Status::Suspended)?;
-                        self.record_suspension(&id, &mut invocation, &awaiting)?;
-                        invocation.awaiting = awaiting;
-                    }
+                    self.suspend(&id, &mut invocation, awaiting, effects.replayed)?;
                     break;
                 }
                 Some(Kind::End(_)) => {
@@ -86,7 +82,10 @@ impl Transaction<'_> {
                 Some(Kind::ExpireState(used_before)) => {
                     self.expire_state_of(&id, &invocation, used_before)?;
                 }
-                None => {}
+                Some(Kind::AwaitsAwakeable(index)) if self.has_safeguards() => {
+                    invocation.last_awakeable = invocation.last_awakeable.max(index);
+                }
+                Some(Kind::AwaitsAwakeable(_)) | None => {}
             }
         }
         self.save(&id, &mut invocation);
@@ -193,7 +192,7 @@ impl Transaction<'_> {
                 signal,
                 result,
             } => {
-                self.send_signal(&target, signal.into(), result);
+                self.send_signal(invocation, &target, RunTag::NONE, signal.into(), result);
                 Ok(())
             }
             Command::AttachInvocation { target, completion } => {
@@ -209,7 +208,9 @@ impl Transaction<'_> {
                 outcome,
             } => {
                 self.send_signal(
+                    invocation,
                     &awakeable.invocation,
+                    awakeable.run,
                     NotificationId::Signal(awakeable.signal),
                     SignalResult::from(outcome),
                 );
@@ -281,8 +282,17 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    fn send_signal(&mut self, target: &InvocationId, signal: NotificationId, result: SignalResult) {
+    fn send_signal(
+        &mut self,
+        sender: &Invocation,
+        target: &InvocationId,
+        run: RunTag,
+        signal: NotificationId,
+        result: SignalResult,
+    ) {
         use proto::signal::Signal;
+        let is_inherited =
+            signal == NotificationId::CANCEL && sender.cancelled && self.has_safeguards();
         let signal = match signal {
             NotificationId::Signal(index) => Signal::Index(index),
             NotificationId::NamedSignal(name) => Signal::Name(name),
@@ -302,6 +312,8 @@ impl Transaction<'_> {
                 id: Bytes::from(target),
                 signal: Some(signal),
                 outcome,
+                run: run.0,
+                is_inherited,
                 ..Default::default()
             }),
         );

@@ -4,13 +4,15 @@
 //! and returns [`Action`]s for the leader. Start there.
 //!
 //! - `lifecycle`: how an invocation is created, queued, started and completed
+//! - `identity`: the random seed and the tag of a run
+//! - `retries`: failed attempts, for the next leader
 //! - `backlog`: invoked invocations that wait on disk
 //! - `journal_rows`: how entries are stored
 //! - `journal`: notifications, and resuming suspended handlers
 //! - `journal_commands`: the effects of each command of a handler
 //! - `names`: the index by idempotency keys
 //! - `promises`: the promises of workflows
-//! - `operations`, `restart`, `mutations`: the commands of operators
+//! - `operations`, `cancellation`, `restart`, `mutations`: the commands of operators
 //! - `object_state`: the state of objects and its limits
 //! - `retention`: the deletion of completed invocations
 //! - `schedules`: when the leader starts invocations by itself
@@ -28,8 +30,10 @@
 mod action;
 mod apply;
 mod backlog;
+mod cancellation;
 mod convert;
 mod events;
+mod identity;
 mod instances;
 mod invariants;
 mod journal;
@@ -44,8 +48,10 @@ mod object_state;
 mod operations;
 mod position;
 mod promises;
+mod repeats;
 mod restart;
 mod retention;
+mod retries;
 mod schedules;
 mod store;
 mod term;
@@ -80,7 +86,7 @@ pub use schedules::schedule_id;
 pub use store::{Store, StoreError};
 pub use term::{
     BACKFILL_QUEUE_SINCE, BACKLOG_SINCE, EXPIRY_SINCE, INSTANCES_SINCE, KEEPER_LEASES_SINCE,
-    MOVES_SINCE, ORDERED_IDS_SINCE, RULES_SINCE, SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION,
-    WAITS_SINCE,
+    MOVES_SINCE, ORDERED_IDS_SINCE, RULES_SINCE, SAFEGUARDS_SINCE, SCHEDULES_SINCE,
+    STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
 };
 pub use trace::context_of;

@@ -13,7 +13,6 @@ use crate::apply::Transaction;
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::proto::{self, Invocation, Status};
 use crate::store::StoreError;
-use crate::term::ORDERED_IDS_SINCE;
 
 /// The failure of a second call to the same workflow: see `docs/interfaces/service-protocol.md`,
 /// "Effects of commands".
@@ -58,6 +57,8 @@ impl Transaction<'_> {
         // A new invocation was never saved, and is not listed yet.
         let from = listed_status(invocation).filter(|_| invocation.modified_at > 0);
         invocation.set_status(status);
+        // Each start has the full number of attempts.
+        invocation.retry = None;
         self.report_status(id, invocation, from, listed_status(invocation));
     }
 
@@ -114,7 +115,6 @@ impl Transaction<'_> {
             sinks: invoke.sink.into_iter().collect(),
             completion_retention_ms: invoke.completion_retention_ms,
             journal_retention_ms: invoke.journal_retention_ms,
-            random_seed: random_seed(&id, self.term.version),
             request_id: invoke.request_id,
             invoked_by_target: invoke.invoked_by_target,
             subscription: invoke.producer.map(|producer| producer.subscription),
@@ -126,6 +126,7 @@ impl Transaction<'_> {
             },
             ..Default::default()
         };
+        self.identify(&id, &mut invocation);
         self.add_names(&id, &mut invocation, &invoke.input);
         self.append(
             &id,
@@ -192,7 +193,9 @@ impl Transaction<'_> {
                 .target
                 .as_ref()
                 .is_some_and(|target| target.handler_kind() == proto::HandlerKind::Run);
-            if is_run {
+            // A schedule asks for the result of a nominal time, also if that has run before.
+            let is_schedule = sink.kind() == proto::SinkKind::Schedule && self.has_safeguards();
+            if is_run && !is_schedule {
                 let (code, message) = WORKFLOW_ALREADY_INVOKED;
                 self.respond(sink, Some(proto::Outcome::failed(code, message)));
             } else if completed {
@@ -615,18 +618,6 @@ pub(crate) fn exclusive_object(invocation: &Invocation) -> Option<(String, Strin
         keys::service_in(invocation.flow.as_deref(), &target.service).into_owned(),
         target.key.clone().unwrap_or_default(),
     ))
-}
-
-/// The random seed of an invocation: equal in all attempts and on all replicas, different between
-/// invocations. Never 0, which older SDKs read as absent.
-pub(crate) fn random_seed(id: &InvocationId, version: u32) -> u64 {
-    // The first bytes of a UUID can be a time.
-    if ORDERED_IDS_SINCE <= version {
-        return xxhash_rust::xxh3::xxh3_64(&id.to_bytes()).max(1);
-    }
-    let [a, b, c, d, e, f, g, h, ..] = id.uuid();
-    let seed = u64::from_be_bytes([h, g, f, e, d, c, b, a]) ^ id.partition_key().0.rotate_left(17);
-    seed.max(1)
 }
 
 /// Decodes a producer's position. An invalid one stops the partition: ignoring it would accept

@@ -1,15 +1,13 @@
-//! Operations on invocations by operators and by the leader's retry policy: cancel, kill, pause,
-//! resume, move, purge.
+//! Operations on invocations by operators and by the leader's retry policy: pause, resume, move,
+//! purge. See [`crate::cancellation`] for cancel and kill.
 
-use abide_service_protocol::Notification;
 use abide_types::{InvocationId, QueueId};
 use bytes::Bytes;
 
 use crate::action::{Action, OperateOutcome, Reply};
 use crate::apply::Transaction;
-use crate::journal::{has_request, remember_request};
+use crate::cancellation::Origin;
 use crate::keys;
-use crate::lifecycle::is_forgotten;
 use crate::proto::{self, Invocation, Operation, Status};
 use crate::store::StoreError;
 use crate::term::MOVES_SINCE;
@@ -19,95 +17,21 @@ impl Transaction<'_> {
         let Some(id) = InvocationId::from_bytes(&operate.id) else {
             return Ok(Reply::OperateOutcome(OperateOutcome::NotFound));
         };
+        let origin = match operate.is_bulk {
+            true => Origin::Bulk,
+            false => Origin::Direct,
+        };
         let operated = match operate.operation() {
-            Operation::Cancel => self.cancel(&id, operate.waits, operate.request_id)?,
+            Operation::Cancel => self.cancel(&id, origin, operate.waits, operate.request_id)?,
             Operation::EndCancelled if self.has_terms() => self.end_cancelled(&id)?,
-            Operation::EndCancelled => self.cancel(&id, operate.waits, Bytes::new())?,
-            Operation::Kill => self.kill(&id, operate.waits)?,
+            Operation::EndCancelled => self.cancel(&id, origin, operate.waits, Bytes::new())?,
+            Operation::Kill => self.kill(&id, operate.waits, &operate.caller)?,
             Operation::Resume => self.resume(&id, operate.deployment, operate.waits)?,
-            Operation::Pause => self.pause(&id, operate.last_failure, operate.waits)?,
+            Operation::Pause => self.pause(&id, operate)?,
             Operation::Purge => self.purge(&id, false)?,
             Operation::PurgeJournal => self.purge(&id, true)?,
         };
         Ok(Reply::OperateOutcome(operated))
-    }
-
-    /// Sends the cancellation signal to the handler. An invocation that has not started completes
-    /// immediately: see
-    /// `docs/interfaces/service-protocol.md`, "Cancel and kill".
-    ///
-    /// A second signal would interrupt the compensation of the first one, so a repeated request only
-    /// gets its answer again.
-    pub(crate) fn cancel(
-        &mut self,
-        id: &InvocationId,
-        waits: bool,
-        request: Bytes,
-    ) -> Result<OperateOutcome, StoreError> {
-        let Some(mut invocation) = self.load(id)? else {
-            return Ok(OperateOutcome::NotFound);
-        };
-        if has_request(&invocation, &request) {
-            return Ok(match invocation.status() {
-                Status::Completed => OperateOutcome::Done,
-                _ => OperateOutcome::Appended,
-            });
-        }
-        if is_forgotten(&invocation, self.expiry()) {
-            return Ok(OperateOutcome::NotFound);
-        }
-        if self.has_terms() {
-            remember_request(&mut invocation, request);
-        }
-        if self.has_not_started(&invocation, waits) {
-            disable_retention(&mut invocation);
-            self.complete(id, invocation, proto::Outcome::failed(409, "canceled"))?;
-            return Ok(OperateOutcome::Done);
-        }
-        if invocation.status() == Status::Completed {
-            return Ok(OperateOutcome::AlreadyCompleted);
-        }
-        invocation.cancelled = self.has_rules();
-        self.recall(id, &mut invocation)?;
-        self.notify(id, &mut invocation, Notification::cancel())?;
-        self.save(id, &mut invocation);
-        Ok(OperateOutcome::Appended)
-    }
-
-    /// Completes a cancelled invocation that waits for its first attempt.
-    fn end_cancelled(&mut self, id: &InvocationId) -> Result<OperateOutcome, StoreError> {
-        let invocation = self.load_retained(id)?;
-        let Some(mut invocation) = invocation.filter(|row| self.has_not_started(row, true)) else {
-            return Ok(OperateOutcome::WrongState);
-        };
-        disable_retention(&mut invocation);
-        self.complete(id, invocation, proto::Outcome::failed(409, "canceled"))?;
-        Ok(OperateOutcome::Done)
-    }
-
-    /// Completes the invocation and its callees without notifying the handlers.
-    fn kill(&mut self, id: &InvocationId, waits: bool) -> Result<OperateOutcome, StoreError> {
-        let Some(mut invocation) = self.load_retained(id)? else {
-            return Ok(OperateOutcome::NotFound);
-        };
-        if invocation.status() == Status::Completed {
-            return Ok(OperateOutcome::AlreadyCompleted);
-        }
-        if self.has_not_started(&invocation, waits) {
-            disable_retention(&mut invocation);
-        }
-        for callee in self.callees(id, &invocation)? {
-            self.send(
-                &callee,
-                proto::message::Kind::Operate(proto::Operate {
-                    id: Bytes::from(callee),
-                    operation: Operation::Kill as i32,
-                    ..Default::default()
-                }),
-            );
-        }
-        self.complete(id, invocation, proto::Outcome::failed(409, "killed"))?;
-        Ok(OperateOutcome::Done)
     }
 
     /// Resumes the invocation, on another deployment if one is given. An empty deployment is for
@@ -131,8 +55,9 @@ impl Transaction<'_> {
             Status::Invoked => {
                 if self.is_deferred_retry(&invocation)? {
                     self.recall(id, &mut invocation)?;
-                    self.save_unmodified(id, &invocation);
                 }
+                invocation.retry = None;
+                self.save_unmodified(id, &invocation);
                 self.actions.push(Action::RetryNow { id: *id });
             }
             Status::Suspended | Status::Paused => {
@@ -187,13 +112,12 @@ impl Transaction<'_> {
     fn pause(
         &mut self,
         id: &InvocationId,
-        last_failure: Option<Box<proto::AttemptFailure>>,
-        waits: bool,
+        pause: proto::Operate,
     ) -> Result<OperateOutcome, StoreError> {
         let Some(mut invocation) = self.load_retained(id)? else {
             return Ok(OperateOutcome::NotFound);
         };
-        if self.has_not_started(&invocation, waits) {
+        if self.has_not_started(&invocation, pause.waits) {
             return Ok(OperateOutcome::WrongState);
         }
         match invocation.status() {
@@ -201,9 +125,17 @@ impl Transaction<'_> {
             Status::Scheduled | Status::Inboxed => Ok(OperateOutcome::WrongState),
             Status::Paused => Ok(OperateOutcome::Done),
             Status::Invoked | Status::Suspended => {
+                if !self.has_safeguards() {
+                    invocation.awaiting = Bytes::new();
+                } else if invocation.status() == Status::Invoked {
+                    invocation.awaiting = pause.awaiting;
+                }
                 self.stop(id, &mut invocation, Status::Paused)?;
-                invocation.awaiting = Bytes::new();
-                self.record_pause(id, &mut invocation, last_failure.map(|failure| *failure))?;
+                self.record_pause(
+                    id,
+                    &mut invocation,
+                    pause.last_failure.map(|failure| *failure),
+                )?;
                 self.save(id, &mut invocation);
                 Ok(OperateOutcome::Appended)
             }
@@ -320,10 +252,4 @@ impl Transaction<'_> {
             paused: pause.paused,
         });
     }
-}
-
-/// An invocation that is ended before it started is not retained.
-fn disable_retention(invocation: &mut Invocation) {
-    invocation.completion_retention_ms = 0;
-    invocation.journal_retention_ms = 0;
 }

@@ -15,7 +15,6 @@ use crate::apply::Transaction;
 use crate::convert::outcome_to_stored;
 use crate::journal::is_notification;
 use crate::journal_rows::read_journal;
-use crate::lifecycle::random_seed;
 use crate::proto::{self, Invocation, Status};
 use crate::store::StoreError;
 
@@ -63,17 +62,17 @@ impl Transaction<'_> {
             created_at: self.at.0,
             completion_retention_ms: old.completion_retention_ms,
             journal_retention_ms: old.journal_retention_ms,
-            // The copied commands can contain values that were derived from the seed.
-            random_seed: match restart.from {
-                0 => random_seed(&new_id, self.term.version),
-                _ => old.random_seed,
-            },
             pinned: restart.deployment.clone(),
             flow: old.flow,
             client: old.client,
             restarted_from: Bytes::from(id),
             ..Default::default()
         };
+        self.identify(&new_id, &mut new);
+        if restart.from > 0 {
+            // The copied commands can contain values that were derived from the seed.
+            new.random_seed = old.random_seed;
+        }
         if let Some(input) = copied.first() {
             self.add_names(&new_id, &mut new, &input.payload);
         }

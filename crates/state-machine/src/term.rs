@@ -9,7 +9,7 @@ use crate::store::{Store, StoreError};
 
 /// The version of the behaviour that this build implements. An announcement of a higher version
 /// stops the partition. The leader announces a version when all nodes support it.
-pub const VERSION: u32 = 6;
+pub const VERSION: u32 = 7;
 
 /// Since this version, commands can state that an invocation waits for capacity in its scope
 /// (`waits`).
@@ -59,6 +59,10 @@ pub const ORDERED_IDS_SINCE: u32 = 6;
 
 /// Since this version, invocations can be moved without being resumed.
 pub const MOVES_SINCE: u32 = 6;
+
+/// Since this version, each run of an id has its own seed and awakeables, a cancellation arrives once, and rows keep
+/// failed attempts and what a handler awaits.
+pub const SAFEGUARDS_SINCE: u32 = 7;
 
 /// The LSNs of two terms can overlap by fewer than this power of two. A recovery would have to lose
 /// more records.

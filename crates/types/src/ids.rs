@@ -1,6 +1,7 @@
 //! Ids that clients see, with their text forms: see `docs/interfaces/service-protocol.md`, "Identifiers".
 
 use std::fmt;
+use std::num::NonZeroU32;
 use std::str::FromStr;
 
 use base64::Engine as _;
@@ -71,13 +72,21 @@ impl InvocationId {
         self.uuid
     }
 
-    /// The binary format: partition key (8 bytes, big-endian), then UUID (16 bytes). Used as
-    /// `StartMessage.id`.
+    /// The binary format: partition key (8 bytes, big-endian), then UUID (16 bytes).
     pub fn to_bytes(&self) -> [u8; Self::LENGTH] {
         let mut bytes = [0; Self::LENGTH];
         bytes[..8].copy_from_slice(&self.partition_key.0.to_be_bytes());
         bytes[8..].copy_from_slice(&self.uuid);
         bytes
+    }
+
+    /// The binary format followed by the tag of a run, if that has one. Used as `StartMessage.id`, from which SDKs build
+    /// the IDs of awakeables.
+    pub fn with_run(&self, run: RunTag) -> Bytes {
+        match run {
+            RunTag::NONE => self.into(),
+            RunTag(tag) => [&self.to_bytes()[..], &tag.to_be_bytes()].concat().into(),
+        }
     }
 
     /// Parses the binary format; `None` if the length is not [`Self::LENGTH`].
@@ -162,20 +171,31 @@ ulid_id! {
     SubscriptionId, "sub"
 }
 
+/// Distinguishes successive invocations with the same ID, which a workflow key or an idempotency key gets when it is used
+/// again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct RunTag(pub u32);
+
+impl RunTag {
+    /// For invocations with a random ID, and for those from before version 7 of the state machine.
+    pub const NONE: Self = Self(0);
+}
+
 /// Identifies an awakeable: a signal of one invocation that any client can complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct AwakeableId {
     /// The invocation that waits for it.
     pub invocation: InvocationId,
+    /// The run of that invocation.
+    pub run: RunTag,
     /// The index of the signal. SDKs start at 17.
     pub signal: u32,
 }
 
 impl fmt::Display for AwakeableId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = [0; InvocationId::LENGTH + 4];
-        bytes[..InvocationId::LENGTH].copy_from_slice(&self.invocation.to_bytes());
-        bytes[InvocationId::LENGTH..].copy_from_slice(&self.signal.to_be_bytes());
+        let owner = self.invocation.with_run(self.run);
+        let bytes = [&owner[..], &self.signal.to_be_bytes()].concat();
         write!(f, "sign_1{}", BASE64.encode(bytes))
     }
 }
@@ -186,9 +206,7 @@ impl FromStr for AwakeableId {
     /// Parses `sign_1…`. See [`LegacyAwakeableId`] for the older `prom_1…`.
     fn from_str(text: &str) -> Result<Self, IdError> {
         let body = strip_prefix(text, "sign")?;
-        let (invocation, signal) =
-            indexed(body).ok_or(IdError::WrongPrefix { expected: "sign" })?;
-        Ok(Self { invocation, signal })
+        indexed(body).ok_or(IdError::WrongPrefix { expected: "sign" })
     }
 }
 
@@ -208,23 +226,31 @@ impl FromStr for LegacyAwakeableId {
 
     fn from_str(text: &str) -> Result<Self, IdError> {
         let body = strip_prefix(text, "prom")?;
-        let (invocation, entry) = indexed(body).ok_or(IdError::BadLength {
+        let id = indexed(body).filter(|id| id.run == RunTag::NONE);
+        let id = id.ok_or(IdError::BadLength {
             expected: 44,
             actual: text.len(),
         })?;
-        Ok(Self { invocation, entry })
+        Ok(Self {
+            invocation: id.invocation,
+            entry: id.signal,
+        })
     }
 }
 
-/// Parses an invocation and a number in base64, the body of both formats of awakeable IDs.
-fn indexed(body: &str) -> Option<(InvocationId, u32)> {
+/// Parses an invocation, an optional tag and a number in base64, the body of both formats of awakeable IDs.
+fn indexed(body: &str) -> Option<AwakeableId> {
     let bytes = BASE64.decode(body).ok()?;
-    let (invocation, index) = bytes.split_at_checked(InvocationId::LENGTH)?;
-    let index: [u8; 4] = index.try_into().ok()?;
-    Some((
-        InvocationId::from_bytes(invocation)?,
-        u32::from_be_bytes(index),
-    ))
+    let (owner, signal) = bytes.split_last_chunk()?;
+    let (invocation, run) = owner.split_at_checked(InvocationId::LENGTH)?;
+    Some(AwakeableId {
+        invocation: InvocationId::from_bytes(invocation)?,
+        run: match run {
+            [] => RunTag::NONE,
+            tag => RunTag(NonZeroU32::new(u32::from_be_bytes(tag.try_into().ok()?))?.get()),
+        },
+        signal: u32::from_be_bytes(*signal),
+    })
 }
 
 /// Identifies a queue of invocations with the same service, scope and limit key.
@@ -353,8 +379,10 @@ mod tests {
             let id = InvocationId::new(PartitionKey(key), uuid.to_be_bytes());
             prop_assert_eq!(id.to_string().parse::<InvocationId>().unwrap(), id);
             prop_assert_eq!(InvocationId::from_bytes(&id.to_bytes()).unwrap(), id);
-            let awakeable = AwakeableId { invocation: id, signal };
-            prop_assert_eq!(awakeable.to_string().parse::<AwakeableId>().unwrap(), awakeable);
+            for run in [RunTag::NONE, RunTag(!signal)] {
+                let awakeable = AwakeableId { invocation: id, run, signal };
+                prop_assert_eq!(awakeable.to_string().parse::<AwakeableId>().unwrap(), awakeable);
+            }
         }
 
         #[test]

@@ -23,7 +23,7 @@ pub use concurrency_scope::{
 pub use error_chain::error_chain;
 pub use generated_key::{generated_key, parse_generated_key, with_mark};
 pub use ids::{
-    AwakeableId, DeploymentId, InvocationId, LegacyAwakeableId, QueueId, SubscriptionId,
+    AwakeableId, DeploymentId, InvocationId, LegacyAwakeableId, QueueId, RunTag, SubscriptionId,
 };
 pub use partitioning::{PartitionId, PartitionKey, partition_of, partition_range};
 pub use position::{Epoch, Generation, Lsn, NodeId, NodeIncarnation};

@@ -25,6 +25,8 @@ struct Replayed {
     invocation_id: String,
     target: Option<String>,
     verdict: String,
+    #[serde(default)]
+    other_result: bool,
     step: Option<u32>,
     reason: Option<String>,
     message: Option<String>,
@@ -37,6 +39,8 @@ struct Replayed {
 struct Counts {
     /// Compatible and, in a move, moved.
     passed: usize,
+    /// Compatible and completed, but the result would differ now.
+    other_results: usize,
     incompatible: usize,
     others: usize,
 }
@@ -81,10 +85,14 @@ pub(super) async fn check(
     let path = route(&["api", "v1", "deployments", &candidate.id, "replays"]);
     let Counts {
         passed,
+        other_results,
         incompatible,
         others,
     } = replay(server, &path, json!({}), all, json).await?;
-    let summary = format!("{passed} compatible, {incompatible} incompatible, {others} unknown");
+    let mut summary = format!("{passed} compatible, {incompatible} incompatible, {others} unknown");
+    if 0 < other_results {
+        summary += &format!("; {other_results} completed with a result that would differ now");
+    }
     if 0 < incompatible + others {
         let hint = "to debug one, run `abide invocations export ID > FILE` and `abide invocations replay FILE --at URL`";
         return Err(Failure::Negative {
@@ -92,7 +100,7 @@ pub(super) async fn check(
             hint: Some(hint.to_owned()),
         });
     }
-    if passed == 0 {
+    if passed + other_results == 0 {
         note!("nothing was checked: these services have no stored journals");
     }
     Ok(if json { String::new() } else { summary + "\n" })
@@ -128,6 +136,7 @@ pub(super) async fn move_all(
         passed,
         incompatible,
         others,
+        ..
     } = replay(server, &path, body, vec![pages], cli.json).await?;
     let verb = if options.dry_run {
         "would move"
@@ -192,6 +201,10 @@ impl Counts {
     /// Returns a line for a result that has not passed.
     fn add(&mut self, result: &Replayed) -> Option<String> {
         let verdict = match (&*result.verdict, result.moved) {
+            _ if result.other_result => {
+                self.other_results += 1;
+                return None;
+            }
             ("compatible", None | Some(true)) => {
                 self.passed += 1;
                 return None;

@@ -108,8 +108,11 @@ pub(super) async fn change(
             ids.push(id);
         }
     }
-    change_each(server, &ids, action, cli).await
+    change_each(server, ids, action, cli).await
 }
+
+/// The most invocations in one request.
+const BATCH: usize = 1000;
 
 /// The response to a batch.
 #[derive(Deserialize)]
@@ -134,7 +137,7 @@ async fn change_matches(
         .status
         .get_or_insert_with(|| action.usual_status().to_owned())
         .clone();
-    let mut pages = Pages::count(server, filter).await?;
+    let pages = Pages::count(server, filter).await?;
     if pages.count == 0 {
         note!("no invocation with the status {status} matches");
         return Ok(String::new());
@@ -149,8 +152,7 @@ async fn change_matches(
     }
     let (mut progress, mut failed) = (Progress::of(pages.count), 0);
     let path = route(&["internal", "invocations_batch_operations", action.name()]);
-    while let Some(page) = pages.next(server).await? {
-        let ids: Vec<_> = page.iter().map(|it| &it.id).collect();
+    for ids in pages.callers_first(server).await?.chunks(BATCH) {
         let mut body = json!({ "invocation_ids": ids });
         if let Action::Resume(deployment) = action {
             body["deployment"] = deployment.into();
@@ -178,23 +180,29 @@ async fn change_matches(
 
 async fn change_each(
     server: &Server,
-    ids: &[String],
+    mut ids: Vec<String>,
     action: Action<'_>,
     cli: &Cli,
 ) -> Result<String, Failure> {
     if let Some(effect) = action.plan() {
-        let mut plan = Vec::new();
-        for id in ids {
-            let Invocation { target, .. } = Invocation::load(server, id).await?;
-            plan.push(format!("{target} ({id}) {effect}"));
+        let mut named = Vec::new();
+        for id in &ids {
+            named.push(Invocation::load(server, id).await?);
         }
+        // See `Pages::callers_first`.
+        named.sort_by_key(|it| it.invoked_by_id.as_ref().map(|_| it.created_at));
+        let plan: Vec<_> = named
+            .iter()
+            .map(|it| format!("{} ({}) {effect}", it.target, it.id))
+            .collect();
+        ids = named.into_iter().map(|it| it.id).collect();
         if !confirm(&plan, &Answer::Yes, cli.yes) {
             return Err(Failure::NotConfirmed);
         }
     }
     let mut done = String::new();
     let mut failed = 0;
-    for id in ids {
+    for id in &ids {
         match one(server, id, action).await {
             Ok(complete) => {
                 let line = match cli.json {

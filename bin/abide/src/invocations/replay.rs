@@ -3,7 +3,7 @@
 use std::io;
 
 use abide_input::{address, text};
-use abide_service_protocol::replay::{HEADER, Probe, Recording, Verdict};
+use abide_service_protocol::replay::{HEADER, Probe, Recording, Verdict, failed};
 use abide_terminal::{json_lines, root_cause};
 use reqwest::{Client, Method, Response, header};
 use serde_json::json;
@@ -94,6 +94,8 @@ fn report(recording: &Recording, verdict: Verdict, json: bool) -> Result<String,
             "the handler has repeated all recorded steps".to_owned(),
             None,
         ),
+        Verdict::OtherResult(it) => ("compatible", Some(it.step), it.to_string(), None),
+        Verdict::FailsAfterwards(code, message) => ("unknown", None, failed(code, &message), None),
         Verdict::Incompatible(it) => (
             "incompatible",
             Some(it.step),

@@ -131,6 +131,20 @@ impl Pages {
         })
     }
 
+    /// All ids, with callers before their callees. A callee that is cancelled first makes its caller compensate, and the
+    /// caller's own cancellation would interrupt that.
+    pub(super) async fn callers_first(mut self, server: &Server) -> Result<Vec<String>, Failure> {
+        let mut all = Vec::new();
+        while let Some(page) = self.next(server).await? {
+            all.extend(
+                page.into_iter()
+                    .map(|it| (it.invoked_by_id.map(|_| it.created_at), it.id)),
+            );
+        }
+        all.sort_by_key(|(called_at, _)| *called_at);
+        Ok(all.into_iter().map(|(_, id)| id).collect())
+    }
+
     pub(crate) async fn next(&mut self, server: &Server) -> Result<Option<Vec<Match>>, Failure> {
         let Some(newest) = self.newest else {
             return Ok(None);

@@ -26,6 +26,9 @@ pub(super) fn sentence(chain: &Chain, now: Timestamp) -> String {
         ("cut", _) => text + ", which waits for further invocations.",
         // The message of a failure ends as its author wrote it.
         (_, Some(failure)) => format!("{text}. Last failure: {failure}"),
+        (_, None) if chain.complete == Some(false) => {
+            text + ". It awaits too many invocations to examine all of them."
+        }
         (_, None) => text + ".",
     }
 }
@@ -91,7 +94,7 @@ pub(super) fn advice(chain: &Chain) -> Option<String> {
         link.id
     );
     Some(match chain.advice.as_deref() {
-        Some("cancel") => format!("{} to end it", run("cancel")),
+        Some(command @ ("cancel" | "kill")) => format!("{} to end it", run(command)),
         Some("resume") => format!("{} to continue it", run("resume")),
         Some("resume-on-latest") => format!(
             "it is pinned to an old deployment; run `abide deployments move {} --to {} --resume` to move all compatible invocations, or {on_latest} to skip the check",

@@ -13,6 +13,8 @@ pub(super) struct Chain {
     pub(super) links: Vec<Link>,
     /// `cause`, `deadlock` or `cut`.
     pub(super) end: String,
+    /// Whether all awaited invocations were read. Older servers do not say.
+    pub(super) complete: Option<bool>,
     pub(super) advice: Option<String>,
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use abide_access::{Action, Sender, Visible};
+use abide_access::{Action, Sender};
 use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome,
     Operation, RestartOutcome, ResumeError, Unsuitable,
@@ -19,6 +19,7 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
+use super::cancel_order::callers_first;
 use super::invocation_bodies::InvocationBody;
 use super::table::RouteTable;
 use crate::authorize::{Readable, allow_invocation};
@@ -95,6 +96,8 @@ struct ListQuery {
 #[derive(Serialize, ToSchema)]
 struct ListInvocationsResponse {
     invocations: Vec<InvocationBody>,
+    /// False if more invocations match than the limit allows.
+    complete: bool,
 }
 
 /// List invocations
@@ -111,49 +114,28 @@ async fn list(
     Readable(visible): Readable,
     Query(query): Query<ListQuery>,
 ) -> Result<Response, AdminError> {
+    let limit = query
+        .limit
+        .filter(|it| 0 < *it)
+        .unwrap_or(LIST_DEFAULT)
+        .min(LIST_MAX);
     let filter = InvocationFilter {
         service: query.service,
         key: query.key,
         status: query.status.as_deref().map(parse_status).transpose()?,
-        limit: query.limit.unwrap_or_default().min(LIST_MAX),
+        limit: limit + 1,
     };
-    let invocations = match visible.is_limited() {
-        true => list_visible(&context, filter, &visible).await?,
-        false => context.engine.list(filter).await?,
+    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
+    let found = context.engine.list(filter, &may_read).await?;
+    let response = ListInvocationsResponse {
+        complete: found.len() <= limit,
+        invocations: found
+            .into_iter()
+            .take(limit)
+            .map(InvocationBody::from)
+            .collect(),
     };
-    let invocations: Vec<_> = invocations.into_iter().map(InvocationBody::from).collect();
-    Ok(Json(ListInvocationsResponse { invocations }).into_response())
-}
-
-/// Lists only the invocations that the sender may read.
-async fn list_visible(
-    context: &Context,
-    filter: InvocationFilter,
-    visible: &Visible,
-) -> Result<Vec<InvocationInfo>, AdminError> {
-    let limit = match filter.limit {
-        0 => LIST_DEFAULT,
-        limit => limit,
-    };
-    let services = match (&filter.service, visible.services()) {
-        (None, Some(services)) => services.into_iter().map(|it| Some(it.to_owned())).collect(),
-        (service, _) => vec![service.clone()],
-    };
-    let mut found = Vec::new();
-    for service in services {
-        let listed = context.engine.list(InvocationFilter {
-            service,
-            limit: LIST_MAX,
-            ..filter.clone()
-        });
-        let listed = listed.await?.into_iter();
-        found.extend(listed.filter(|info| visible.covers_invocation(info.id, &info.target)));
-        if found.len() >= limit {
-            break;
-        }
-    }
-    found.truncate(limit);
-    Ok(found)
+    Ok(Json(response).into_response())
 }
 
 pub(super) fn parse_status(text: &str) -> Result<InvocationStatus, AdminError> {
@@ -222,9 +204,10 @@ fn operation_status(
             Err(AdminError::NotCompleted(id))
         }
         (OperateOutcome::AlreadyCompleted, _)
-        | (OperateOutcome::WrongState, Operation::Cancel | Operation::Kill) => {
-            Err(AdminError::AlreadyCompleted(id))
-        }
+        | (
+            OperateOutcome::WrongState,
+            Operation::Cancel | Operation::CancelInBulk | Operation::Kill,
+        ) => Err(AdminError::AlreadyCompleted(id)),
     }
 }
 
@@ -614,21 +597,21 @@ async fn batch(
     Path(name): Path<String>,
     Json(body): Json<BatchBody>,
 ) -> Result<Response, AdminError> {
-    let ids = body.invocation_ids;
+    let ids: Vec<_> = body.invocation_ids.iter().map(|id| id.0).collect();
     let deployment = body.deployment.as_deref();
     if ids.len() > BATCH_MAX {
         return Err(AdminError::BatchTooLarge(ids.len()));
     }
     let (context, sender) = (&*context, &sender);
     let operation = match name.as_str() {
-        "cancel" => Operation::Cancel,
+        "cancel" => Operation::CancelInBulk,
         "kill" => Operation::Kill,
         "pause" => Operation::Pause,
         "purge" => Operation::Purge,
         "purge-journal" => Operation::PurgeJournal,
         "resume" => {
             let deployment = in_body(deployment, DeploymentChoice::Keep)?;
-            let resumed = each(ids, |id| async move {
+            let resumed = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
                 resume_one(context, id, deployment).await?;
                 Ok(Succeeded::Id(id.to_string()))
@@ -637,7 +620,7 @@ async fn batch(
         }
         "restart-as-new" => {
             let deployment = in_body(deployment, DeploymentChoice::Latest)?;
-            let restarted = each(ids, |id| async move {
+            let restarted = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
                 let new = restart_one(context, id, 0, deployment).await?;
                 Ok(Succeeded::Restarted {
@@ -649,7 +632,11 @@ async fn batch(
         }
         _ => return Ok(StatusCode::NOT_FOUND.into_response()),
     };
-    let operated = each(ids, |id| async move {
+    let waves = match operation {
+        Operation::CancelInBulk => callers_first(context, &ids).await,
+        _ => vec![ids],
+    };
+    let operated = each(waves, |id| async move {
         check(context, sender, id).await?;
         operate(context, id, operation).await?;
         Ok(Succeeded::Id(id.to_string()))
@@ -657,19 +644,19 @@ async fn batch(
     Ok(operated.await)
 }
 
-/// Applies `operate` to each invocation and reports which succeeded.
-async fn each<F>(ids: Vec<IdText>, operate: impl Fn(InvocationId) -> F) -> Response
+/// Applies `operate` to each invocation, one wave after the other, and reports which succeeded.
+async fn each<F>(waves: Vec<Vec<InvocationId>>, operate: impl Fn(InvocationId) -> F) -> Response
 where
     F: Future<Output = Result<Succeeded, AdminError>>,
 {
-    let results = futures::stream::iter(ids)
-        .map(|IdText(id)| {
+    let mut results = Vec::new();
+    for ids in waves {
+        let wave = futures::stream::iter(ids).map(|id| {
             let done = operate(id);
             async move { (id, done.await) }
-        })
-        .buffered(BATCH_CONCURRENCY)
-        .collect::<Vec<_>>()
-        .await;
+        });
+        results.extend(wave.buffered(BATCH_CONCURRENCY).collect::<Vec<_>>().await);
+    }
     let mut succeeded = Vec::new();
     let mut failed = Vec::new();
     for (id, result) in results {

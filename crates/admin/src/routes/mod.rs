@@ -4,6 +4,7 @@
 //! `Api`, its part of the document that `openapi` serves. `bodies` has the JSON that several resources share.
 
 mod bodies;
+mod cancel_order;
 pub(crate) mod cluster;
 mod cluster_stats;
 mod deployment_batches;

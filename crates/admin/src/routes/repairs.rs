@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use abide_partition_client::api::{InvocationStatus, Outcome};
-use abide_partition_client::explain::ENTRIES_MAX;
-use abide_partition_client::inspect::Inspected;
+use abide_partition_client::inspect::{Detail, Inspected};
 use abide_service_protocol::{Failure, NotificationId};
 use abide_types::{AwakeableId, InvocationId};
 use axum::extract::{Path, State};
@@ -38,7 +37,7 @@ pub(crate) fn router() -> RouteTable {
 
 /// End a sleep early
 ///
-/// Ends the sleep that is due first, or starts a scheduled invocation.
+/// Ends the first of the sleeps that the handler awaits, or starts a scheduled invocation.
 #[utoipa::path(
     post, path = "/api/v1/invocations/{invocation_id}/wake", operation_id = "wake_invocation", tag = "invocation",
     params(("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz")),
@@ -113,20 +112,28 @@ async fn complete(
             field: "awakeable_id",
             reason: format!("use the id of an awakeable of {id}, which starts with sign_"),
         })?;
-    let signal = NotificationId::Signal(awakeable.signal);
-    if unfinished(context, id).await?.has_result(&signal) {
+    let inspected = unfinished(context, id).await?;
+    if awakeable.run != inspected.run() {
+        return Err(AdminError::Field {
+            field: "awakeable_id",
+            reason: format!("it belongs to an earlier run of {id}"),
+        });
+    }
+    if inspected.has_result(&NotificationId::Signal(awakeable.signal)) {
         return Err(ReleaseError::AwakeableCompleted(awakeable).into());
     }
-    context
-        .engine
-        .partitions()
-        .signal(id, signal, outcome)
-        .await?;
+    let partitions = context.engine.partitions();
+    partitions.complete_awakeable(awakeable, outcome).await?;
     Ok(StatusCode::OK)
 }
 
 async fn unfinished(context: &Context, id: InvocationId) -> Result<Inspected, AdminError> {
-    match context.engine.partitions().inspect(id, ENTRIES_MAX).await? {
+    match context
+        .engine
+        .partitions()
+        .inspect(id, Detail::Waits)
+        .await?
+    {
         None => Err(AdminError::InvocationNotFound(id)),
         Some(it) if it.stored.info.status == InvocationStatus::Completed => {
             Err(AdminError::AlreadyCompleted(id))

@@ -8,10 +8,12 @@ use std::time::Duration;
 use abide_partition_client::api::{
     DeploymentChoice, InvocationStatus, OperateOutcome, ResumeError,
 };
-use abide_partition_client::inspect::Inspected;
+use abide_partition_client::inspect::{Detail, Inspected};
 use abide_partition_client::{MOVES_SINCE, Stored};
 use abide_schema::{Deployment, Schema};
-use abide_service_protocol::replay::{Difference, Recording, TESTED_SDKS, Verdict, is_tested};
+use abide_service_protocol::replay::{
+    Difference, Recording, TESTED_SDKS, Verdict, failed, is_tested,
+};
 use abide_types::{DeploymentId, InvocationId};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -88,6 +90,8 @@ struct ResultBody {
     target: Option<String>,
     #[schema(inline)]
     verdict: VerdictName,
+    /// Whether a completed invocation would now have another result. It is compatible nevertheless.
+    other_result: bool,
     /// The index in the journal of the first command that differs.
     #[schema(required = true)]
     step: Option<u32>,
@@ -101,6 +105,15 @@ struct ResultBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     moved: Option<bool>,
+}
+
+impl ResultBody {
+    fn set_difference(&mut self, verdict: VerdictName, difference: Difference) {
+        self.verdict = verdict;
+        self.step = Some(difference.step);
+        self.reason = Some(difference.to_string());
+        self.message = Some(difference.message).filter(|it| !it.is_empty());
+    }
 }
 
 /// `unknown` if the journal was not replayed, or the replay failed.
@@ -175,7 +188,11 @@ async fn export(
     Path(id): Path<String>,
 ) -> Result<Response, AdminError> {
     let id = parse_id(&id)?;
-    let inspected = context.engine.partitions().inspect(id, u32::MAX).await?;
+    let inspected = context
+        .engine
+        .partitions()
+        .inspect(id, Detail::Entries)
+        .await?;
     let recording = inspected
         .ok_or(AdminError::InvocationNotFound(id))?
         .recording();
@@ -254,6 +271,7 @@ impl Check<'_> {
             invocation_id: id.to_string(),
             target: None,
             verdict: VerdictName::Unknown,
+            other_result: false,
             step: None,
             reason: None,
             message: None,
@@ -263,20 +281,28 @@ impl Check<'_> {
             .context
             .engine
             .partitions()
-            .inspect(id, u32::MAX)
+            .inspect(id, Detail::Entries)
             .await?
         else {
             result.reason = Some("it does not exist".to_owned());
             return Ok(result);
         };
-        result.target = Some(inspected.stored.info.target.to_string());
+        let info = &inspected.stored.info;
+        result.target = Some(info.target.to_string());
         match self.verdict(&inspected).await {
             Verdict::Compatible => result.verdict = VerdictName::Compatible,
-            Verdict::Incompatible(difference) => {
-                result.verdict = VerdictName::Incompatible;
-                result.step = Some(difference.step);
-                result.reason = Some(difference.to_string());
-                result.message = Some(difference.message).filter(|it| !it.is_empty());
+            Verdict::OtherResult(difference) if info.status == InvocationStatus::Completed => {
+                result.other_result = true;
+                result.set_difference(VerdictName::Compatible, difference);
+            }
+            Verdict::Incompatible(difference) | Verdict::OtherResult(difference) => {
+                result.set_difference(VerdictName::Incompatible, difference);
+            }
+            Verdict::FailsAfterwards(code, message) => {
+                match self.is_new_failure(&inspected, &message).await? {
+                    true => result.reason = Some(failed(code, &message)),
+                    false => result.verdict = VerdictName::Compatible,
+                }
             }
             Verdict::Unknown(reason) => result.reason = Some(reason),
             Verdict::Escaped(message) => return Err(ReleaseError::Escaped(id, message).into()),
@@ -312,17 +338,42 @@ impl Check<'_> {
         if recording.probes().is_empty() {
             return Verdict::Compatible;
         }
+        self.replay(self.deployment.id, recording).await
+    }
+
+    async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict {
         if TIMEOUT < self.begun.elapsed() {
             return Verdict::Unknown("earlier replays took too long".to_owned());
         }
-        let replayed = timeout(
-            TIMEOUT,
-            self.context.engine.replay(self.deployment.id, recording),
-        )
-        .await;
+        let replayed = timeout(TIMEOUT, self.context.engine.replay(deployment, recording)).await;
         replayed.unwrap_or_else(|_| {
             Verdict::Unknown("the replay timed out after 30 seconds".to_owned())
         })
+    }
+
+    /// Whether an error after the last command can be due to the other code, which may be unable to read the last result. It
+    /// is harmless if the invocation has ended, or also fails there at its own deployment.
+    async fn is_new_failure(
+        &self,
+        inspected: &Inspected,
+        message: &str,
+    ) -> Result<bool, AdminError> {
+        let info = &inspected.stored.info;
+        let is_known = (info.last_failure.as_ref()).is_some_and(|(_, known, _)| known == message);
+        if is_known || info.status == InvocationStatus::Completed {
+            return Ok(false);
+        }
+        let own = info.deployment.and_then(|id| self.schema.deployment(id));
+        let own = own.filter(|own| own.sdk_version.as_deref().is_some_and(is_tested));
+        let (Some(own), Ok(recording)) = (own, inspected.recording()) else {
+            return Ok(true);
+        };
+        match self.replay(own.id, recording).await {
+            // Messages can contain times and addresses.
+            Verdict::FailsAfterwards(..) => Ok(false),
+            Verdict::Escaped(message) => Err(ReleaseError::Escaped(info.id, message).into()),
+            _ => Ok(true),
+        }
     }
 
     fn unsuitable(&self, stored: &Stored, recording: &Recording) -> Option<String> {

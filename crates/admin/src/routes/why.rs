@@ -36,6 +36,8 @@ struct ChainBody {
     links: Vec<LinkBody>,
     /// `cause`, `deadlock`, or `cut` if there are further links.
     end: &'static str,
+    /// False if it awaits more than 500 invocations, so that a deadlock can be among those that were not read.
+    complete: bool,
     /// What to do with the last link.
     #[schema(inline, required = true)]
     advice: Option<Advice>,
@@ -112,6 +114,7 @@ enum Advice {
     Wake,
     CompleteAwakeable,
     Cancel,
+    Kill,
     ChangeRule,
 }
 
@@ -144,6 +147,8 @@ async fn why(
     let schema = context.schema();
     let (end, advice) = match chain.end {
         ChainEnd::Cause => ("cause", advice(&schema, last, cause)),
+        // Its compensation is part of the deadlock.
+        ChainEnd::Deadlock if last.is_cancelled() => ("deadlock", Some(Advice::Kill)),
         ChainEnd::Deadlock => ("deadlock", Some(Advice::Cancel)),
         ChainEnd::Cut => ("cut", None),
     };
@@ -154,6 +159,7 @@ async fn why(
     Ok(Json(ChainBody {
         links: links.collect(),
         end,
+        complete: chain.is_complete,
         advice,
     }))
 }
@@ -223,7 +229,7 @@ fn name(cause: &Cause) -> &'static str {
 /// The current deployment of its handler, if the invocation is pinned to another one.
 fn other_deployment(schema: &Schema, info: &InvocationInfo) -> Option<DeploymentId> {
     let current = schema
-        .resolve(&info.target.service, &info.target.handler)
+        .resolve_retained(&info.target.service, &info.target.handler)
         .ok()?;
     (info.deployment? != current.deployment).then_some(current.deployment)
 }
@@ -261,7 +267,7 @@ fn actions(schema: &Schema, inspected: &Inspected) -> Vec<Action> {
 fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advice> {
     let info = &inspected.stored.info;
     let current = schema
-        .resolve(&info.target.service, &info.target.handler)
+        .resolve_retained(&info.target.service, &info.target.handler)
         .ok();
     // Its next attempt goes to the current deployment.
     let has_left = info.deployment.is_none()

@@ -12,7 +12,7 @@ use abide_invoker::{
 };
 use abide_metadata::keys;
 use abide_partition_client::api::{
-    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, NewInvocation,
+    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, MayRead, NewInvocation,
     OperateOutcome, Operation, Outcome, RestartOutcome, ResumeError, RouteError, ScheduleOutcome,
     StateChange, Unsuitable,
 };
@@ -265,10 +265,18 @@ impl Engine for FakeEngine {
         Ok(self.schedules.lock().unwrap().values().cloned().collect())
     }
 
-    async fn list(&self, filter: InvocationFilter) -> Result<Vec<InvocationInfo>, ScanError> {
+    async fn list(
+        &self,
+        filter: InvocationFilter,
+        may_read: MayRead<'_>,
+    ) -> Result<Vec<InvocationInfo>, ScanError> {
         let _permit = self.gate.acquire().await.unwrap();
         let wanted = filter.status.is_none_or(|status| status == info().status);
-        Ok(if wanted { vec![info()] } else { Vec::new() })
+        Ok(if wanted && may_read(&info()) {
+            vec![info()]
+        } else {
+            Vec::new()
+        })
     }
 
     async fn summary(&self, filter: SummaryFilter) -> Result<Summary, RouteError> {

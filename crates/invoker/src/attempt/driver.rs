@@ -148,7 +148,7 @@ pub(super) struct Driver<'a> {
 /// The first message of the request.
 fn start_message(attempt: Attempt, known_entries: usize, version: ProtocolVersion) -> proto::Start {
     proto::Start {
-        id: attempt.invocation.into(),
+        id: attempt.invocation.with_run(attempt.run),
         debug_id: attempt.invocation.to_string(),
         known_entries: u32::try_from(known_entries).unwrap_or(u32::MAX),
         state_map: attempt
@@ -181,13 +181,12 @@ impl<'a> Driver<'a> {
     ) -> Self {
         let Started {
             exchange,
-            mut plan,
+            plan,
             remote,
         } = started;
         let session = Session::new(
             &attempt.target,
-            plan.version,
-            plan.unpinned.take(),
+            &plan,
             &attempt.journal,
             shared.schema.clone(),
             Limits {

@@ -57,6 +57,7 @@ fn attempt_of(
     }
     Ok(Attempt {
         invocation: recording.id,
+        run: recording.run,
         attempt: AttemptId(0),
         target: handler.target(recording.key.clone()),
         idempotency_key: None,

@@ -11,16 +11,18 @@ use abide_service_protocol::{
     MessageType, Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code,
     proto,
 };
-use abide_types::{HandlerKind, InvocationTarget, ServiceKind, Timestamp};
+use abide_types::{DeploymentId, HandlerKind, InvocationTarget, ServiceKind, Timestamp};
 use prost::Message;
 use tokio::sync::watch;
 
 use crate::api::{Effect, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt};
+use crate::attempt::plan::Plan;
 use crate::failure::{AttemptError, Details};
 use crate::transport::outgoing::Outgoing;
 
 /// The protocol state of one attempt.
 pub(crate) struct Session {
+    deployment: DeploymentId,
     version: ProtocolVersion,
     service_kind: ServiceKind,
     handler_kind: HandlerKind,
@@ -42,6 +44,8 @@ pub(crate) struct Session {
     open_runs: usize,
     /// Whether the endpoint has said what it waits for.
     has_awaited: bool,
+    /// Whether the journal has a command that can take long, other than a run.
+    has_waits: bool,
     /// Calls without a result.
     open_calls: usize,
     /// The end of the sleep, if that is the last entry of the journal.
@@ -65,6 +69,11 @@ pub(crate) enum ProposalResult {
     Nothing,
 }
 
+fn is_wait(ty: MessageType) -> bool {
+    use MessageType::{AttachInvocation, Call, GetPromise, Sleep};
+    matches!(ty, Sleep | Call | GetPromise | AttachInvocation)
+}
+
 fn wakes_up_at(command: &Command) -> Option<Timestamp> {
     match command {
         Command::Sleep { wake_up_at, .. } => Some(*wake_up_at),
@@ -75,8 +84,7 @@ fn wakes_up_at(command: &Command) -> Option<Timestamp> {
 impl Session {
     pub(crate) fn new(
         target: &InvocationTarget,
-        version: ProtocolVersion,
-        unpinned: Option<PinnedDeployment>,
+        plan: &Plan,
         journal: &[RawEntry],
         schema: watch::Receiver<Arc<Schema>>,
         limits: Limits,
@@ -91,13 +99,14 @@ impl Session {
             _ => runs.saturating_sub(count(MessageType::RunCompletion)),
         };
         Self {
-            version,
+            deployment: plan.deployment,
+            version: plan.version,
             service_kind: target.service_kind,
             handler_kind: target.handler_kind,
             schema,
             limits,
             secret_headers,
-            unpinned,
+            unpinned: plan.unpinned,
             replayed: u32::try_from(journal.len()).unwrap_or(u32::MAX),
             commands: u32::try_from(commands).unwrap_or(u32::MAX),
             has_output: journal.iter().any(|entry| entry.ty == output),
@@ -105,6 +114,7 @@ impl Session {
             wants_ack: BTreeSet::new(),
             open_runs,
             has_awaited: false,
+            has_waits: (journal.iter()).any(|entry| entry.message_type().is_some_and(is_wait)),
             open_calls: count(MessageType::Call).saturating_sub(count(MessageType::CallCompletion)),
             wakes_up_at: (journal.last())
                 .filter(|entry| entry.ty == MessageType::Sleep.code())
@@ -241,6 +251,7 @@ impl Session {
         self.commands += 1;
         self.wakes_up_at = wakes_up_at;
         self.open_calls += usize::from(ty == MessageType::Call);
+        self.has_waits |= is_wait(ty);
         self.has_output |= ty == MessageType::Output;
         self.open_runs += usize::from(ty == MessageType::Run);
         Ok(Effect::Command {
@@ -314,7 +325,7 @@ impl Session {
         self.check_scope(scope)?;
         let schema = self.schema.borrow();
         let resolved = schema
-            .resolve_callee(service, handler)
+            .resolve_call(self.deployment, service, handler)
             .map_err(|error| AttemptError::coded(ErrorCode::Rt0018, error.to_string()))?;
         if scope.is_some() && resolved.service_kind == ServiceKind::VirtualObject {
             return Err(AttemptError::coded(
@@ -415,7 +426,7 @@ impl Session {
         ))
     }
 
-    /// Validates a hint about awaited futures. The leader gets only those with awakeables: it finds all others in the journal.
+    /// Validates a hint about awaited futures. The leader needs none from a handler that only runs steps and reads state.
     fn on_awaiting(&mut self, frame: Frame) -> Result<Option<Effect>, AttemptError> {
         self.has_awaited = true;
         if !self.version.has_await_trees() {
@@ -424,8 +435,11 @@ impl Session {
         let awaiting: proto::AwaitingOn = decode(&frame)?;
         let tree = Await::decode_within(awaiting.awaiting_on, self.limits.await_depth_max)
             .map_err(|error| await_error("AwaitingOn", &error))?;
-        let has_awakeable = tree.leaves().any(|id| id.awakeable().is_some());
-        Ok(has_awakeable.then(|| Effect::Awaiting(tree.into_bytes())))
+        let is_signal = |id: &NotificationId| {
+            !matches!(id, NotificationId::Completion(_)) && *id != NotificationId::CANCEL
+        };
+        let is_needed = self.has_waits || tree.leaves().any(is_signal);
+        Ok(is_needed.then_some(Effect::Awaiting(tree)))
     }
 
     fn on_end(&self) -> Result<Effect, AttemptError> {

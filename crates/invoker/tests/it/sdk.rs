@@ -67,6 +67,7 @@ fn next_attempt(
         retry_count: 0,
         since_last_entry: Duration::ZERO,
         unanswered: None,
+        run: abide_types::RunTag::NONE,
         random_seed: 1,
         scope: None,
         limit_key: None,

@@ -378,6 +378,7 @@ impl Leader {
             retry_count: 2,
             since_last_entry: Duration::from_millis(3),
             unanswered: None,
+            run: abide_types::RunTag::NONE,
             random_seed: 42,
             scope: None,
             limit_key: None,

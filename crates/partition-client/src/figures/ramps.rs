@@ -1,6 +1,6 @@
 //! The evidence of ramps: as nodes exchange it, and as stored invocations show it. Only add fields to the messages.
 //!
-//! Nodes count attempts and completions in memory: see [`Report::counted`]. The partitions know which invocations are
+//! Nodes count attempts and completions in memory: see `Report::counted`. The partitions know which invocations are
 //! unfinished, and replace counts that a node has lost: see [`PartitionClient::stored_evidence`].
 
 use abide_schema::{Deployment, Evidence, Ramp, Schema, Side, Tally};
@@ -8,7 +8,6 @@ use abide_state_machine::proto::{Status, outcome::Outcome};
 use abide_types::{DeploymentId, Timestamp};
 use prost::Message;
 
-use crate::figures::Report;
 use crate::scan::ScanError;
 use crate::{PartitionClient, Stored, millis};
 
@@ -119,25 +118,7 @@ impl RampCount {
     }
 }
 
-impl Report {
-    /// What the nodes have counted for a ramp.
-    pub fn counted(&self, candidate: DeploymentId, ramp: &Ramp) -> Evidence {
-        evidence_of(&self.ramps, candidate, ramp)
-    }
-
-    /// The same, complemented by the [`Review`] of the ramp, and its obstacle.
-    pub fn reviewed(&self, candidate: DeploymentId, ramp: &Ramp) -> (Evidence, Option<&str>) {
-        let mut evidence = self.counted(candidate, ramp);
-        let review = (self.reviews.iter())
-            .find(|it| it.candidate == candidate.to_string() && it.started_at == ramp.started_at.0);
-        if let Some(review) = review {
-            evidence.complement(&evidence_of(&review.stored, candidate, ramp));
-        }
-        (evidence, review.and_then(|it| it.obstacle.as_deref()))
-    }
-}
-
-fn evidence_of(counts: &[RampCount], candidate: DeploymentId, ramp: &Ramp) -> Evidence {
+pub(super) fn evidence_of(counts: &[RampCount], candidate: DeploymentId, ramp: &Ramp) -> Evidence {
     let mut evidence = Evidence::default();
     for count in counts
         .iter()

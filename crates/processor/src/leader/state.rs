@@ -131,7 +131,7 @@ impl<'a> LeaderState<'a> {
         self.leases = Leases::load(self.store, abide_clock::now())?;
         self.inbound
             .ask_for_messages(self.context.partitions, self.partition);
-        Ok(self.attempts.load(self.store)?)
+        Ok(self.attempts.load(self.store, self.context.now())?)
     }
 
     /// The number of timers that may fire now. While invocations wait for the pace, timers fire about as fast as attempts start.

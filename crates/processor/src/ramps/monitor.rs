@@ -7,15 +7,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{Instant, now, time_of_day, timeout};
-use abide_partition_client::Leaders;
+use abide_invoker::{DiscoverError, DiscoverRequest};
+use abide_metadata::Metadata;
 use abide_partition_client::figures::Query;
 use abide_partition_client::figures::ramps::{RampCount, Review};
+use abide_partition_client::{Leaders, PartitionClient};
 use abide_schema::{Evidence, Judgement, RAMP_EVIDENCE_FEATURE, Ramp, Schema};
 use abide_types::{DeploymentId, Timestamp};
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{INTERVAL, Parts};
+use crate::Figures;
+
+/// How often a ramp is judged.
+pub(super) const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Checks that an endpoint answers.
+pub type Contact =
+    Box<dyn Fn(DiscoverRequest) -> BoxFuture<'static, Result<(), DiscoverError>> + Send + Sync>;
+
+/// The parts of a node that ramps need.
+pub struct Parts {
+    /// Stores the schema.
+    pub metadata: Metadata,
+    /// Reads counts and invocations.
+    pub client: PartitionClient,
+    /// Reports the findings to the admin API of any node.
+    pub figures: Arc<Figures>,
+    /// Reaches candidates.
+    pub contact: Contact,
+}
 
 /// Between inspections, the partitions rest this many times as long as the last one has read them.
 const REST_FACTOR: u32 = 20;

@@ -497,11 +497,11 @@ async fn limits_on_time_concurrency_and_memory_are_enforced() {
         tokio::time::sleep(Duration::from_millis(50)).await;
         slow.ask(text).await
     });
-    // The scan times out shortly before the query, unless the machine is busy.
-    assert!(matches!(
-        first,
-        Err(QueryError::Unavailable(_) | QueryError::TimedOut(_))
-    ));
+    // The scan times out shortly before the query, unless the planning has used up the difference.
+    match first.err().unwrap() {
+        QueryError::Failed(reason) => assert!(reason.contains("has no leader"), "{reason}"),
+        other => assert!(matches!(other, QueryError::TimedOut(_)), "{other}"),
+    }
     assert!(matches!(second, Err(QueryError::Overloaded(1))));
 
     let mut large = Rows::default();

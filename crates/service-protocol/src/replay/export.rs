@@ -1,5 +1,6 @@
 //! The JSON file with one invocation. Start at [`Recording::to_export`].
 
+use abide_types::RunTag;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
@@ -7,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::recording::Recording;
 use crate::{MessageType, ProtocolVersion, RawEntry};
 
-const FORMAT: u32 = 1;
+/// Format 2 adds `run`. An export without it has format 1, which older programs read.
+const FORMAT: u32 = 2;
 
 /// Why a file is not an export.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +29,8 @@ pub enum ExportError {
 struct Export {
     format: u32,
     id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    run: Option<u32>,
     service: String,
     key: Option<String>,
     handler: String,
@@ -67,8 +71,10 @@ impl Recording {
             code: entry.ty,
             payload: STANDARD.encode(&entry.payload),
         });
+        let run = (self.run != RunTag::NONE).then_some(self.run.0);
         let mut export = Export {
-            format: FORMAT,
+            format: run.map_or(1, |_| FORMAT),
+            run,
             id: self.id.to_string(),
             service: self.service.clone(),
             key: self.key.clone(),
@@ -116,6 +122,7 @@ impl Recording {
             journal: journal
                 .filter(has_input)
                 .ok_or(ExportError::Damaged("journal"))?,
+            run: export.run.map_or(RunTag::NONE, RunTag),
             service: export.service,
             key: export.key,
             handler: export.handler,

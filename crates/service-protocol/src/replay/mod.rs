@@ -10,6 +10,6 @@ mod recording;
 mod sdks;
 
 pub use export::ExportError;
-pub use probe::{Difference, HEADER, Probe, Verdict};
+pub use probe::{Difference, HEADER, Probe, Verdict, failed};
 pub use recording::Recording;
 pub use sdks::{TESTED_SDKS, is_tested};

@@ -19,6 +19,10 @@ const TEXT_CHARACTERS_MAX: usize = 1000;
 pub enum Verdict {
     /// The handler has repeated all recorded commands.
     Compatible,
+    /// The handler has repeated all steps, and returns another result.
+    OtherResult(Difference),
+    /// The handler has repeated all recorded commands, and has then failed with this code and the beginning of this message.
+    FailsAfterwards(u32, String),
     /// The handler has done something else.
     Incompatible(Difference),
     /// The replay has failed for this reason.
@@ -146,7 +150,10 @@ impl Probe<'_> {
             return Verdict::Compatible;
         }
         if error.code != u32::from(JOURNAL_MISMATCH) {
-            return Verdict::Unknown(format!("the handler failed: [{}] {text}", error.code));
+            if self.must_reach_last() || error.code == u32::from(PROTOCOL_VIOLATION) {
+                return Verdict::Unknown(failed(error.code, &text));
+            }
+            return Verdict::FailsAfterwards(error.code, text);
         }
         let last = self.last();
         let ty =
@@ -160,11 +167,17 @@ impl Probe<'_> {
         let recorded = self.commands[step as usize];
         let is_same =
             ty.map(lazy) == recorded.message_type().map(lazy) && name == recorded.command_name();
-        // After a run without a result, the handler waits, which an SDK reports at that run.
-        let is_expected = self.replaces_last || ty == Some(MessageType::Run);
+        let is_expected = match self.replaces_last {
+            true => step == last,
+            // An SDK reports a wait for a run without a result at that run, also if further commands follow it.
+            false => ty == Some(MessageType::Run) && !self.has_output(),
+        };
         let reason = match ty {
-            _ if step == last && is_same && is_expected => return Verdict::Compatible,
-            Some(MessageType::Output) if is_same => "the handler returns another result".to_owned(),
+            _ if is_same && is_expected => return Verdict::Compatible,
+            Some(MessageType::Output) if is_same => {
+                let reason = "the handler returns another result".to_owned();
+                return Verdict::OtherResult(self.difference(step, reason, &text));
+            }
             _ if is_same => {
                 "the handler has other arguments here, or waits after it for something else"
                     .to_owned()
@@ -172,7 +185,7 @@ impl Probe<'_> {
             Some(ty) => format!("the handler has {} here", title(ty, name)),
             None => "the handler has another step here".to_owned(),
         };
-        self.differs(step, reason, &text)
+        Verdict::Incompatible(self.difference(step, reason, &text))
     }
 
     fn last(&self) -> u32 {
@@ -190,10 +203,10 @@ impl Probe<'_> {
 
     fn waits_before(&self, step: u32, message: &str) -> Verdict {
         let reason = "the handler waits for something else before it gets here".to_owned();
-        self.differs(step, reason, message)
+        Verdict::Incompatible(self.difference(step, reason, message))
     }
 
-    fn differs(&self, step: u32, reason: String, message: &str) -> Verdict {
+    fn difference(&self, step: u32, reason: String, message: &str) -> Difference {
         let entry = self.commands[step as usize];
         let name = match Command::decode(entry) {
             Ok(Command::Call(call)) => format!("{}/{}", call.service, call.handler),
@@ -203,15 +216,20 @@ impl Probe<'_> {
         let mut indexes = (0..)
             .zip(&self.recording.journal)
             .filter(|(_, it)| it.is_command());
-        Verdict::Incompatible(Difference {
+        Difference {
             step: indexes.nth(step as usize).map_or(0, |(index, _)| index),
             recorded: entry
                 .message_type()
                 .map_or(name.clone(), |ty| title(ty, &name)),
             reason,
             message: message.to_owned(),
-        })
+        }
     }
+}
+
+/// Describes an error of the handler.
+pub fn failed(code: u32, message: &str) -> String {
+    format!("the handler failed: [{code}] {message}")
 }
 
 /// A replay sends no state, so that the SDK may report a lazy read where an eager one is recorded.

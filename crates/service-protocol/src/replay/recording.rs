@@ -1,6 +1,6 @@
 //! What a replay needs of an invocation.
 
-use abide_types::InvocationId;
+use abide_types::{InvocationId, RunTag};
 
 use crate::{ProtocolVersion, RawEntry, proto};
 
@@ -9,6 +9,8 @@ use crate::{ProtocolVersion, RawEntry, proto};
 pub struct Recording {
     /// Its id.
     pub id: InvocationId,
+    /// The tag in the ids of its awakeables.
+    pub run: RunTag,
     /// Its service.
     pub service: String,
     /// Its key, for objects and workflows.
@@ -37,7 +39,7 @@ impl Recording {
                 .filter(|_| ProtocolVersion::V7 <= self.protocol)
         };
         proto::Start {
-            id: self.id.into(),
+            id: self.id.with_run(self.run),
             debug_id: self.id.to_string(),
             known_entries: u32::try_from(entries).unwrap_or(u32::MAX),
             partial_state: true,

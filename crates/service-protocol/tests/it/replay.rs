@@ -4,7 +4,7 @@ use abide_service_protocol::replay::{Recording, Verdict};
 use abide_service_protocol::{
     FrameDecoder, MessageType, Notification, Outcome, ProtocolVersion, RawEntry, frame, proto,
 };
-use abide_types::{InvocationId, PartitionKey};
+use abide_types::{InvocationId, PartitionKey, RunTag};
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 
@@ -20,6 +20,7 @@ fn recording() -> Recording {
     let result = Notification::run(1, Outcome::Value("1".into())).into_entry();
     Recording {
         id: InvocationId::new(PartitionKey(1), [2; 16]),
+        run: RunTag(7),
         service: "Order".to_owned(),
         key: Some("A-1042".to_owned()),
         handler: "run".to_owned(),
@@ -82,13 +83,15 @@ fn a_response_that_proves_nothing_is_never_compatible() {
     };
     for found in [
         verdict(0, MessageType::End, &()),
-        verdict(1, MessageType::Error, &error(500, None)),
+        verdict(0, MessageType::Error, &error(500, None)),
         verdict(1, MessageType::Error, &error(571, None)),
         recording().probes()[0].read(None),
         recording().probes()[0].read(Some(Bytes::from_static(b"<html>hello</html>"))),
     ] {
         assert!(matches!(found, Some(Verdict::Unknown(_))), "{found:?}");
     }
+    let failure = verdict(1, MessageType::Error, &error(500, None));
+    assert_eq!(failure, Some(Verdict::FailsAfterwards(500, String::new())));
     for found in [
         verdict(0, MessageType::Suspension, &()),
         verdict(0, MessageType::Error, &error(570, None)),

@@ -96,3 +96,26 @@ fn there_is_no_backlog_before_version_6() {
     deferred(&mut world, true);
     assert_eq!(rows(&world), [1, 0, 0]);
 }
+
+#[test]
+fn failed_attempts_outlast_the_backlog_and_end_with_their_start() {
+    let mut world = World::new(1);
+    let id = world.invoke("Svc", None, "go");
+    let Kind::Defer(mut defer) = command(&world, &id, true) else {
+        panic!("it is a deferral");
+    };
+    defer.attempts = Some(state::PastAttempts {
+        failures: 2,
+        retry_count: 2,
+        ..Default::default()
+    });
+    world.command(&id, Kind::Defer(defer));
+    let counts = |world: &World| {
+        let past = world.invocation(&id)?.retry?.attempts?;
+        Some((past.failures, past.retry_count))
+    };
+    world.effects(&id, vec![sleep(9000, 1)]);
+    assert_eq!(counts(&world), Some((2, 0)));
+    world.effects(&id, vec![suspend(&[1])]);
+    assert_eq!(counts(&world), None);
+}

@@ -20,9 +20,9 @@ fn operations(version: u32, service: &str, key: Option<&str>) -> (usize, usize) 
 }
 
 #[test]
-fn an_invocation_needs_no_more_writes_than_with_the_former_version() {
+fn an_invocation_needs_no_more_writes_than_with_version_5() {
     for (service, key) in [("Svc", None), ("Obj", Some("k"))] {
-        let (reads, writes) = operations(VERSION - 1, service, key);
+        let (reads, writes) = operations(5, service, key);
         // Each of the three later entries reads the row that it is packed into.
         let now = operations(VERSION, service, key);
         assert_eq!(now, (reads + 3, writes), "{service}");

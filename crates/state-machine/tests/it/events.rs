@@ -26,6 +26,7 @@ fn fail(world: &mut World, id: &InvocationId, message: &str) {
         id: Bytes::copy_from_slice(&id.to_bytes()),
         incarnation: world.incarnation(id),
         start: world.start(id),
+        retry: None,
         event: Some(state::JournalEvent {
             kind: Some(journal_event::Kind::TransientError(failure(message))),
             ..Default::default()

@@ -48,6 +48,8 @@ pub struct World {
     pub trace: Option<state::TraceContext>,
     /// The span of attempts that have effects.
     pub span: u64,
+    /// The number of entries that the next attempts have replayed.
+    pub replayed: u32,
     /// The limits for the state that attempts can change.
     pub state_limits: Option<state::StateLimits>,
     /// The client of the next invocations.
@@ -104,6 +106,7 @@ impl World {
             random: 0,
             trace: None,
             span: 0,
+            replayed: 0,
             state_limits: None,
             client: String::new(),
         };
@@ -419,6 +422,7 @@ impl World {
             span: self.span,
             start,
             state_limits: self.state_limits,
+            replayed: self.replayed,
         });
         self.apply(self.partition(id), command);
     }

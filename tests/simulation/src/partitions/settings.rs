@@ -145,7 +145,8 @@ impl Settings {
 
     /// Whether a new leader continues the counts and the back-offs of all invocations.
     pub(super) fn stores_failures(&self) -> bool {
-        7 <= self.old_version.unwrap_or(abide_state_machine::VERSION)
+        abide_state_machine::SAFEGUARDS_SINCE
+            <= self.old_version.unwrap_or(abide_state_machine::VERSION)
     }
 
     /// How long records are kept after a snapshot. The delay is only for replicas that are left behind.

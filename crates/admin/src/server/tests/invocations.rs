@@ -80,7 +80,7 @@ async fn invocations_are_listed_and_shown() {
     assert_eq!((status, body.contains(&id)), (200, true));
     assert_eq!(
         api.get("/invocations?status=paused").await.1,
-        r#"{"invocations":[]}"#
+        r#"{"invocations":[],"complete":true}"#
     );
     assert_eq!(api.get("/invocations?status=odd").await.0, 400);
     let other = InvocationId::new(PartitionKey(9), [0; 16]);

@@ -1,6 +1,6 @@
 //! What clients with limited grants can learn.
 
-use abide_types::{AwakeableId, InvocationId};
+use abide_types::{AwakeableId, InvocationId, RunTag};
 
 use super::*;
 
@@ -65,6 +65,7 @@ fn with_workflow() -> FakePartitions {
 fn requests_for(key: &str) -> Vec<(String, String)> {
     let (invocation, _) = workflow(key);
     let awakeable = AwakeableId {
+        run: RunTag::NONE,
         invocation,
         signal: 17,
     };

@@ -9,15 +9,15 @@ use abide_clock::probe::{self, Probe};
 use abide_invoker::api::{AttemptFailure, Demand, Effect, Effects, Retry};
 use abide_partition_client::millis;
 use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
-use abide_service_protocol::Failure;
-use abide_state_machine::StoreError;
+use abide_service_protocol::Await;
 use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, journal_event};
+use abide_state_machine::{SAFEGUARDS_SINCE, StoreError};
 use abide_types::{DeploymentId, InvocationId, Timestamp};
 use bytes::Bytes;
 
 use super::counts;
 use super::failures::{shorten_failure, stored_failure};
-use super::running::{Running, Start};
+use super::running::{Phase, Running, Start};
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
@@ -42,22 +42,28 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
     state.deadlines.touch(Deadline::Attempts);
     (state.context.metrics).attempt_did(state.partition, &effects);
     let start = running.start;
-    let span = running.span;
-    let state_limits = running.state_limits;
     let mut proposed = Vec::with_capacity(effects.effects.len());
     let mut stored = false;
     let mut ended = false;
+    let mut replayed = 0;
     let mut failure = None;
     let mut reads = Vec::new();
     for effect in effects.effects {
         ended |= effect.is_terminal();
         stored |= matches!(effect, Effect::Command { .. } | Effect::RunProposal { .. });
+        match effect {
+            Effect::Command { .. } => running.awaiting = Bytes::new(),
+            Effect::Suspended { .. } => replayed = running.replayed,
+            _ => {}
+        }
         match into_stored(effect) {
             Ok(effect) => proposed.push(effect),
             Err(NotStored::Failure(failed)) => failure = Some(failed),
             Err(NotStored::Read(read)) => reads.push(read),
             Err(NotStored::Demand(demand)) => running.demand = Some(demand),
-            Err(NotStored::Awaiting(tree)) => running.awaiting = tree,
+            Err(NotStored::Awaiting(tree)) => {
+                proposed.extend(note_wait(running, tree, state.version))
+            }
         }
     }
     if stored {
@@ -73,9 +79,10 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
                 id: Bytes::from(id),
                 incarnation: start.incarnation,
                 effects: proposed,
-                span,
+                span: running.span,
                 start: start.number,
-                state_limits,
+                state_limits: running.state_limits,
+                replayed,
             }),
             Callback::Effects(id, start),
         );
@@ -95,50 +102,27 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
     Ok(())
 }
 
+/// Remembers what a handler awaits. Returns an effect for a new awakeable, of which the journal has no trace.
+fn note_wait(running: &mut Running, tree: Await, version: u32) -> Option<state::AttemptEffect> {
+    // A copy, which does not keep the buffer of the connection.
+    running.awaiting = Bytes::copy_from_slice(tree.bytes());
+    let last = tree.last_awakeable();
+    if last <= running.last_awakeable || version < SAFEGUARDS_SINCE {
+        return None;
+    }
+    running.last_awakeable = last;
+    Some(state::AttemptEffect {
+        kind: Some(attempt_effect::Kind::AwaitsAwakeable(last)),
+        ..Default::default()
+    })
+}
+
 /// What follows a failed attempt.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
     RetryAfter(Duration),
     Pause,
     Fail,
-}
-
-impl Next {
-    /// The command that stores it. `result` is the complete failure if it ends the invocation.
-    fn command(
-        &self,
-        id: &InvocationId,
-        start: Start,
-        result: Option<Failure>,
-        stored: state::AttemptFailure,
-    ) -> Kind {
-        let id = Bytes::from(id);
-        let incarnation = start.incarnation;
-        match self {
-            Self::RetryAfter(_) => Kind::RecordEvent(state::RecordEvent {
-                id,
-                incarnation,
-                event: Some(state::JournalEvent {
-                    kind: Some(journal_event::Kind::TransientError(stored)),
-                    ..Default::default()
-                }),
-                start: start.number,
-            }),
-            Self::Pause => Kind::Pause(state::Pause {
-                id,
-                incarnation,
-                failure: None,
-                last_failure: Some(stored),
-                start: start.number,
-            }),
-            Self::Fail => Kind::Fail(state::Fail {
-                id,
-                incarnation,
-                failure: result.map(Into::into),
-                start: start.number,
-            }),
-        }
-    }
 }
 
 fn on_failure(
@@ -179,19 +163,72 @@ fn on_failure(
         running.last_failure = Some(Box::new(stored.clone()));
     }
     let command = match next {
-        // The journal has this failure already.
-        Next::RetryAfter(_) if is_repeated => None,
-        _ => Some(next.command(&id, start, result, stored)),
-    };
-    if let Next::RetryAfter(delay) = next {
-        match missed_cancellation {
-            true => state.attempts.back_off(&id, delay, abide_clock::now()),
-            false => state.attempts.retry(&id, delay, abide_clock::now()),
+        Next::RetryAfter(delay) => {
+            match missed_cancellation {
+                true => state.attempts.back_off(&id, delay, abide_clock::now()),
+                false => state.attempts.retry(&id, delay, abide_clock::now()),
+            }
+            // Otherwise the attempt does not count, and the next leader may be able to reach the deployment at once.
+            let has_run = !matches!(failure.retry, Retry::NotStarted | Retry::Resend);
+            let delay = (has_run && SAFEGUARDS_SINCE <= state.version).then_some(delay);
+            return record_retry(state, id, (!is_repeated).then_some(stored), delay);
         }
-    }
-    if let Some(command) = command {
-        state.proposals.propose(command, Callback::None);
-    }
+        Next::Pause => Kind::Pause(state::Pause {
+            id: Bytes::from(id),
+            incarnation: start.incarnation,
+            failure: None,
+            last_failure: Some(stored),
+            start: start.number,
+        }),
+        Next::Fail => Kind::Fail(state::Fail {
+            id: Bytes::from(id),
+            incarnation: start.incarnation,
+            failure: result.map(Into::into),
+            start: start.number,
+        }),
+    };
+    state.proposals.propose(command, Callback::None);
+}
+
+/// Stores a failure that is new to the journal, and a back-off with the counts of the attempts. The next attempt waits for
+/// the counts, so that a failover loses at most one attempt.
+fn record_retry(
+    state: &mut LeaderState<'_>,
+    id: InvocationId,
+    failure: Option<state::AttemptFailure>,
+    delay: Option<Duration>,
+) {
+    let Some(running) = state.attempts.get_mut(&id) else {
+        return;
+    };
+    // A deferral has both.
+    let delay = delay.filter(|_| !matches!(running.phase, Phase::Deferring { .. }));
+    let callback = match (delay, &failure) {
+        (None, None) => return,
+        (None, Some(_)) => Callback::None,
+        (Some(_), _) => {
+            running.unapplied += 1;
+            Callback::Effects(id, running.start)
+        }
+    };
+    let record = state::RecordEvent {
+        id: Bytes::from(id),
+        incarnation: running.start.incarnation,
+        start: running.start.number,
+        event: failure.map(|failure| state::JournalEvent {
+            kind: Some(journal_event::Kind::TransientError(failure)),
+            ..Default::default()
+        }),
+        retry: delay.map(|delay| {
+            Box::new(state::Retry {
+                attempts: running.past(abide_clock::now(), state.context.now()),
+                // Rounded up, so that no retry is early.
+                delay_ms: millis(delay) + 1,
+                at: 0,
+            })
+        }),
+    };
+    state.proposals.propose(Kind::RecordEvent(record), callback);
 }
 
 /// Decides what follows a failure, and counts it if the policy applies.
@@ -264,7 +301,7 @@ enum NotStored {
     Failure(Box<AttemptFailure>),
     Read(StateRead),
     Demand(Demand),
-    Awaiting(Bytes),
+    Awaiting(Await),
 }
 
 /// The stored form of an effect, if it has one.
@@ -312,7 +349,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::super::invoked::{Attempts, Started};
-    use super::super::running::{Phase, Urgency};
+    use super::super::running::Urgency;
     use super::*;
     use crate::limits::ProcessorOptions;
 

@@ -21,7 +21,8 @@ use abide_partition_store::PartitionStore;
 use abide_state_machine::StoreError;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto as state;
-use abide_types::{InvocationId, QueueId};
+use abide_types::{InvocationId, QueueId, Timestamp};
+use bytes::Bytes;
 
 pub(crate) use self::describe::Waits;
 use super::backlog::Backlog;
@@ -133,7 +134,11 @@ impl Attempts {
     }
 
     /// Loads what the former leader left: the paused queues, the lanes, and the invocations that it had in memory.
-    pub(crate) fn load(&mut self, store: &PartitionStore) -> Result<(), StoreError> {
+    pub(crate) fn load(
+        &mut self,
+        store: &PartitionStore,
+        time: Timestamp,
+    ) -> Result<(), StoreError> {
         let now = abide_clock::now();
         let queues = &mut self.queues;
         store.scan(
@@ -149,15 +154,33 @@ impl Attempts {
         self.load_lanes(store, now)?;
         for id in invoked_ids(store)? {
             if let Some(row) = read_invocation(store, &id)? {
-                let handler = (row.target.as_ref()).map_or_else(String::new, state::Target::name);
-                let started = Started {
-                    urgency: Urgency::Inherited,
-                    ..Started::of_row(id, &row, &handler)
-                };
-                self.start(started, now);
+                self.inherit(id, row, now, time);
             }
         }
         Ok(())
+    }
+
+    /// Continues the attempts and the back-off of the former leader. `now` and `time` are the same moment.
+    fn inherit(&mut self, id: InvocationId, row: state::Invocation, now: Instant, time: Timestamp) {
+        let handler = (row.target.as_ref()).map_or_else(String::new, state::Target::name);
+        let started = Started {
+            urgency: Urgency::Inherited,
+            ..Started::of_row(id, &row, &handler)
+        };
+        let running = self.insert(started, now);
+        let retry = row.retry.map(|retry| *retry).unwrap_or_default();
+        if let Some(past) = retry.attempts {
+            running.created_at = Timestamp(row.created_at);
+            running.restore(past, now, time);
+        }
+        // A wrong clock cannot make it longer than the whole delay.
+        let rest =
+            Duration::from_millis(retry.delay_ms).saturating_sub(time.since(Timestamp(retry.at)));
+        running.is_retry = !rest.is_zero();
+        match running.is_retry {
+            true => self.back_off(&id, rest, now),
+            false => self.enqueue(id),
+        }
     }
 
     /// Pauses or resumes a queue of waiting invocations.
@@ -186,6 +209,7 @@ impl Attempts {
         };
         let has_attempt = matches!(running.phase, Phase::Running { .. } | Phase::Ending);
         running.is_cancelled = true;
+        running.awaiting = Bytes::new();
         running.missed_cancellation |= has_attempt;
         if let Some(former) = running.queue.take() {
             running.queue = Some(Arc::new((*former).clone().with_cancelled(true)));

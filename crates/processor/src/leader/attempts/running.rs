@@ -84,8 +84,12 @@ pub(crate) struct Running {
     pub(super) stored: Option<Stored>,
     /// Whether a ramp has chosen its deployment.
     pub(super) is_in_ramp: bool,
-    /// The last tree with an awakeable that the running attempt has awaited.
+    /// The last tree that an attempt has awaited, until the handler continues.
     pub(super) awaiting: Bytes,
+    /// The highest index of an awaited awakeable that is stored or proposed.
+    pub(super) last_awakeable: u32,
+    /// The length of the journal when the last attempt started.
+    pub(super) replayed: u32,
     /// The span of the running attempt; 0 if it has none.
     pub(super) span: u64,
     /// The limits for the state of its object, as of the last attempt.
@@ -148,6 +152,8 @@ impl Running {
             last_failure: None,
             is_in_ramp: false,
             awaiting: Bytes::new(),
+            last_awakeable: 0,
+            replayed: 0,
             started: 0,
             last_start_at: None,
             deployment: None,

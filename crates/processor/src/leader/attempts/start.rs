@@ -9,7 +9,7 @@ use abide_partition_client::deployment_of;
 use abide_schema::{RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
 use abide_state_machine::{EXPIRY_SINCE, StoreError, has_expired_state, keys, read_journal};
-use abide_types::{DeploymentId, InvocationId, InvocationTarget, Timestamp};
+use abide_types::{DeploymentId, InvocationId, InvocationTarget, RunTag, Timestamp};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -124,11 +124,13 @@ fn start_next(
         return Ok(true);
     };
     counts::attempt_started(state.context, running, &row, &target, deployment);
-    running.awaiting = Bytes::new();
+    running.last_awakeable = row.last_awakeable;
+    running.replayed = row.journal_length;
     running.state_limits = state_limits;
     running.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
     let attempt = Attempt {
         invocation: id,
+        run: RunTag(row.run),
         attempt: number,
         target,
         idempotency_key: row.idempotency_key,

@@ -120,14 +120,15 @@ fn pin(
     let deployment = match choice {
         DeploymentChoice::Keep => return Ok(row.pinned.clone()),
         DeploymentChoice::Latest if row.pinned.is_none() => return Ok(None),
-        DeploymentChoice::Latest => schema.latest_deployment_of(&target.service),
-        DeploymentChoice::Deployment(id) => schema.deployment(id).filter(|deployment| {
-            schema
-                .resolve_at(deployment.id, &target.service, &target.handler)
-                .is_ok()
-        }),
+        DeploymentChoice::Latest => (schema
+            .resolve_retained(&target.service, &target.handler)
+            .ok())
+        .and_then(|handler| schema.deployment(handler.deployment)),
+        DeploymentChoice::Deployment(id) => schema.deployment(id),
     };
-    let deployment = deployment.ok_or(Unsuitable::Unknown)?;
+    let has_handler =
+        |it: &&Deployment| (schema.resolve_at(it.id, &target.service, &target.handler)).is_ok();
+    let deployment = deployment.filter(has_handler).ok_or(Unsuitable::Unknown)?;
     let protocol = match &row.pinned {
         Some(pinned) => check_protocol(deployment, pinned.protocol)?,
         None => ProtocolVersion::choose(

@@ -131,8 +131,12 @@ fn prepare(state: &LeaderState<'_>, command: &mut Kind) -> bool {
     match command {
         Kind::Operate(operate) => {
             let id = InvocationId::from_bytes(&operate.id);
-            if operate.operation() == state::Operation::Pause {
-                operate.last_failure = id.and_then(|id| backing_off_after(state, &id));
+            if operate.operation() == state::Operation::Pause
+                && let Some(attempt) = id.and_then(|id| attempts_of(state, &id))
+            {
+                // Only of an invocation that backs off.
+                operate.last_failure = attempt.next_retry_at.and(attempt.failure).map(Box::new);
+                operate.awaiting = attempt.awaiting;
             }
             operate.waits = id.is_some_and(|id| match operate.operation() {
                 state::Operation::Cancel | state::Operation::Kill => state.waits_to_start(&id),
@@ -158,15 +162,6 @@ fn prepare(state: &LeaderState<'_>, command: &mut Kind) -> bool {
         _ => return false,
     }
     true
-}
-
-/// The last failure of an invocation that backs off.
-fn backing_off_after(
-    state: &LeaderState<'_>,
-    id: &InvocationId,
-) -> Option<Box<state::AttemptFailure>> {
-    let attempt = attempts_of(state, id)?;
-    attempt.next_retry_at.and(attempt.failure).map(Box::new)
 }
 
 fn attempts_of(state: &LeaderState<'_>, id: &InvocationId) -> Option<AttemptInfo> {

@@ -77,10 +77,8 @@ fn retries_wait_on_disk_and_a_new_leader_keeps_their_time_and_failure() {
             2 b starts
             2 client 2 receives accepted
             4 2 invoked, 1 on disk
-            5 a starts
             5 the peer is asked for its messages
             6 client 6 receives BackingOff after Some("failed")
-            7 a starts
             7 the peer is asked for its messages
             8 a starts
             8 b starts
@@ -89,6 +87,7 @@ fn retries_wait_on_disk_and_a_new_leader_keeps_their_time_and_failure() {
     );
 }
 
+/// The retry in memory, `a`, waits for its whole delay at most.
 #[test]
 fn a_retry_on_disk_does_not_wait_for_the_time_of_a_wrong_clock() {
     check(
@@ -101,7 +100,6 @@ fn a_retry_on_disk_does_not_wait_for_the_time_of_a_wrong_clock() {
             1 client 1 receives accepted
             2 b starts
             2 client 2 receives accepted
-            4 a starts
             4 b starts
             4 the peer is asked for its messages
         "#]],

@@ -106,6 +106,7 @@ fn step(leader: &Proposer, completion: u32) -> Option<AttemptEffect> {
             let awakeable = AwakeableId {
                 invocation: other,
                 signal: 17,
+                run: abide_types::RunTag::NONE,
             };
             let message = wire::CompleteAwakeableCommand {
                 awakeable_id: awakeable.to_string(),

@@ -10,7 +10,6 @@ use abide_partition_client::api::{
     ScheduleOutcome,
 };
 use abide_partition_client::schedules::{Change, Overlap, ScheduleDefinition, ScheduleTimes};
-use abide_service_protocol::NotificationId;
 use abide_types::{AwakeableId, InvocationId, Timestamp};
 use bytes::Bytes;
 use futures::future::{join, join_all};
@@ -259,8 +258,7 @@ impl Tools {
         let id = self.note(token).await;
         let id: AwakeableId = id.parse().expect("the SDK creates valid ids");
         let signal = |client: PartitionClient, (id, token): (AwakeableId, Token)| async move {
-            let (signal, value) = (NotificationId::Signal(id.signal), encode(token));
-            let sent = client.signal(id.invocation, signal, Outcome::Value(value));
+            let sent = client.complete_awakeable(id, Outcome::Value(encode(token)));
             sent.await.ok()
         };
         self.api.request(&(id, token), signal).await;

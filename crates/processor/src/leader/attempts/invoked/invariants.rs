@@ -129,7 +129,7 @@ impl Attempts {
 /// What the current starts have proposed.
 #[derive(Default)]
 struct Unapplied {
-    /// The number of commands with effects or deferrals.
+    /// The number of commands with effects, back-offs or deferrals.
     effects: BTreeMap<InvocationId, u32>,
     /// The invocations that fail or pause.
     endings: BTreeSet<InvocationId>,
@@ -156,6 +156,11 @@ impl Unapplied {
                     }
                 }
                 Kind::Defer(it) => {
+                    if let Some(id) = current(&it.id, it.incarnation, it.start) {
+                        *unapplied.effects.entry(id).or_default() += 1;
+                    }
+                }
+                Kind::RecordEvent(it) if it.retry.is_some() => {
                     if let Some(id) = current(&it.id, it.incarnation, it.start) {
                         *unapplied.effects.entry(id).or_default() += 1;
                     }
