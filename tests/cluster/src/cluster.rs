@@ -417,7 +417,7 @@ impl Cluster {
 
     /// Panics if a node has exited or panicked.
     #[track_caller]
-    pub fn assert_healthy(&mut self) {
+    pub fn assert_running(&mut self) {
         for index in 0..self.nodes.len() {
             assert!(self.is_running(index), "node {index} exited");
             let output = self.output(index);

@@ -16,6 +16,8 @@ pub enum Language {
     Rust,
     /// The services of `tests/it/ingress.rs`, in TypeScript.
     Ingress,
+    /// The services of `tests/it/interventions`, in TypeScript.
+    Interventions,
     /// The services of `tests/it/lifecycle.rs`, in TypeScript.
     Lifecycle,
     /// The services of `tests/it/releases.rs`, in TypeScript.
@@ -37,6 +39,7 @@ impl Language {
             _ => {
                 let mut command = Command::new(node());
                 command.arg(package_folder("services/typescript").join(match self {
+                    Language::Interventions => "interventions.js",
                     Language::Lifecycle => "lifecycle.js",
                     Language::Orders => "orders.js",
                     _ => "ingress.js",

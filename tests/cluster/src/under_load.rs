@@ -137,7 +137,7 @@ impl UnderLoad {
         }
         self.wait_for_progress(&format!("{what}, restarted")).await;
         self.print_longest_wait(what);
-        self.cluster.assert_healthy();
+        self.cluster.assert_running();
     }
 
     /// Waits until all nodes are alive, and every partition has a leader and up-to-date followers.
@@ -181,7 +181,7 @@ impl UnderLoad {
     /// Stops the load, audits the responses and checks that every node is healthy.
     pub async fn finish(self) {
         let mut cluster = self.audit().await;
-        cluster.assert_healthy();
+        cluster.assert_running();
     }
 
     /// Stops the load and audits the responses. Nodes may have exited.

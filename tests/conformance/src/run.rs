@@ -84,7 +84,7 @@ pub async fn run(language: Language, setting: Setting, selection: &Selection) ->
         let outcome = run_case(&case, Arc::clone(&world)).await;
         add(&case, outcome);
     }
-    let health = tokio::spawn(async move { world.assert_healthy().await }).await;
+    let health = tokio::spawn(async move { world.assert_running().await }).await;
     if let Err(error) = health {
         add(&cases::HEALTH, Outcome::Failed(panic_text(error)));
     }

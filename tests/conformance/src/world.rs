@@ -262,8 +262,8 @@ impl World {
         }
     }
 
-    pub(crate) async fn assert_healthy(&self) {
-        self.cluster.lock().await.assert_healthy();
+    pub(crate) async fn assert_running(&self) {
+        self.cluster.lock().await.assert_running();
     }
 }
 

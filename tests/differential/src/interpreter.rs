@@ -3,6 +3,7 @@
 //! Every handler executes the steps of its [`Input`]. [`ops`] hides the different contexts of services, objects and
 //! workflows. Results contain no ids and no times, so that they can be compared between servers. Start at [`serve`].
 
+mod operated;
 mod ops;
 
 use std::time::Duration;
@@ -165,13 +166,16 @@ async fn interpret<'a, O: Ops<'a>>(
         run: input.run,
     };
     let mut out = Vec::new();
-    interpreter
-        .steps(&input.body, &input.label, &mut out)
-        .await?;
-    interpreter
-        .finale(&input.finale, &input.label, &mut out)
-        .await?;
-    Ok(Json(Value::Array(out)))
+    let mut result = interpreter.steps(&input.body, &input.label, &mut out).await;
+    if result.is_ok() {
+        result = interpreter
+            .finale(&input.finale, &input.label, &mut out)
+            .await;
+    }
+    match result {
+        Ok(()) => Ok(Json(Value::Array(out))),
+        Err(error) => interpreter.compensate(error, &input.finale).await,
+    }
 }
 
 struct Interpreter<'a, O> {
@@ -246,7 +250,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 settle(result, false)?
             }
             Step::Sleep(ms) => {
-                ops.sleep(Duration::from_millis(*ms)).await?;
+                self.sleep(*ms, label).await?;
                 return Ok(());
             }
             Step::Start {
@@ -290,7 +294,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 attach,
             } => {
                 let input = self.input(body, label, Finale::Answer);
-                let delay = (*delay_ms > 0).then(|| Duration::from_millis(*delay_ms));
+                let delay = (*delay_ms > 0).then(|| self.duration(*delay_ms));
                 let sent = ops.send(self.target(*target), ops::json(&input), delay);
                 if !attach {
                     return Ok(());
@@ -316,7 +320,9 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 let (handle, call) = ops
                     .call_with_handle(self.target(*target), ops::json(&input))
                     .await?;
-                let ending = self.when_told(told, call, || handle.cancel()).await?;
+                let ending = self
+                    .when_told(self.watched(told, label), call, || handle.cancel())
+                    .await?;
                 settle(ending, false)?
             }
             Step::Signal {
@@ -333,7 +339,9 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                     Ending::Value(value) => handle.signal(SIGNAL).resolve(Json(json!(value))),
                     Ending::Failure(failure) => handle.signal(SIGNAL).reject(terminal(failure)),
                 };
-                let ending = self.when_told(told, call, signal).await?;
+                let ending = self
+                    .when_told(self.watched(told, label), call, signal)
+                    .await?;
                 settle(ending, false)?
             }
             Step::Repeat {
@@ -388,7 +396,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
             }
             Step::Fail(failure) => return Err(terminal(failure).into()),
             Step::Flake(times) => {
-                if self.ledger.attempt(&self.run, label) <= u32::from(*times) {
+                if self.is_broken(label, *times) {
                     return Err(OnPurpose.into());
                 }
                 return Ok(());
@@ -469,7 +477,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 let input = self.input(body, label, Finale::Answer);
                 self.ops.call(self.target(*target), ops::json(&input), None)
             }
-            Part::Sleep(ms) => self.ops.sleep(Duration::from_millis(*ms)),
+            Part::Sleep(ms) => self.sleep(*ms, label),
             Part::Awakeable { inside, ending } => {
                 let (id, awakeable) = self.ops.awakeable();
                 if *inside {
@@ -481,15 +489,15 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
                 } else {
                     self.note(label, Note::Complete(id, ending.clone())).await?;
                 }
-                awakeable
+                self.watched(awakeable, label)
             }
         })
     }
 
     fn never(&self, never: Never, label: &str) -> Durable<'a> {
         match never {
-            Never::Awakeable => self.ops.awakeable().1,
-            Never::Sleep => self.ops.sleep(HOUR),
+            Never::Awakeable => self.watched(self.ops.awakeable().1, label),
+            Never::Sleep => self.watched(self.ops.sleep(HOUR), label),
             Never::Signal => self.ops.signal(NEVER),
             Never::Call => {
                 let input = self.input(&[], label, Finale::Wait(Never::Awakeable));

@@ -1,6 +1,6 @@
 //! A channel from handlers to the harness, outside of the server under test. Both run in the same process.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::mpsc;
@@ -20,6 +20,7 @@ pub enum Note {
 #[derive(Clone, Default)]
 pub struct Ledger {
     inner: Arc<Mutex<Inner>>,
+    is_operated: bool,
 }
 
 #[derive(Default)]
@@ -27,9 +28,45 @@ struct Inner {
     runs: HashMap<String, mpsc::UnboundedSender<Note>>,
     attempts: HashMap<String, u32>,
     invocations: HashMap<String, HashMap<String, String>>,
+    histories: HashMap<String, History>,
+}
+
+/// What the service knows about an invocation of an operated program.
+#[derive(Debug, Clone, Default)]
+pub struct History {
+    /// The labels of the sleeps and awakeables whose results the handler has received.
+    pub passed: BTreeSet<String>,
+    /// Whether the handler has begun to compensate.
+    pub compensates: bool,
+    /// Whether the operator has removed the cause of its failures.
+    pub is_repaired: bool,
 }
 
 impl Ledger {
+    /// A ledger for programs that need an operator. Their sleeps and delays take hours, their failures last until they are
+    /// repaired, and cancelled handlers compensate.
+    pub fn operated() -> Self {
+        Self {
+            is_operated: true,
+            ..Self::default()
+        }
+    }
+
+    /// Whether it was created by [`Self::operated`].
+    pub fn is_operated(&self) -> bool {
+        self.is_operated
+    }
+
+    /// Reads or changes the history of an invocation.
+    pub fn history<T>(&self, invocation: &str, visit: impl FnOnce(&mut History) -> T) -> T {
+        visit(
+            self.lock()
+                .histories
+                .entry(invocation.to_owned())
+                .or_default(),
+        )
+    }
+
     /// Opens a run and returns the messages of its handlers.
     pub fn open(&self, run: &str) -> mpsc::UnboundedReceiver<Note> {
         // Unbounded, because a program has few steps.

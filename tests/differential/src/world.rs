@@ -347,7 +347,8 @@ fn is_unavailable(answer: &Answer) -> bool {
     answer.status.is_server_error() && source.is_none_or(|source| source != "invocation")
 }
 
-fn path(run: &str, target: Target) -> String {
+/// The path of a handler at the ingress.
+pub fn path(run: &str, target: Target) -> String {
     match target {
         Target::Service => "DiffService/run".to_owned(),
         Target::Object(number) => format!("DiffObject/{}/run", key(run, number)),

@@ -242,7 +242,7 @@ async fn soak(settings: Arc<Settings>) -> Result<(), String> {
     for client in clients {
         client.await.map_err(|error| error.to_string())?;
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
     let mut problems = growth(&samples);
     problems.extend(audit(&cluster, &load).await);
     match problems.is_empty() {

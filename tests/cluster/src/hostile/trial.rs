@@ -175,7 +175,7 @@ impl Trial {
             ));
         }
         self.clients.stop_and_audit(&self.ledger).await;
-        self.cluster.assert_healthy();
+        self.cluster.assert_running();
         Ok(())
     }
 

@@ -117,7 +117,7 @@ async fn commands_work_on_a_cluster() {
     schedules(&abide).await;
     tools(&abide);
     errors(&abide);
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 async fn calls(abide: &Abide) {

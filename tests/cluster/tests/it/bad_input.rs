@@ -145,7 +145,7 @@ async fn the_ingress_explains_invalid_requests() {
     );
     let answer = world.ingress(post, "/restate/nope", JSON, "1").await;
     expect(&answer, 404, "not found");
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -198,7 +198,7 @@ async fn invalid_ids_are_rejected() {
             .await;
         expect(&answer, 400, "bad awakeable id");
     }
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -213,7 +213,7 @@ async fn oversized_bodies_are_rejected() {
     let fits = json!("x".repeat(BODY_BYTES_MAX / 4));
     let answer = world.cluster.call(0, "RustBasics/echo", &fits).await;
     assert_eq!(answer.expect_success(), fits);
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -269,7 +269,7 @@ async fn the_admin_api_explains_invalid_requests() {
     assert_eq!(status, 404);
     let (status, _) = world.admin(Method::DELETE, "/version", &[], "").await;
     assert_eq!(status, 405);
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -313,7 +313,7 @@ async fn a_node_survives_garbage_on_every_port() {
         .call(0, "RustBasics/echo", &json!("alive"))
         .await;
     assert_eq!(answer.expect_success(), json!("alive"));
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 /// Sends bytes to a port and waits briefly for a response.

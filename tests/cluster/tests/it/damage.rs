@@ -240,7 +240,7 @@ async fn a_lost_or_damaged_store_is_rebuilt_from_another_replica() {
     world.count(1).await;
     world.wait_until_logged(rebuilt, 4).await;
     world.make_the_victim_lead().await;
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -266,7 +266,7 @@ async fn a_leader_that_finds_damage_hands_over_and_returns_no_wrong_result() {
     world.cluster.wait_until_node_serves(VICTIM).await;
     world.make_the_victim_lead().await;
     world.repeat(1).await;
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -314,5 +314,5 @@ async fn a_node_rejects_a_damaged_log_and_restores_it_once_it_is_moved_away() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     world.make_the_victim_lead().await;
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }

@@ -47,7 +47,7 @@ async fn cut_and_restore(
     }
     load.wait_for_progress(&format!("{what}, restored")).await;
     load.print_longest_wait(what);
-    load.cluster.assert_healthy();
+    load.cluster.assert_running();
 }
 
 fn others(node: usize) -> Vec<usize> {

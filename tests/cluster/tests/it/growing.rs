@@ -220,5 +220,5 @@ async fn replicas_spread_over_zones_and_leaders_stay_pinned() {
         .await
         .unwrap_err();
     assert!(pinned.contains("pinned to N4"), "{pinned}");
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

@@ -204,17 +204,17 @@ async fn a_hostile_endpoint_harms_only_its_own_invocations() {
         }
         // Long enough for the first attempt and a retry.
         tokio::time::sleep(Duration::from_millis(700)).await;
-        cluster.assert_healthy();
+        cluster.assert_running();
         for node in 0..3 {
             let answer = cluster.call(node, "Hostile/good", &json!(null)).await;
             assert_eq!(answer.expect_success(), json!("good"), "after {scripts:?}");
         }
-        cluster.assert_healthy();
+        cluster.assert_running();
         for (name, node, invocation) in &invocations {
             kill_invocation(&cluster, *node, invocation, name).await;
         }
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -228,7 +228,7 @@ async fn frames_after_the_end_are_ignored() {
         let answer = cluster.call(0, target, &json!(1)).await;
         assert_eq!(answer.expect_success(), json!("first"));
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 fn is_chosen(name: &str) -> bool {

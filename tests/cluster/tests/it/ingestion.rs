@@ -133,5 +133,5 @@ async fn each_record_becomes_one_invocation_while_nodes_are_killed() {
         let count = cluster.api().post_empty(&url).await.expect_success();
         assert_eq!(count, RECORDS / COUNTERS, "k{counter}");
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

@@ -21,7 +21,7 @@ async fn responses_are_those_that_clients_expect() {
     let address = ingress.strip_prefix("http://").unwrap();
     let transcript = requests::transcript(REQUESTS, address).await;
     expect_test::expect_file!["../../requests/ingress.answers.txt"].assert_eq(&transcript);
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test]

@@ -83,7 +83,7 @@ async fn a_paused_invocation_resumes_on_another_deployment_and_restarts_from_a_g
     );
     let beyond = cluster.operate(0, &id, "restart-as-new?from=100").await;
     beyond.expect_status(400);
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -262,7 +262,7 @@ async fn a_limit_holds_when_the_leader_is_killed() {
 
     world.cluster.start_node(leader);
     world.cluster.wait_until_serving().await;
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -296,7 +296,7 @@ async fn limits_apply_to_scopes_and_limit_keys_and_can_change_at_runtime() {
         8,
         "a higher limit applies at once"
     );
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -328,7 +328,7 @@ async fn a_paused_service_starts_nothing_until_it_is_resumed() {
     world
         .wait_for_count("select count(*) as found from sys_rules", 0)
         .await;
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -379,7 +379,7 @@ async fn each_client_has_a_limit_of_its_own_in_all_partitions() {
             clients.len()
         );
     }
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -416,7 +416,7 @@ async fn attempts_that_run_already_count_toward_a_new_limit_of_their_service() {
         world.cluster.attach(1, id).await.expect_success();
     }
     assert_eq!(world.meter.take_maximum(), 0, "a cancelled invocation ran");
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -442,5 +442,5 @@ async fn a_limit_of_a_service_holds_in_all_partitions_when_the_keeper_is_killed(
 
     world.cluster.start_node(keeper);
     world.cluster.wait_until_serving().await;
-    world.cluster.assert_healthy();
+    world.cluster.assert_running();
 }

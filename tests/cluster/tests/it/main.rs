@@ -16,6 +16,7 @@ mod hostile_traffic;
 mod id_tokens;
 mod ingestion;
 mod ingress;
+mod interventions;
 mod lifecycle;
 mod limits;
 mod memory;

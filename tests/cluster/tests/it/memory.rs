@@ -123,7 +123,7 @@ async fn large_steps_and_states_complete_and_release_their_memory() {
         }
     }
     wait_until_released(&cluster).await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,5 +139,5 @@ async fn an_invocation_that_exceeds_its_memory_is_paused() {
     let read = cluster.send(0, "TsStore/large/size", &json!(0)).await;
     wait_until_paused(&cluster, &read).await;
     wait_until_released(&cluster).await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

@@ -82,7 +82,7 @@ async fn metrics_are_documented_and_expressions_use_only_existing_ones() {
             problems.join("\n")
         );
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -295,5 +295,5 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
         (&change["now"], &change["level"]),
         (&json!("info"), &json!("INFO"))
     );
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

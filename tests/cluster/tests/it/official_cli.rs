@@ -46,5 +46,5 @@ async fn run(script: &str, expected: ExpectFile) {
     let mut scenario = Scenario::new(nodes.collect(), home.path(), &services.uri());
     scenario.wait_until_registering().await;
     expected.assert_eq(&scenario.run(script).await);
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

@@ -109,5 +109,5 @@ async fn every_node_returns_the_rows_of_all_partitions() {
     operated.expect_success();
     cluster.start_node(2);
     cluster.wait_until_node_serves(2).await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

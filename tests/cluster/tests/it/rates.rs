@@ -268,5 +268,5 @@ async fn the_rate_of_a_service_holds_when_leaders_and_the_keeper_are_killed() {
     let sent = clients.sent.load(Ordering::Relaxed);
     assert!(sent <= stamps.count(), "every invocation has started");
     stamps.assert_within_rate(begun);
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

@@ -192,7 +192,7 @@ async fn metadata_is_recovered_from_the_only_remaining_server() {
         count(&cluster, node, 5, 1..=5).await;
     }
     count(&cluster, 0, 5, 6..=7).await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 /// Two nodes lose all their data: metadata and logs.
@@ -261,5 +261,5 @@ async fn after_the_loss_of_two_disks_the_data_of_the_third_is_recovered() {
             .contains("all logs have enough available replicas"),
         "{refused:?}"
     );
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

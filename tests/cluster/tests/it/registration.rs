@@ -36,7 +36,7 @@ async fn each_node_finds_a_service_at_once_after_its_registration() {
     for answer in join_all(unknown).await {
         answer.expect_status(404);
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 /// Removes a deployment, and waits until no node knows its services.

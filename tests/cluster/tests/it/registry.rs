@@ -101,7 +101,7 @@ async fn a_killed_node_loses_no_registration() {
     }
     cluster.start_node(2);
     cluster.wait_until_serving().await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 /// An instance of the service `shop`. Sends heartbeats until it is dropped.

@@ -331,7 +331,7 @@ async fn invocations_are_found_by_name_and_repaired() {
     assert_eq!(shop.count("unfinished"), 2);
     abide.prints(&[&kill[..], &["--yes"]].concat());
     assert_eq!(shop.count("failed"), 2);
-    shop.cluster.assert_healthy();
+    shop.cluster.assert_running();
 }
 
 async fn labels_are_limited(shop: &Shop) {

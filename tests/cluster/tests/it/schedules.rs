@@ -143,5 +143,5 @@ async fn each_second_runs_once_although_leaders_are_killed() {
     let get = format!("{}/DrillCounter/{NAME}/get", cluster.ingress(0));
     let counted = cluster.api().post_empty(&get).await;
     assert_eq!(counted.expect_success(), json!(count));
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

@@ -116,7 +116,7 @@ async fn thousands_of_clients_wait_although_the_soft_limit_is_low() {
         let text = response(stream).await;
         assert!(text.starts_with("HTTP/1.1 409"), "{text}");
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,7 +138,7 @@ async fn clients_above_a_low_hard_limit_are_rejected_and_storage_continues() {
     assert!(400 < served.count());
     call_all_partitions(&cluster, 20).await;
     assert!(!cluster.output(0).contains("Too many open files"));
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,7 +199,7 @@ async fn few_large_records_are_trimmed_and_their_space_is_freed() {
         assert!(Instant::now() < deadline, "{} bytes", size_of(&database));
         sleep(Duration::from_millis(100)).await;
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,7 +223,7 @@ async fn a_node_stays_within_a_low_memory_limit() {
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kib: u64 = peak.unwrap().trim_end_matches("kB").trim().parse().unwrap();
     assert!(kib / 1024 < LIMIT_MIB, "the node has used {kib} KiB");
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]

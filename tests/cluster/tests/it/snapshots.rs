@@ -125,7 +125,7 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
         let count = cluster.api().post_empty(&get).await.expect_success();
         assert!(count.as_u64().unwrap() >= 50, "{counter}: {count}");
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -176,7 +176,7 @@ async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted(
         .map(|entry| entry.unwrap())
         .filter(|entry| entry.path().join("metadata.json").exists());
     assert!(snapshots.count() <= 2, "old snapshots were not deleted");
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 /// Accounts that send each other money. A payment is in flight until the other account has taken it.
@@ -364,7 +364,7 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     assert_eq!(listed[0]["id"], created[0]["id"]);
     old.operator(&["backup", "verify", "--at", &to]).await;
     load.stop().await;
-    old.assert_healthy();
+    old.assert_running();
     for node in 0..3 {
         old.kill(node);
     }
@@ -406,14 +406,18 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     }
 
     // The backup contains all payments from before its start, none from after its end, and no payment was lost in flight.
-    let given = sum(&new, "given").await;
-    assert!(
-        i64::try_from(given_before).unwrap() <= given
-            && given <= i64::try_from(given_after).unwrap() + 8,
-        "{given_before} <= {given} <= {given_after}"
-    );
-    while sum(&new, "taken").await != given {
+    // Payments that were running at the backup complete meanwhile.
+    loop {
+        let given = sum(&new, "given").await;
+        assert!(
+            i64::try_from(given_before).unwrap() <= given
+                && given <= i64::try_from(given_after).unwrap() + 8,
+            "{given_before} <= {given} <= {given_after}"
+        );
         let taken = sum(&new, "taken").await;
+        if given == taken {
+            break;
+        }
         assert!(
             Instant::now() < deadline,
             "{given} were given and {taken} taken"
@@ -452,5 +456,5 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
         assert!(Instant::now() < deadline, "the last payment was not taken");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    new.assert_healthy();
+    new.assert_running();
 }

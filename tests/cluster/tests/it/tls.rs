@@ -91,7 +91,7 @@ impl Secured {
             self.restart(node, users).await;
         }
         self.has_tls = modes == PROTECTED;
-        self.cluster.assert_healthy();
+        self.cluster.assert_running();
     }
 
     async fn restart(&mut self, node: usize, users: &Users) {
@@ -154,7 +154,7 @@ async fn a_protected_cluster_serves_only_clients_with_tls_and_a_token() {
     users.wait_for_progress("with protection").await;
     expect_protection(&secured).await;
     users.stop_and_audit().await;
-    secured.cluster.assert_healthy();
+    secured.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,7 +219,7 @@ async fn certificates_and_tokens_are_renewed_while_clients_use_them() {
     users.wait_for_progress("with new certificates").await;
     replace_token(&mut secured, &users, &new).await;
     users.stop_and_audit().await;
-    secured.cluster.assert_healthy();
+    secured.cluster.assert_running();
 }
 
 /// Replaces the authority step by step, as `docs/security.md` describes it.

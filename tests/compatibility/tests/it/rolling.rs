@@ -62,7 +62,7 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
     }
     draws.finish(&cluster).await;
     users.stop_and_audit().await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 async fn start(server: &Path) -> (Cluster, Users) {

@@ -110,7 +110,7 @@ pub async fn run(plan: Plan) -> Report {
     timers.stop_and_audit().await;
     rig.load.clients.stop_and_audit(&rig.load.ledger).await;
     let cluster = &mut rig.load.cluster;
-    cluster.assert_healthy();
+    cluster.assert_running();
     if !report.violations.is_empty() {
         for node in 0..plan.nodes {
             println!("--- last lines of node {node}");

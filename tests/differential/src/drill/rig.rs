@@ -80,7 +80,7 @@ impl Rig {
         if round.faults.iter().any(|(_, fault)| !fault.is_signal()) {
             observe::healthy(cluster).await;
         }
-        cluster.assert_healthy();
+        cluster.assert_running();
         from.elapsed()
     }
 

@@ -86,7 +86,7 @@ async fn a_node_survives_random_bytes_on_every_port() {
         }
     }
     cluster.wait_until_node_serves(0).await;
-    cluster.assert_healthy();
+    cluster.assert_running();
     let after = resident_bytes(&cluster);
     assert!(
         after < before + GROWTH_MAX,
@@ -214,7 +214,7 @@ async fn a_node_responds_to_any_sql() {
             answer.text()
         );
     }
-    cluster.assert_healthy();
+    cluster.assert_running();
     let after = resident_bytes(&cluster);
     assert!(
         after < before + GROWTH_MAX,

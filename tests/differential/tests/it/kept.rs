@@ -91,14 +91,14 @@ async fn programs_have_the_expected_outcome() {
     let (mut cluster, world) = world(1, "").await;
     check(&world, stored()).await;
     check(&world, random()).await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn suspension_does_not_change_outcomes() {
     let (mut cluster, world) = world(1, "worker.invoker.inactivity-timeout = \"0s\"").await;
     check(&world, random()).await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[test]

@@ -6,3 +6,4 @@ mod drill;
 mod garbage;
 mod kept;
 mod moving;
+mod operations;

@@ -29,5 +29,5 @@ async fn every_codec_and_header_name_is_read() {
     let headers: [(&[u8], &str); 2] = [(b"\xff\xfe", "x"), (b"traceparent", parent)];
     write_raw(&address, "packed", 1, "odd header", &headers).await;
     wait_for(&setup.endpoint, "odd header", 1).await;
-    setup.cluster.assert_healthy();
+    setup.cluster.assert_running();
 }

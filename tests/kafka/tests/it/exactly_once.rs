@@ -157,5 +157,5 @@ async fn killed_nodes_and_brokers_lose_no_record_and_repeat_none() {
     restart(&mut cluster, &[2]).await;
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(counted(&cluster).await, (expected, 0));
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

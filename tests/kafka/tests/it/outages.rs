@@ -44,7 +44,7 @@ async fn a_blocked_partition_continues_after_rebalances() {
         setup.broker.delete_records(strategy, 0, poison + 1).await;
         wait_for(&setup.endpoint, "behind", round).await;
     }
-    setup.cluster.assert_healthy();
+    setup.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -283,5 +283,5 @@ async fn an_invalid_record_blocks_its_partition_and_is_reported() {
     let blocked = metric(&cluster, "abide_kafka_ingress_blocked", "mixed", 0).await;
     assert_eq!(blocked, Some(0.0));
     assert_eq!(endpoint.received("poison"), []);
-    cluster.assert_healthy();
+    cluster.assert_running();
 }

@@ -33,7 +33,7 @@ async fn a_restart_before_the_first_record_and_later_partitions_lose_nothing() {
     setup.write("orders", 3, b"a", "added").await;
     wait_for(&setup.endpoint, "added", 1).await;
     assert_eq!(setup.endpoint.received("old"), []);
-    setup.cluster.assert_healthy();
+    setup.cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -105,5 +105,7 @@ async fn lists(cluster: &Cluster, abide: &Abide) {
             .await
             .json()
     };
+    assert_eq!(get("/invocations?key=9&limit=4").await["complete"], false);
+    assert_eq!(get("/invocations?key=9&limit=5").await["complete"], true);
     assert_eq!(get("/api/v1/invocations?q=acme&key=9").await["count"], 5);
 }

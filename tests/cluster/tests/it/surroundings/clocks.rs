@@ -69,7 +69,7 @@ async fn a_clock_that_is_wrong_by_a_year_deletes_nothing_and_fires_nothing_early
     }
     assert_unchanged(&cluster, 0).await;
     timers.stop_and_audit().await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,7 +86,7 @@ async fn a_node_that_starts_a_year_ahead_deletes_nothing() {
     clocks[0].set_offset(0);
     observe::healthy(&cluster).await;
     assert_unchanged(&cluster, 0).await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,7 +104,7 @@ async fn delays_are_kept_after_a_clock_was_an_hour_ahead() {
     observe::healthy(&cluster).await;
     assert_unchanged(&cluster, wrong).await;
     timers.stop_and_audit().await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +120,7 @@ async fn a_single_node_postpones_deletions_after_its_clock_jumps() {
     add_later(&cluster, 0, "30m").await;
     assert_unchanged(&cluster, 0).await;
     timers.stop_and_audit().await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,7 +132,7 @@ async fn a_single_node_postpones_deletions_if_it_starts_a_year_later() {
     cluster.wait_until_serving().await;
     assert_unchanged(&cluster, 0).await;
     observe::problem(&cluster, 0, "clock-jumped").await;
-    cluster.assert_healthy();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]

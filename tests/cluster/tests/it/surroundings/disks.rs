@@ -50,7 +50,7 @@ async fn assert_rejoined(cluster: &mut Cluster) {
     })
     .await;
     observe::healthy(cluster).await;
-    cluster.assert_healthy();
+    cluster.assert_running();
     let note = cluster.tool(1, &["metadata", "get", "note"]).await;
     assert_eq!(note.code, Some(0), "{note:?}");
     cluster.kill(0);

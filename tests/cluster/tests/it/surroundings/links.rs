@@ -252,7 +252,7 @@ async fn start_on_one_core(partitions: u16) {
             require(active == partitions, active)
         })
         .await;
-        cluster.assert_healthy();
+        cluster.assert_running();
         (0..3).for_each(|node| cluster.kill(node));
     }
 }
