@@ -144,8 +144,10 @@ impl Job {
                 let invocation = tools.program(program);
                 // After a restore, the note can be older than the invocation, which would then miss the signal.
                 api.send(&invocation).await;
-                tools.approve(*approval).await;
-                returns(tools.result(invocation.id).await?, program.token)
+                returns(
+                    tools.approved(invocation.id, *approval).await?,
+                    program.token,
+                )
             }
             Self::Stop(program, operation) => tools.stop(program, *operation).await,
             Self::Vote(tokens) => tools.vote(*tokens).await,
@@ -254,8 +256,21 @@ impl Tools {
         }
     }
 
-    async fn approve(&self, token: Token) {
-        let id = self.note(token).await;
+    /// Approves an invocation and returns its result. A run that a restore has lost is repeated with another awakeable.
+    async fn approved(&self, id: InvocationId, token: Token) -> Result<Outcome, String> {
+        let mut awakeable = self.note(token).await;
+        loop {
+            self.approve(&awakeable, token).await;
+            let replaced = async { while self.note(token).await == awakeable {} };
+            tokio::select! {
+                biased;
+                result = self.result(id) => return result,
+                () = replaced => awakeable = self.note(token).await,
+            }
+        }
+    }
+
+    async fn approve(&self, id: &str, token: Token) {
         let id: AwakeableId = id.parse().expect("the SDK creates valid ids");
         let signal = |client: PartitionClient, (id, token): (AwakeableId, Token)| async move {
             let sent = client.complete_awakeable(id, Outcome::Value(encode(token)));
