@@ -407,7 +407,7 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
 
     // The backup contains all payments from before its start, none from after its end, and no payment was lost in flight.
     // Payments that were running at the backup complete meanwhile.
-    loop {
+    let given = loop {
         let given = sum(&new, "given").await;
         assert!(
             i64::try_from(given_before).unwrap() <= given
@@ -416,14 +416,14 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
         );
         let taken = sum(&new, "taken").await;
         if given == taken {
-            break;
+            break given;
         }
         assert!(
             Instant::now() < deadline,
             "{given} were given and {taken} taken"
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    };
     // One client incremented the counters in turn, so each increment in the backup implies all earlier ones.
     let mut turns = Vec::new();
     for turn in 0..IN_TURN {
