@@ -452,7 +452,8 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     new.terminate(1).await;
     new.start_node(1);
     new.wait_until_node_serves(1).await;
-    while sum(&new, "taken").await != given + 1 {
+    assert!(given < sum(&new, "given").await);
+    while sum(&new, "taken").await != sum(&new, "given").await {
         assert!(Instant::now() < deadline, "the last payment was not taken");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
