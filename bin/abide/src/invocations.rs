@@ -23,6 +23,8 @@ pub(crate) use self::details::first_line;
 pub(crate) use self::latest::{Filter, Latest, by_ids, latest};
 use self::names::{Purpose, resolve};
 pub(crate) use self::search::Pages;
+pub(crate) use self::sentence::{advice, sentence};
+pub(crate) use self::waiting::{Chain, explain};
 use crate::cli::{Cli, Invocations, InvocationsCommand as Command, List};
 use crate::failure::Failure;
 use crate::server::Server;

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use super::waiting::{Chain, Link};
 
 /// One sentence, such as `Shop/order waits for the result of Payment/charge (inv_…), which is paused.`
-pub(super) fn sentence(chain: &Chain, now: Timestamp) -> String {
+pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
     let mut text = String::new();
     for (index, link) in chain.links.iter().enumerate() {
         if index == 0 {
@@ -86,7 +86,7 @@ fn when(until: Option<Timestamp>, now: Timestamp) -> String {
 }
 
 /// What the user can do about the end of the chain.
-pub(super) fn advice(chain: &Chain) -> Option<String> {
+pub(crate) fn advice(chain: &Chain) -> Option<String> {
     let link = chain.links.last()?;
     let run = |command: &str| format!("run `abide invocations {command} {}`", link.id);
     let on_latest = format!(

@@ -9,39 +9,39 @@ use crate::server::{Server, route};
 
 /// Invocations that wait for each other.
 #[derive(Debug, Deserialize)]
-pub(super) struct Chain {
-    pub(super) links: Vec<Link>,
+pub(crate) struct Chain {
+    pub(crate) links: Vec<Link>,
     /// `cause`, `deadlock` or `cut`.
-    pub(super) end: String,
+    pub(crate) end: String,
     /// Whether all awaited invocations were read. Older servers do not say.
-    pub(super) complete: Option<bool>,
-    pub(super) advice: Option<String>,
+    pub(crate) complete: Option<bool>,
+    pub(crate) advice: Option<String>,
 }
 
 /// An invocation and what it waits for.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Link {
-    pub(super) id: String,
-    pub(super) target: String,
-    pub(super) waits_for: String,
-    pub(super) next: Option<String>,
-    pub(super) key: Option<String>,
-    pub(super) ahead: Option<usize>,
-    pub(super) rule: Option<String>,
-    pub(super) name: Option<String>,
-    pub(super) until: Option<Timestamp>,
-    pub(super) failure: Option<String>,
-    pub(super) retries_limited: Option<bool>,
-    pub(super) deployment: Option<String>,
-    pub(super) latest_deployment: Option<String>,
+pub(crate) struct Link {
+    pub(crate) id: String,
+    pub(crate) target: String,
+    pub(crate) waits_for: String,
+    pub(crate) next: Option<String>,
+    pub(crate) key: Option<String>,
+    pub(crate) ahead: Option<usize>,
+    pub(crate) rule: Option<String>,
+    pub(crate) name: Option<String>,
+    pub(crate) until: Option<Timestamp>,
+    pub(crate) failure: Option<String>,
+    pub(crate) retries_limited: Option<bool>,
+    pub(crate) deployment: Option<String>,
+    pub(crate) latest_deployment: Option<String>,
     #[serde(default)]
-    pub(super) awakeables: Vec<String>,
+    pub(crate) awakeables: Vec<String>,
     #[serde(default)]
-    pub(super) actions: Vec<String>,
+    pub(crate) actions: Vec<String>,
 }
 
 /// Follows what an invocation waits for.
-pub(super) async fn explain(server: &Server, id: &str) -> Result<Chain, Failure> {
+pub(crate) async fn explain(server: &Server, id: &str) -> Result<Chain, Failure> {
     let chain = server
         .get(&route(&["api", "v1", "invocations", id, "why"]))
         .await;
