@@ -105,7 +105,7 @@ async fn send_all(cluster: &Cluster) {
 }
 
 /// Waits until a query returns `expected` in the column `found`.
-async fn wait_for(cluster: &Cluster, node: usize, query: &str, expected: Value) {
+pub(crate) async fn wait_for(cluster: &Cluster, node: usize, query: &str, expected: Value) {
     let url = format!("{}/query", cluster.admin(node));
     let headers = [
         ("content-type", "application/json"),

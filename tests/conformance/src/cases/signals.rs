@@ -16,6 +16,10 @@ pub(super) fn cases() -> Vec<Case> {
             "awakeables: rejected through the ingress",
             rejected_by_ingress
         ),
+        case!(
+            "awakeables: of an idempotent request",
+            of_idempotent_request
+        ),
         case!("signals: resolved", resolved).only(has_signals),
         case!("signals: rejected", rejected).only(has_signals),
         case!("signals: sent before they are awaited", early).only(has_signals),
@@ -85,6 +89,23 @@ async fn rejected_by_ingress(world: &World) {
     let answer = world.result(&id).await;
     answer.expect_status(500);
     assert!(answer.text().contains("my bad"), "{}", answer.text());
+}
+
+/// Such an awakeable names its run, so the SDK builds and parses a longer id.
+async fn of_idempotent_request(world: &World) {
+    for is_by_handler in [true, false] {
+        let key = world.key();
+        let target = format!("Holder/{key}/waitHeld");
+        let accepted = (world.submit(&target, &[("idempotency-key", &key)], None)).await;
+        let awakeable = world.wait_until_held(&key).await;
+        let path = match is_by_handler {
+            true => format!("Holder/{key}/release"),
+            false => format!("restate/awakeables/{awakeable}/resolve"),
+        };
+        world.call(&path, json!("word")).await.expect_success();
+        let id = accepted["invocationId"].as_str().expect("an id");
+        assert_eq!(world.result(id).await.expect_success(), "got word");
+    }
 }
 
 async fn resolved(world: &World) {

@@ -3,7 +3,8 @@
 use abide_conformance::{Language, Selection, Setting, run};
 
 /// One case for each part of the protocol, for SDKs whose complete run takes too long.
-const DECISIVE: [&str; 9] = [
+const DECISIVE: [&str; 10] = [
+    "awakeables: of an idempotent request",
     "awakeables: resolved by a handler",
     "calls: a service calls a service",
     "cancel: a sleep, by a handler",

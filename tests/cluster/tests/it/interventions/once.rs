@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::Node;
+use crate::backlog::wait_for;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_is_used_again_gets_new_random_values_and_awakeables() {
@@ -96,6 +97,27 @@ async fn callers_are_cancelled_before_the_failures_of_their_callees_reach_them()
         node.abide.prints(&["invocations", "wake", id]);
         assert_eq!(node.result(id).await, "refunded");
     }
+}
+
+/// The command needs two batches, and the ids of callers and callees are mixed.
+#[tokio::test(flavor = "multi_thread")]
+async fn many_callers_are_cancelled_before_their_callees() {
+    const CALLERS: usize = 700;
+    let node = Node::start().await;
+    let wait_for_all = async |handler: &str, entries: u32| {
+        let query = format!(
+            "select count(*) as found from sys_invocation where target_handler_name = '{handler}' \
+             and status = 'suspended' and journal_size = {entries}"
+        );
+        wait_for(&node.cluster, 0, &query, json!(CALLERS)).await;
+    };
+    for _ in 0..CALLERS {
+        node.send("Trip/plan", ()).await;
+    }
+    wait_for_all("wait", 2).await;
+    (node.abide).prints(&["invocations", "cancel", "--service", "Trip", "--yes"]);
+    // Each caller sleeps in its compensation.
+    wait_for_all("plan", 7).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
