@@ -178,8 +178,8 @@ impl Retained {
     }
 
     fn should_retire(&self, files_max: usize) -> bool {
-        let trimmed = self.trimmed.lock().clone();
         let mut files = self.files.lock();
+        let trimmed = self.trimmed.lock().clone();
         let records: usize = files.iter().map(|file| file.records.len()).sum();
         let is_too_much = files_max < files.len() - 1 || RECORDS_MAX < records;
         let oldest = &mut files[0];

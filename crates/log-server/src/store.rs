@@ -328,12 +328,13 @@ impl Store {
             true => self.batch.clear(),
             false => (self.batch, self.value) = Default::default(),
         }
+        // First, because the records can be below a trim point that a recovery has lowered.
+        for (partition, trimmed) in &self.trims {
+            self.retained.trim(*partition, *trimmed);
+        }
         self.retained.add(position, self.records.drain(..));
         if self.marks.is_empty() {
             return Ok(());
-        }
-        for (partition, trimmed) in &self.trims {
-            self.retained.trim(*partition, *trimmed);
         }
         let written = self.db.write(mem::take(&mut self.marks));
         if !mem::take(&mut self.trims).is_empty() {

@@ -157,13 +157,19 @@ impl LogView {
             newer
         });
     }
+
+    /// As [`Self::announce`], for a new segment. After a recovery, it can begin before the end of the previous one.
+    pub(crate) fn announce_segment(&self) {
+        let state = self.lock();
+        self.readable.send_replace(state.readable());
+    }
 }
 
 impl ViewState {
     fn readable(&self) -> Lsn {
-        let segments = self.durable.iter();
-        let readable = segments.map(|(epoch, tail)| self.replica.committed(*epoch).min(*tail));
-        readable.max().unwrap_or(Lsn::ZERO).max(self.trimmed)
+        let newest = self.durable.last_key_value();
+        let readable = newest.map(|(epoch, tail)| self.replica.committed(*epoch).min(*tail));
+        readable.unwrap_or(Lsn::ZERO).max(self.trimmed)
     }
 
     /// Fences the log, see [`ReplicaLog::fence`]. The newest segment may be one that only the stored
@@ -227,9 +233,9 @@ impl ViewState {
         }
     }
 
-    /// Called when a trim is on disk.
+    /// Called when a new trim point is on disk.
     pub(crate) fn trimmed(&mut self, trimmed: Lsn, dead: &[Epoch]) {
-        self.trimmed = self.trimmed.max(trimmed);
+        self.trimmed = trimmed;
         self.sizes.trim(trimmed);
         for epoch in dead {
             self.durable.remove(epoch);
@@ -243,13 +249,7 @@ impl ViewState {
     /// Records the commit position announced by the leader of `epoch`. Returns false if its segment
     /// is not on disk here or a higher epoch was promised.
     pub(crate) fn note_commit(&mut self, epoch: Epoch, base: Lsn, committed: Lsn) -> bool {
-        if !self.durable.contains_key(&epoch) || epoch < self.replica.promised() {
-            return false;
-        }
-        let tail = self.replica.tail(epoch).unwrap_or(base);
-        // This changes nothing durable, because the segment is already open here under that epoch.
-        self.replica.append(epoch, base, tail, 0, committed);
-        true
+        self.durable.contains_key(&epoch) && self.replica.note_commit(epoch, base, committed)
     }
 
     /// The end of the records on disk.

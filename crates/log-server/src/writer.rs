@@ -13,7 +13,7 @@ use abide_clock::now;
 use abide_clock::probe::{self, Probe};
 use abide_log::{
     Admission, Answer, AppendOutcome, AppendReply, AppendRequest, FenceReply, FenceRequest,
-    PublishedChain, Record, Refusal, StorageId,
+    PublishedChain, Record, Refusal, Salvaged, StorageId,
 };
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use parking_lot::Mutex;
@@ -203,6 +203,7 @@ struct Stored {
     tail: Lsn,
     records: Arc<[Record]>,
     skip: usize,
+    opens: bool,
 }
 
 impl Writer {
@@ -231,6 +232,9 @@ impl Writer {
             Job::Fence(request, reply) => {
                 self.metrics.fences.increment(1);
                 let view = self.views.get_or_create(request.partition);
+                if let Some(recovery) = missed(&view, request.recovery) {
+                    self.rewind(request.partition, &view, recovery, after);
+                }
                 let mut state = view.lock();
                 let before = state.replica.promised();
                 let outcome = state.fence(&request);
@@ -268,6 +272,15 @@ impl Writer {
             storage,
             outcome,
         };
+        if let Some(recovery) = missed(&view, request.recovery) {
+            // Until then, another takeover can still keep all records.
+            if request.published_recovery().is_none() {
+                let refused = AppendOutcome::Refused(Refusal::BaseConflict);
+                after.appends.push((reply, answer(refused)));
+                return;
+            }
+            self.rewind(partition, &view, recovery, after);
+        }
         // Also on a full disk, because it frees space.
         let promised = view.lock().replica.promised();
         if promised <= epoch && Lsn::ZERO < request.trimmed {
@@ -286,7 +299,7 @@ impl Writer {
             .replica
             .append(epoch, base, first, count, request.committed);
         drop(state);
-        let (skip, tail) = match admission {
+        let (skip, tail, opens) = match admission {
             Admission::Answer(outcome) => {
                 after.appends.push((reply, answer(outcome)));
                 return;
@@ -303,7 +316,7 @@ impl Writer {
                 if opens {
                     self.store.put_segment(partition, epoch, base);
                 }
-                (skip, tail)
+                (skip, tail, opens)
             }
         };
         for record in &request.records[skip..] {
@@ -319,6 +332,7 @@ impl Writer {
             tail,
             records: request.records,
             skip,
+            opens,
         });
     }
 
@@ -342,6 +356,20 @@ impl Writer {
         point
     }
 
+    fn rewind(
+        &mut self,
+        partition: PartitionId,
+        view: &Arc<LogView>,
+        recovery: Salvaged,
+        after: &mut AfterCommit,
+    ) {
+        let at = recovery.at;
+        tracing::warn!(%partition, %at, "the log was recovered without this node; lowering its trim point");
+        view.lock().replica.rewind(recovery);
+        self.store.trim(partition, at, std::iter::empty(), &[]);
+        after.trims.push((partition, view.clone(), at, Vec::new()));
+    }
+
     /// Syncs the batch, publishes the new state, then replies.
     async fn commit(&mut self, after: &mut AfterCommit) -> Result<(), StoreError> {
         if self.store.is_dirty() {
@@ -355,10 +383,14 @@ impl Writer {
             self.metrics.committed(now() - started, bytes, records);
             self.space.wrote(bytes);
         }
+        let mut opened = Vec::new();
         for stored in after.stored.drain(..) {
             let records = &stored.records[stored.skip..];
             let mut state = stored.view.lock();
             state.stored(stored.epoch, stored.tail, records);
+            if stored.opens {
+                opened.push(stored.view.clone());
+            }
             stored.view.announce(state);
             let weight = records.iter().map(Record::weight).sum();
             if let Some(last) = records.last() {
@@ -375,6 +407,7 @@ impl Writer {
             // That task ends only after this sender is dropped.
             let _ = self.reclaimer.send(partition);
         }
+        opened.iter().for_each(|view| view.announce_segment());
         while self.limits.recent_bytes_max < self.recent_bytes {
             let Some((view, epoch, end, weight)) = self.recent.pop_front() else {
                 break;
@@ -412,6 +445,11 @@ impl Writer {
     }
 }
 
+/// The recovery, if the log must be rewound to it.
+fn missed(view: &LogView, recovery: Option<Salvaged>) -> Option<Salvaged> {
+    recovery.filter(|recovery| view.lock().replica.has_missed(*recovery))
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
@@ -431,6 +469,7 @@ mod tests {
             committed: Lsn(1),
             trimmed: Lsn::ZERO,
             probe: true,
+            recovery: None,
             records: Arc::new([record]),
         };
         Job::Append(request, ReplyTo::Peer(NodeId(2)))
@@ -459,6 +498,7 @@ mod tests {
             partition: PartitionId(1),
             epoch: Epoch(2),
             segment: Epoch(1),
+            recovery: None,
         };
         assert!(queue.push(Job::Fence(fence, Box::new(|_| ()))).is_ok());
         assert_eq!(next_batch(&queue), ["fence e2"]);

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use crate::chain::{LogChain, PublishedChain, Segment, StorageId};
 use crate::client::{BoxFuture, LogClient, Mailbox};
-use crate::message::{FenceRequest, ReadOutcome, ReadRequest};
+use crate::message::{ReadOutcome, ReadRequest};
 use crate::published::{self, Known};
 use crate::record::Record;
 use crate::sequencer::{Sequencer, SequencerLimits};
@@ -238,7 +238,7 @@ impl Drive<'_> {
                         bytes_max: READ_BYTES,
                     };
                     if !self.read(&mut takeover, read, &sources).await? {
-                        self.fence_silent(&mut takeover, segment, silent).await?;
+                        self.fence_silent(&mut takeover, silent).await?;
                         takeover.on_unreadable()?;
                         sleep(self.next_pause()).await;
                     }
@@ -353,7 +353,7 @@ impl Drive<'_> {
     }
 
     async fn fence(&self, takeover: &mut Takeover, segment: Epoch) -> Result<(), Refused> {
-        let fence = self.fence_request(segment);
+        let fence = takeover.fence_request();
         let deadline = self.request.call_timeout;
         let mut calls = JoinSet::new();
         let ask = |calls: &mut JoinSet<_>, node: NodeId, after: Duration| {
@@ -401,10 +401,9 @@ impl Drive<'_> {
     async fn fence_silent(
         &self,
         takeover: &mut Takeover,
-        segment: Epoch,
         nodes: Vec<NodeId>,
     ) -> Result<(), Refused> {
-        let fence = self.fence_request(segment);
+        let fence = takeover.fence_request();
         let mut calls = JoinSet::new();
         for node in nodes {
             let (client, deadline) = (self.client.clone(), self.request.call_timeout);
@@ -416,14 +415,6 @@ impl Drive<'_> {
             }
         }
         Ok(())
-    }
-
-    fn fence_request(&self, segment: Epoch) -> FenceRequest {
-        FenceRequest {
-            partition: self.request.partition,
-            epoch: self.request.epoch,
-            segment,
-        }
     }
 
     /// Reads the next records of the suffix. Returns false if no source returned any.

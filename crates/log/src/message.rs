@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use abide_types::{Epoch, Lsn, PartitionId};
 
-use crate::chain::{PublishedChain, StorageId};
+use crate::chain::{PublishedChain, Salvaged, StorageId};
 use crate::record::Record;
 
 /// Records of one epoch for one replica. Without records, it is a commit notice or a probe.
@@ -24,6 +24,8 @@ pub struct AppendRequest {
     pub trimmed: Lsn,
     /// Whether a reply is required even without records.
     pub probe: bool,
+    /// The last recovery of the log, which may be the takeover of this segment.
+    pub recovery: Option<Salvaged>,
     /// Contiguous from `first`, all written under `epoch`. Shared between the replicas.
     pub records: Arc<[Record]>,
 }
@@ -32,6 +34,11 @@ impl AppendRequest {
     /// The size that counts toward byte limits.
     pub fn weight(&self) -> usize {
         64 + self.records.iter().map(Record::weight).sum::<usize>()
+    }
+
+    /// The recovery, if the chain contains it. A segment commits nothing before it is published.
+    pub fn published_recovery(&self) -> Option<Salvaged> {
+        (self.recovery).filter(|recovery| recovery.epoch < self.epoch || self.base < self.committed)
     }
 }
 
@@ -77,7 +84,8 @@ pub enum Refusal {
     DiskFull,
     /// The write queue is full.
     Overloaded,
-    /// The segment has another base here: two takeovers used the same epoch.
+    /// The segment does not fit: two takeovers used the same epoch, or the log server has trimmed
+    /// records that an unpublished recovery would replace.
     BaseConflict,
     /// A record was corrupted in transit.
     Corrupt,
@@ -92,6 +100,8 @@ pub struct FenceRequest {
     pub epoch: Epoch,
     /// The epoch of the chain's last segment, which is fenced.
     pub segment: Epoch,
+    /// The last recovery in the chain.
+    pub recovery: Option<Salvaged>,
 }
 
 /// A log server's reply to a fence.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use abide_types::{Epoch, Lsn};
 
+use crate::chain::Salvaged;
 use crate::message::{AppendOutcome, FenceOutcome, Refusal};
 
 /// The state of one log on one log server.
@@ -135,6 +136,36 @@ impl ReplicaLog {
             promise,
             opens,
         }
+    }
+
+    /// Records the commit position of a stored segment. Returns false if the segment is unknown or fenced.
+    pub fn note_commit(&mut self, epoch: Epoch, base: Lsn, committed: Lsn) -> bool {
+        match self.segments.get_mut(&epoch) {
+            Some(segment) if self.promised <= epoch && segment.base == base => {
+                segment.committed = segment.committed.max(committed);
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether this replica was away during `recovery`, and has trimmed records that it replaced. The
+    /// replacements would count as stored here, so [`Self::rewind`] must precede any other request.
+    pub fn has_missed(&self, recovery: Salvaged) -> bool {
+        // The segment of the promised epoch is never deleted.
+        let has_joined =
+            recovery.epoch < self.promised || self.segments.contains_key(&recovery.epoch);
+        !has_joined && recovery.at < self.trimmed
+    }
+
+    /// Lowers the trim point to where a published recovery began. The chain ends the older segments
+    /// there, so their deleted records are never read.
+    pub fn rewind(&mut self, recovery: Salvaged) {
+        assert!(
+            self.has_missed(recovery),
+            "other trim points stand for acknowledged records"
+        );
+        self.trimmed = recovery.at;
     }
 
     /// Promises to reject appends below `epoch`. The caller must make the promise durable before it

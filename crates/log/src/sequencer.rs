@@ -17,7 +17,7 @@ use abide_clock::probe::{self, Probe};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use bytes::Bytes;
 
-use crate::chain::{Member, Segment, StorageId};
+use crate::chain::{Member, Salvaged, Segment, StorageId};
 use crate::message::{AppendOutcome, AppendReply, AppendRequest};
 use crate::quorum::quorum_tail;
 use crate::record::Record;
@@ -77,6 +77,7 @@ pub struct Sequencer {
     published: bool,
     committed: Lsn,
     trimmed: Lsn,
+    recovery: Option<Salvaged>,
     window: VecDeque<Held>,
     /// LSN of the first record in the window, or the next one to be assigned.
     window_first: Lsn,
@@ -172,6 +173,7 @@ impl Sequencer {
             published: false,
             committed: base,
             trimmed: Lsn::ZERO,
+            recovery: None,
             window: VecDeque::with_capacity(suffix.len()),
             window_first: base,
             dropped_bytes: 0,
@@ -192,6 +194,12 @@ impl Sequencer {
             sequencer.hold(record);
         }
         sequencer
+    }
+
+    /// Announces the last recovery of the log to the replicas; see [`crate::ReplicaLog::has_missed`].
+    #[must_use]
+    pub fn after(self, recovery: Option<Salvaged>) -> Self {
+        Self { recovery, ..self }
     }
 
     /// The log.
@@ -663,6 +671,7 @@ impl Sequencer {
             committed: self.committed,
             trimmed: self.trimmed,
             probe: replica.probe,
+            recovery: self.recovery,
             records,
         }
     }

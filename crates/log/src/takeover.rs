@@ -23,8 +23,8 @@ use std::collections::BTreeMap;
 
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 
-use crate::chain::{ChainError, LogChain, Member, Salvage, Segment};
-use crate::message::{AppendReply, FenceOutcome, FenceReply};
+use crate::chain::{ChainError, LogChain, Member, Salvage, Salvaged, Segment};
+use crate::message::{AppendReply, FenceOutcome, FenceReply, FenceRequest};
 use crate::quorum::{fence_quorum, quorum_tail};
 use crate::record::Record;
 use crate::sequencer::{Fenced, Sequencer, SequencerLimits};
@@ -247,6 +247,16 @@ impl Takeover {
             },
             Phase::Writing { .. } => Wants::Write,
             Phase::Done => Wants::Nothing,
+        }
+    }
+
+    /// The request that fences the last segment of the chain.
+    pub fn fence_request(&self) -> FenceRequest {
+        FenceRequest {
+            partition: self.partition,
+            epoch: self.epoch,
+            segment: self.chain.epoch(),
+            recovery: self.chain.salvaged().last().copied(),
         }
     }
 
@@ -543,7 +553,15 @@ impl Takeover {
             let (base, loss) = (suffix.base, suffix.loss);
             let records = std::mem::take(&mut suffix.records);
             let segment = self.segment(base, loss, None)?;
-            let sequencer = Sequencer::new(self.partition, &segment, records, self.limits);
+            let recovery = match loss {
+                Loss::Nothing => self.chain.salvaged().last().copied(),
+                Loss::From(at) | Loss::AllBefore(at) => Some(Salvaged {
+                    epoch: self.epoch,
+                    at,
+                }),
+            };
+            let sequencer =
+                Sequencer::new(self.partition, &segment, records, self.limits).after(recovery);
             self.phase = Phase::Writing {
                 base,
                 loss,

@@ -10,7 +10,7 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::chain::{LogChain, PublishedChain, StorageId};
+use crate::chain::{LogChain, PublishedChain, Salvaged, StorageId};
 use crate::message::{
     AppendOutcome, AppendReply, AppendRequest, FenceOutcome, FenceReply, FenceRequest, ReadOutcome,
     ReadReply, ReadRequest, Refusal, SegmentStatus, TailReply,
@@ -75,6 +75,7 @@ pub(crate) fn encode_append(request: &AppendRequest) -> Bytes {
         committed: request.committed.0,
         trimmed: request.trimmed.0,
         probe: request.probe,
+        recovery: request.recovery.map(recovery_to),
         checksums: records.iter().map(Record::checksum).collect(),
         payloads: records
             .iter()
@@ -130,6 +131,7 @@ pub fn decode_message(bytes: Bytes) -> Result<Incoming, DecodeError> {
                     committed: Lsn(append.committed),
                     trimmed: Lsn(append.trimmed),
                     probe: append.probe,
+                    recovery: append.recovery.map(recovery),
                     records: Arc::from(records),
                 })),
                 Err(DecodeError::Corrupt(_)) => Ok(Incoming::CorruptAppend { partition, epoch }),
@@ -212,7 +214,22 @@ pub(crate) fn encode_fence(request: &FenceRequest) -> Bytes {
         partition: request.partition.0.into(),
         epoch: request.epoch.0,
         segment: request.segment.0,
+        recovery: request.recovery.map(recovery_to),
     }))
+}
+
+fn recovery_to(recovery: Salvaged) -> pb::Recovery {
+    pb::Recovery {
+        epoch: recovery.epoch.0,
+        at: recovery.at.0,
+    }
+}
+
+fn recovery(recovery: pb::Recovery) -> Salvaged {
+    Salvaged {
+        epoch: Epoch(recovery.epoch),
+        at: Lsn(recovery.at),
+    }
 }
 
 pub(crate) fn encode_read(request: &ReadRequest, wait_ms: u32) -> Bytes {
@@ -280,6 +297,7 @@ pub fn decode_call(bytes: Bytes) -> Result<IncomingCall, DecodeError> {
                 partition: partition(fence.partition)?,
                 epoch: Epoch(fence.epoch),
                 segment: Epoch(fence.segment),
+                recovery: fence.recovery.map(recovery),
             }),
             Body::Read(read) => IncomingCall::Read(
                 ReadRequest {
@@ -512,6 +530,10 @@ mod tests {
             committed: Lsn(0),
             trimmed: Lsn(0),
             probe: false,
+            recovery: Some(Salvaged {
+                epoch: Epoch(2),
+                at: Lsn(1),
+            }),
             records,
         };
         let replies = [AppendReply {

@@ -7,6 +7,7 @@ use std::sync::mpsc::channel;
 
 use abide_log::{
     AppendReply, AppendRequest, FenceRequest, LocalLog as _, ReadOutcome, ReadRequest, Record,
+    Salvaged,
 };
 use abide_log_server::{LogServer, LogServerOptions};
 use abide_types::{Epoch, Lsn, PartitionId};
@@ -44,6 +45,7 @@ fn request(epoch: u64, base: u64, first: u64, count: u64, committed: u64) -> App
         committed: Lsn(committed),
         trimmed: Lsn::ZERO,
         probe: true,
+        recovery: None,
         records: records(LOG, epoch, first, count),
     }
 }
@@ -70,11 +72,16 @@ fn append(
 }
 
 fn fence(server: &LogServer, epoch: u64, segment: u64) -> String {
+    fence_after(None, server, epoch, segment)
+}
+
+fn fence_after(recovery: Option<Salvaged>, server: &LogServer, epoch: u64, segment: u64) -> String {
     let (reply, answer) = channel();
     let fence = FenceRequest {
         partition: LOG,
         epoch: Epoch(epoch),
         segment: Epoch(segment),
+        recovery,
     };
     server.fence(fence, Box::new(move |outcome| reply.send(outcome).unwrap()));
     format!("{:?}", answer.recv().unwrap().outcome)
@@ -107,6 +114,74 @@ fn read(server: &LogServer, epoch: u64, from: u64, end: Option<u64>) -> String {
         }
         other => format!("{other:?}"),
     }
+}
+
+const RECOVERY: Option<Salvaged> = Some(Salvaged {
+    epoch: Epoch(3),
+    at: Lsn(4),
+});
+
+/// A server that has trimmed records which [`RECOVERY`] replaces.
+fn absent_server(directory: &Path) -> Arc<LogServer> {
+    let server = open(directory);
+    append(&server, 1, 1, 1, 20, 21);
+    assert_eq!(trim(&server, 15), 15);
+    server
+}
+
+fn append_after_recovery(server: &LogServer, request: AppendRequest) -> String {
+    let request = AppendRequest {
+        recovery: RECOVERY,
+        ..request
+    };
+    format!("{:?}", send(server, request).outcome)
+}
+
+#[test]
+fn a_server_that_missed_a_recovery_stores_the_new_records() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = absent_server(directory.path());
+    let mut out = vec![
+        // The recovery is not published yet, so it may still fail.
+        append_after_recovery(&server, request(3, 4, 4, 0, 4)),
+        read(&server, 1, 4, None),
+        append_after_recovery(&server, request(3, 4, 4, 2, 6)),
+        read(&server, 3, 4, None),
+    ];
+    assert_eq!(*server.subscribe(LOG).borrow(), Lsn(6));
+    drop(server);
+    let server = open(directory.path());
+    out.push(read(&server, 3, 4, Some(6)));
+    out.push(fence_after(RECOVERY, &server, 4, 3));
+    expect![[r#"
+        Refused(BaseConflict)
+        Trimmed { trimmed: Lsn(15) }
+        Stored { tail: Lsn(6) }
+        3/4 3/5
+        3/4 3/5
+        Promised { tail: Some(Lsn(6)), committed: Lsn(6), trimmed: Lsn(4), newest: Epoch(3) }"#]]
+    .assert_eq(&out.join("\n"));
+}
+
+#[test]
+fn a_fence_reports_no_records_that_a_recovery_replaced() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = absent_server(directory.path());
+    expect!["Promised { tail: None, committed: Lsn(4), trimmed: Lsn(4), newest: Epoch(1) }"]
+        .assert_eq(&fence_after(RECOVERY, &server, 4, 3));
+}
+
+#[test]
+fn a_recovery_does_not_undo_later_trims() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = open(directory.path());
+    append_after_recovery(&server, request(3, 4, 4, 6, 10));
+    trim(&server, 8);
+    fence_after(RECOVERY, &server, 4, 3);
+    // This deletes the segment of the recovery.
+    trim(&server, 10);
+    expect!["Promised { tail: None, committed: Lsn(10), trimmed: Lsn(10), newest: Epoch(0) }"]
+        .assert_eq(&fence_after(RECOVERY, &server, 5, 3));
 }
 
 #[test]

@@ -47,6 +47,7 @@ fn append(
         committed: Lsn(lsn),
         trimmed: Lsn(trimmed),
         probe: true,
+        recovery: None,
         records: Arc::new([record]),
     };
     let (reply, answer) = channel();

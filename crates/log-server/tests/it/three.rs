@@ -612,6 +612,7 @@ async fn an_invalid_request_does_not_block_a_log_forever() {
         partition: LOG,
         epoch: Epoch(u64::MAX),
         segment: Epoch(1),
+        recovery: None,
     };
     let fenced = client.fence(NodeId(2), fence, wait).await.unwrap_err();
     assert!(

@@ -100,6 +100,7 @@ async fn append(server: &LogServer, lsn: Lsn) -> Result<(), Violation> {
         committed: lsn,
         trimmed: Lsn::ZERO,
         probe: false,
+        recovery: None,
         records: Arc::new([Record::new(LOG, EPOCH, lsn, payload(lsn))]),
     };
     let (reply, answer) = oneshot::channel();

@@ -562,6 +562,7 @@ impl World {
             partition: PARTITION,
             epoch: self.epoch.next(),
             segment: self.epoch,
+            recovery: None,
         };
         self.log.fence(fence, Box::new(|_| ()));
     }

@@ -53,11 +53,6 @@ pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u6
     }
     let written = applied(parts, &parts.engines[absent]);
     parts.durability.check_all().map_err(Violation)?;
-    let trimmed: Vec<_> = parts
-        .settings()
-        .partition_ids()
-        .map(|it| parts.durability.trimmed(it))
-        .collect();
     cluster.cut_power(absent);
     damage(cluster, parts, damaged);
     // Otherwise the snapshots would often replace the lost records.
@@ -72,13 +67,6 @@ pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u6
     cluster.run_for(pause)?;
     if cluster.random().chance(0.3) {
         parts.engines[absent].wipe();
-    } else if kept
-        .iter()
-        .zip(&trimmed)
-        .any(|(kept, trimmed)| kept < trimmed)
-    {
-        // A log server cannot undo a trim. `docs/recovery.md` tells operators to remove its directory.
-        parts.engines[absent].disk().wipe();
     }
     cluster.start(absent);
     cluster.run_for(STARTED_AFTER)?;
