@@ -1,0 +1,30 @@
+from datetime import timedelta
+
+import restate
+from providers import charge, send_mail
+
+CANCELLED = 409
+
+# This policy applies to all errors that have no other.
+policy = restate.InvocationRetryPolicy(initial_interval=timedelta(seconds=1), max_attempts=10, on_max_attempts="pause")
+billing = restate.Service("Billing", invocation_retry_policy=policy)
+
+
+@billing.handler()
+async def collect(ctx: restate.Context, card: str) -> str:
+    # An invalid input stays invalid, so a retry cannot help.
+    if not card:
+        raise restate.TerminalError("the card is missing", status_code=400)
+
+    # The key is the same in each attempt, so the provider charges once.
+    key = str(ctx.uuid())
+    try:
+        # After its last attempt, a step with a policy raises a TerminalError.
+        options = restate.RunOptions[None](max_attempts=5, initial_retry_interval=timedelta(milliseconds=100))
+        await ctx.run_typed("charge", charge, options, key=key, card=card)
+        return "paid"
+    except restate.TerminalError as error:
+        if error.status_code == CANCELLED:
+            raise
+        await ctx.run_typed("send an invoice", send_mail, key=key, text=f"invoice for {card}")
+        return "invoiced"

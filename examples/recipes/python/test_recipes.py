@@ -1,0 +1,109 @@
+"""Run with `abide test --replay --repeat-steps --skip-sleeps -- python -m unittest`."""
+
+import asyncio
+import os
+import unittest
+from collections.abc import Awaitable
+
+import httpx2
+import restate
+from agent import ask, read
+from approval import decide, run, status
+from compensation import Purchase, buy
+from fan_out import launch
+from providers import effects
+from retries import collect
+from state import add, clear, items
+from webhook import sign
+
+INGRESS = os.environ["ABIDE_INGRESS_URL"]
+
+
+class Recipes(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+        self.ingress = await self.enterAsyncContext(restate.create_client(INGRESS))
+
+    async def effects(self, word: str) -> list[str]:
+        return await self.ingress.service_call(effects, word)
+
+    async def assert_fails(self, code: int, call: Awaitable[object]) -> None:
+        with self.assertRaises(restate.HttpError) as failure:
+            await call
+        self.assertEqual(failure.exception.status_code, code)
+
+    async def test_a_cart_keeps_concurrent_additions_and_shares_none_with_other_keys(self) -> None:
+        await asyncio.gather(*(self.ingress.object_call(add, "ada", item) for item in ["cup", "pot", "tea"]))
+        self.assertCountEqual(await self.ingress.object_call(items, "ada", None), ["cup", "pot", "tea"])
+        self.assertEqual(await self.ingress.object_call(items, "bob", None), [])
+        await self.ingress.object_call(clear, "ada", None)
+        self.assertEqual(await self.ingress.object_call(items, "ada", None), [])
+
+    async def test_the_first_answer_decides_an_order(self) -> None:
+        for approved, decision, shipped in [(True, "approved", ["ship approved-street"]), (False, "rejected", [])]:
+            self.assertEqual(await self.ingress.workflow_call(status, decision, None), "undecided")
+            # The promise keeps an early answer, so the test does not race with the shortened timeout.
+            await self.ingress.workflow_call(decide, decision, approved)
+            await self.assert_fails(409, self.ingress.workflow_call(decide, decision, not approved))
+            self.assertEqual(await self.ingress.workflow_call(run, decision, f"{decision}-street"), decision)
+            self.assertEqual(await self.effects(decision), [f"mail please approve {decision}", *shipped])
+
+    async def test_an_order_without_an_answer_expires_and_refuses_a_late_one(self) -> None:
+        self.assertEqual(await self.ingress.workflow_call(run, "late", "late-street"), "expired")
+        await self.assert_fails(409, self.ingress.workflow_call(decide, "late", True))
+        self.assertEqual(await self.ingress.workflow_call(status, "late", None), "expired")
+        self.assertEqual(await self.effects("late"), ["mail please approve late"])
+
+    async def test_a_webhook_completes_a_contract(self) -> None:
+        signed = asyncio.create_task(self.ingress.service_call(sign, "lease"))
+        while not (requests := await self.effects("sign lease")):
+            await asyncio.sleep(0.05)
+        async with httpx2.AsyncClient(base_url=INGRESS) as provider:
+            response = await provider.post(f"/restate/awakeables/{requests[0].split()[2]}/resolve", json="Ada")
+            response.raise_for_status()
+        self.assertEqual(await signed, "lease was signed by Ada")
+        self.assertEqual(await self.effects("sign lease"), requests)
+
+    async def test_a_purchase_undoes_what_has_happened_in_reverse_order(self) -> None:
+        def purchase(item: str, card: str, address: str) -> Awaitable[str]:
+            return self.ingress.service_call(buy, Purchase(item=item, card=card, address=address))
+
+        await purchase("tea-a1", "visa-a1", "home-a1")
+        self.assertEqual(await self.effects("-a1"), ["reserve tea-a1", "charge visa-a1", "ship home-a1"])
+        await self.assert_fails(422, purchase("tea-a2", "visa-a2", "nowhere"))
+        undone = ["reserve tea-a2", "charge visa-a2", "refund visa-a2", "release tea-a2"]
+        self.assertEqual(await self.effects("-a2"), undone)
+        await self.assert_fails(402, purchase("tea-a3", "declined-a3", "home-a3"))
+        self.assertEqual(await self.effects("-a3"), ["reserve tea-a3", "release tea-a3"])
+
+    async def test_a_payment_is_retried_and_a_lasting_failure_leads_to_an_invoice(self) -> None:
+        self.assertEqual(await self.ingress.service_call(collect, "flaky-b"), "paid")
+        self.assertEqual(await self.ingress.service_call(collect, "offline-b"), "invoiced")
+        self.assertEqual(await self.ingress.service_call(collect, "declined-b"), "invoiced")
+        expected = ["charge flaky-b", "mail invoice for offline-b", "mail invoice for declined-b"]
+        self.assertEqual(await self.effects("-b"), expected)
+        await self.assert_fails(400, self.ingress.service_call(collect, ""))
+
+    async def test_a_campaign_ships_each_parcel_once_and_reports_the_failures(self) -> None:
+        houses = [f"house-{number}" for number in range(12)]
+        failed = await self.ingress.service_call(launch, ["nowhere-1", *houses, "nowhere-2"])
+        self.assertEqual(failed, ["nowhere-1", "nowhere-2"])
+        self.assertCountEqual(await self.effects("house-"), [f"ship {house}" for house in houses])
+        self.assertEqual(await self.ingress.service_call(launch, list[str]()), [])
+
+    async def test_an_agent_shows_its_answer_while_it_writes(self) -> None:
+        answer = asyncio.create_task(self.ingress.object_call(ask, "live", "What is the stock of cups?"))
+        drafts = set()
+        while not answer.done():
+            drafts.add(await self.ingress.object_call(read, "live", None))
+        text = await answer
+        self.assertEqual(text, "We have 7 cups in stock.")
+        self.assertTrue(all(text.startswith(part) for part in drafts), drafts)
+        self.assertTrue(drafts - {"", text}, drafts)
+
+    async def test_an_agent_reads_only_the_end_of_a_long_history(self) -> None:
+        # Each of these questions adds four messages.
+        for _ in range(6):
+            await self.ingress.object_call(ask, "long", "What is the stock of pots?")
+        answer = await self.ingress.object_call(ask, "long", "How much do you remember?")
+        self.assertEqual(answer, "I have read 21 of our messages.")

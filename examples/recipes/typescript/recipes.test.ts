@@ -1,0 +1,111 @@
+// Run with `abide test --replay --repeat-steps --skip-sleeps -- npm test`.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { connect } from "@restatedev/restate-sdk-clients";
+import { agent, draft } from "./agent.ts";
+import { order } from "./approval.ts";
+import { checkout } from "./compensation.ts";
+import { campaign } from "./fan-out.ts";
+import { providers } from "./providers.ts";
+import { billing } from "./retries.ts";
+import { cart } from "./state.ts";
+import { contracts } from "./webhook.ts";
+
+const url = process.env.ABIDE_INGRESS_URL;
+assert.ok(url, "run the tests with `abide test`");
+const ingress = connect({ url });
+const { effects } = ingress.serviceClient(providers);
+
+function assertFails(status: number, call: PromiseLike<unknown>): Promise<void> {
+  return assert.rejects(Promise.resolve(call), { status });
+}
+
+test("a cart keeps concurrent additions, and shares none with other keys", async () => {
+  const ada = ingress.objectClient(cart, "ada");
+  await Promise.all(["cup", "pot", "tea"].map((item) => ada.add(item)));
+  assert.deepEqual((await ada.items()).sort(), ["cup", "pot", "tea"]);
+  assert.deepEqual(await ingress.objectClient(cart, "bob").items(), []);
+  await ada.clear();
+  assert.deepEqual(await ada.items(), []);
+});
+
+for (const [approved, decision, shipped] of [
+  [true, "approved", ["ship approved-street"]],
+  [false, "rejected", []],
+] as const) {
+  test(`the first answer decides that an order is ${decision}`, async () => {
+    const client = ingress.workflowClient(order, decision);
+    assert.equal(await client.status(), "undecided");
+    // The promise keeps an early answer, so the test does not race with the shortened timeout.
+    await client.decide(approved);
+    await assertFails(409, client.decide(!approved));
+    await client.workflowSubmit(`${decision}-street`);
+    assert.equal(await client.workflowAttach(), decision);
+    assert.deepEqual(await effects(decision), [`mail please approve ${decision}`, ...shipped]);
+  });
+}
+
+test("an order without an answer expires, and refuses a late one", async () => {
+  const client = ingress.workflowClient(order, "late");
+  await client.workflowSubmit("late-street");
+  assert.equal(await client.workflowAttach(), "expired");
+  await assertFails(409, client.decide(true));
+  assert.equal(await client.status(), "expired");
+  assert.deepEqual(await effects("late"), ["mail please approve late"]);
+});
+
+test("a webhook completes a contract", async () => {
+  const signed = ingress.serviceClient(contracts).sign("lease");
+  let requests: string[];
+  while ((requests = await effects("sign lease")).length === 0) await setTimeout(50);
+  await ingress.resolveAwakeable(requests[0].split(" ")[2], "Ada");
+  assert.equal(await signed, "lease was signed by Ada");
+  assert.deepEqual(await effects("sign lease"), requests);
+});
+
+test("a purchase undoes what has happened, in reverse order", async () => {
+  const { buy } = ingress.serviceClient(checkout);
+  await buy({ item: "tea-a1", card: "visa-a1", address: "home-a1" });
+  assert.deepEqual(await effects("-a1"), ["reserve tea-a1", "charge visa-a1", "ship home-a1"]);
+  await assertFails(422, buy({ item: "tea-a2", card: "visa-a2", address: "nowhere" }));
+  assert.deepEqual(await effects("-a2"), ["reserve tea-a2", "charge visa-a2", "refund visa-a2", "release tea-a2"]);
+  await assertFails(402, buy({ item: "tea-a3", card: "declined-a3", address: "home-a3" }));
+  assert.deepEqual(await effects("-a3"), ["reserve tea-a3", "release tea-a3"]);
+});
+
+test("a payment is retried, and a lasting failure leads to an invoice", async () => {
+  const { collect } = ingress.serviceClient(billing);
+  assert.equal(await collect("flaky-b"), "paid");
+  assert.equal(await collect("offline-b"), "invoiced");
+  assert.equal(await collect("declined-b"), "invoiced");
+  assert.deepEqual(await effects("-b"), ["charge flaky-b", "mail invoice for offline-b", "mail invoice for declined-b"]);
+  await assertFails(400, collect(""));
+});
+
+test("a campaign ships each parcel once, and reports the failures", async () => {
+  const { launch } = ingress.serviceClient(campaign);
+  const houses = Array.from({ length: 12 }, (_, number) => `house-${number}`);
+  assert.deepEqual(await launch(["nowhere-1", ...houses, "nowhere-2"]), ["nowhere-1", "nowhere-2"]);
+  assert.deepEqual((await effects("house-")).sort(), houses.map((house) => `ship ${house}`).sort());
+  assert.deepEqual(await launch([]), []);
+});
+
+test("an agent shows its answer while it writes", async () => {
+  const drafts = new Set<string>();
+  let finished = false;
+  const asked = ingress.objectClient(agent, "live").ask("What is the stock of cups?");
+  const answer = Promise.resolve(asked).finally(() => (finished = true));
+  while (!finished) drafts.add(await ingress.objectClient(draft, "live").read());
+  const text = await answer;
+  assert.equal(text, "We have 7 cups in stock.");
+  assert.ok([...drafts].every((part) => text.startsWith(part)));
+  assert.ok([...drafts].some((part) => part !== "" && part !== text));
+});
+
+test("an agent reads only the end of a long history", async () => {
+  const { ask } = ingress.objectClient(agent, "long");
+  // Each of these questions adds four messages.
+  for (let count = 0; count < 6; count++) await ask("What is the stock of pots?");
+  assert.equal(await ask("How much do you remember?"), "I have read 21 of our messages.");
+});
