@@ -5,7 +5,7 @@
 
 use std::io::{self, BufRead, Write};
 
-use crate::escape::escape;
+use crate::escape::{LINE_CHARACTERS_MAX, escape, one_line};
 
 /// The answer that confirms a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +32,7 @@ fn ask(
 ) -> bool {
     // Errors on stderr cannot be reported anywhere.
     for line in plan {
-        let _ = writeln!(output, "{}", escape(line));
+        let _ = writeln!(output, "{}", one_line(line, LINE_CHARACTERS_MAX));
     }
     if yes {
         return true;

@@ -3,6 +3,41 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+/// The characters of a key or a name in a sentence or a column.
+pub(crate) const NAME_CHARACTERS_MAX: usize = 120;
+/// The characters of a line in a message.
+pub(crate) const LINE_CHARACTERS_MAX: usize = 2000;
+
+/// A key, a target or another name of a user as a part of a line: escaped, without line breaks, and not too long.
+pub fn inline(text: &str) -> String {
+    one_line(text, NAME_CHARACTERS_MAX)
+}
+
+/// Like [`inline`], with up to `length` characters of the text.
+pub(crate) fn one_line(text: &str, length: usize) -> String {
+    let line = escape(&cut(text, length)).into_owned();
+    line.replace('\n', "\\n").replace('\t', "\\t")
+}
+
+/// Like [`escape`], for a message that can quote a text of any length.
+pub(crate) fn message(text: &str) -> String {
+    let lines = text.split('\n').map(|line| cut(line, LINE_CHARACTERS_MAX));
+    escape(&lines.collect::<Vec<_>>().join("\n")).into_owned()
+}
+
+/// Leaves out the middle of a long text, because its end tells keys apart and names the handler of a target.
+fn cut(text: &str, length: usize) -> Cow<'_, str> {
+    let mut starts = text.char_indices().map(|(at, _)| at);
+    let (head, tail) = (
+        starts.nth(length - length / 3),
+        starts.nth_back(length / 3 - 1),
+    );
+    match head.zip(tail) {
+        Some((head, tail)) => Cow::Owned(format!("{}…{}", &text[..head], &text[tail..])),
+        None => Cow::Borrowed(text),
+    }
+}
+
 /// Replaces the characters that control a terminal or reorder its text by escapes such as `\u001b`. Line feeds and
 /// tabs stay. JSON keeps its meaning, because the escapes are those of its strings.
 pub fn escape(text: &str) -> Cow<'_, str> {
@@ -48,6 +83,23 @@ mod tests {
         assert_eq!(escape(escaped), escaped);
         let plain = "a\tb\nGrüße, שלום, 👩\u{200d}💻";
         assert_eq!(escape(plain), plain);
+    }
+
+    #[test]
+    fn a_name_stays_on_its_line_and_keeps_both_ends() {
+        assert_eq!(inline("a\nb\t\u{202e}c"), r"a\nb\t\u202ec");
+        let longest = "ü".repeat(NAME_CHARACTERS_MAX);
+        assert_eq!(inline(&longest), longest);
+        let long = inline(&format!("Cart/{}/add", "ü".repeat(60_000)));
+        assert!(long.starts_with("Cart/ü") && long.contains('…') && long.ends_with("ü/add"));
+        assert_eq!(long.chars().count(), NAME_CHARACTERS_MAX + 1);
+    }
+
+    #[test]
+    fn a_message_keeps_its_lines_but_not_their_length() {
+        let shown = message(&format!("a\n{}\nb", "x".repeat(60_000)));
+        let lengths: Vec<usize> = shown.lines().map(|line| line.chars().count()).collect();
+        assert_eq!(lengths, [1, LINE_CHARACTERS_MAX + 1, 1]);
     }
 
     #[test]

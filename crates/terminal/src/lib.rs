@@ -2,7 +2,7 @@
 //!
 //! Data goes to stdout, everything else to stderr. Start at [`table`] and [`json_lines`]. [`Rows`] shows the result of
 //! an SQL query, [`confirm`] asks before a change. All output passes [`escape`], because it contains the keys, errors
-//! and payloads of users.
+//! and payloads of users. A key within a sentence also needs [`inline`].
 
 mod confirm;
 mod escape;
@@ -13,7 +13,7 @@ mod style;
 mod table;
 
 pub use confirm::{Answer, confirm};
-pub use escape::escape;
+pub use escape::{escape, inline};
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};
 pub use rows::{Row, Rows};
 pub use streams::{note_line, payload, piece, redraw, report, root_cause, with_notes};

@@ -6,7 +6,8 @@ use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 
-use crate::table::{json_lines, table};
+use crate::escape::escape;
+use crate::table::{json_lines, table, table_with};
 
 /// The response to a query.
 #[derive(Debug, Default, Deserialize)]
@@ -43,7 +44,11 @@ impl Rows {
             };
             columns.iter().map(cell).collect()
         });
-        table(&columns, cells)
+        // A single row, or the plan of a query, is what the user wants to read in full.
+        match self.rows.len() == 1 || columns == ["plan_type", "plan"] {
+            true => table_with(&columns, cells, |_, text| escape(text).into_owned()),
+            false => table(&columns, cells),
+        }
     }
 
     fn columns(&self) -> Vec<&str> {

@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use serde::de::IgnoredAny;
 
-use crate::escape::escape;
+use crate::escape::{escape, message};
 
 /// Clears the screen and moves the cursor to the top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
@@ -34,7 +34,7 @@ pub fn note_line(line: &str) {
         }
     });
     // Errors on stderr cannot be reported anywhere.
-    let _ = writeln!(io::stderr().lock(), "{}", escape(line));
+    let _ = writeln!(io::stderr().lock(), "{}", message(line));
 }
 
 /// Runs `work`, and also returns the lines that it has printed with [`note!`].
@@ -116,9 +116,9 @@ pub fn report(error: &dyn Display, hint: Option<&str>) {
         ("", "")
     };
     // Errors on stderr cannot be reported anywhere.
-    let _ = writeln!(stderr, "{red}error:{plain} {}", escape(&error.to_string()));
+    let _ = writeln!(stderr, "{red}error:{plain} {}", message(&error.to_string()));
     if let Some(hint) = hint {
-        let _ = writeln!(stderr, "hint: {}", escape(hint));
+        let _ = writeln!(stderr, "hint: {}", message(hint));
     }
 }
 

@@ -5,22 +5,36 @@ use std::fmt::Write as _;
 use comfy_table::{Table, presets};
 use serde_json::Value;
 
-use crate::escape::escape;
+use crate::escape::{NAME_CHARACTERS_MAX, one_line};
 use crate::style;
 
-/// A table. The compact style separates columns by two spaces.
+/// The characters of a cell in the last column, which has the explanations and moves no other column.
+const LAST_CHARACTERS_MAX: usize = 500;
+
+/// A table with one line for each row. Long cells are cut. The compact style separates columns by two spaces.
 pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let cell = |column: usize, text: &str| match column + 1 < header.len() {
+        true => one_line(text, NAME_CHARACTERS_MAX),
+        false => one_line(text, LAST_CHARACTERS_MAX),
+    };
+    table_with(header, rows, cell)
+}
+
+/// A table whose texts pass `cell` with the index of their column. It has to escape them.
+pub(crate) fn table_with(
+    header: &[&str],
+    rows: impl IntoIterator<Item = Vec<String>>,
+    cell: impl Fn(usize, &str) -> String,
+) -> String {
     let borders = style::has_borders();
     let mut table = Table::new();
     table.load_preset(match borders {
         true => presets::UTF8_FULL_CONDENSED,
         false => presets::NOTHING,
     });
-    // Before the widths of the columns are computed.
-    let cell = |text: &str| escape(text).into_owned();
-    table.set_header(header.iter().map(|name| cell(name)));
+    table.set_header(header.iter().enumerate().map(|(at, name)| cell(at, name)));
     for row in rows {
-        table.add_row(row.iter().map(|text| cell(text)));
+        table.add_row(row.iter().enumerate().map(|(at, text)| cell(at, text)));
     }
     if !borders {
         for column in table.column_iter_mut() {
@@ -53,6 +67,17 @@ mod tests {
     fn tables_have_no_trailing_spaces() {
         let text = table(&["A", "LONG"], [vec!["value".to_owned(), "x".to_owned()]]);
         assert_eq!(text, "A      LONG\nvalue  x\n");
+    }
+
+    #[test]
+    fn a_row_is_one_short_line() {
+        let row = |key: String| vec![key, "x".to_owned()];
+        let text = table(
+            &["KEY", "B"],
+            ["a\nb".to_owned(), "k".repeat(60_000)].map(row),
+        );
+        let widths: Vec<usize> = text.lines().map(|line| line.chars().count()).collect();
+        assert_eq!(widths, [NAME_CHARACTERS_MAX + 4; 3]);
     }
 
     #[test]
