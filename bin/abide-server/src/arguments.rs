@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use abide_config::{Config, LogFormat, Warning, adopt_restate_variables};
-use abide_input::duration;
+use abide_input::{duration, number};
 use abide_types::{ReplicationSpec, Role};
 use clap::{ArgAction, Parser, ValueEnum};
 
@@ -48,7 +48,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "IP")]
     bind_ip: Option<IpAddr>,
     /// Set the node port [default: 5122]
-    #[arg(long, value_name = "PORT")]
+    #[arg(long, value_name = "PORT", value_parser = number::parse::<u16>)]
     bind_port: Option<u16>,
     /// Bind the node port to this address; overrides `--bind-ip` and `--bind-port`
     #[arg(long, value_name = "IP:PORT")]
@@ -60,7 +60,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     auto_provision: Option<bool>,
     /// Set the number of partitions of a new cluster [default: 24]
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = number::parse::<u16>)]
     default_num_partitions: Option<u16>,
     /// Set the write quorum of a new cluster, or a spread such as `{zone: 2, node: 3}`
     #[arg(long, value_name = "REPLICATION")]

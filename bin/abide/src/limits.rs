@@ -1,7 +1,9 @@
 //! `abide limits`: shows and changes the rules that limit when attempts start. Start at [`run`].
 
-use abide_terminal::{Answer, confirm, json_lines, note, or_dash, since, table};
+use abide_input::number;
+use abide_terminal::{Answer, confirm, duration, inline, json_lines, note, or_dash, since, table};
 use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -20,11 +22,9 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
         Command::List => Ok(list(&server.rows(QUERY).await?)),
         Command::Set(options) => {
             let changed = change(server, &settings(options)?).await?;
-            Ok(done(
-                changed,
-                format!("{} changed", named(&options.subject)),
-                cli,
-            ))
+            let stored = limits(&Rule::of(&changed), Timestamp::now());
+            let text = format!("{} changed: {stored}", named(&options.subject));
+            Ok(done(changed, text, cli))
         }
         Command::Pause {
             subject,
@@ -40,7 +40,7 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
             }
             let paused = change(server, &rule).await?;
             let text = match until {
-                Some(until) => format!("{} paused until {until:.0}", named(subject)),
+                Some(until) => format!("{} paused until {}", named(subject), moment(*until)),
                 None => format!("{} paused", named(subject)),
             };
             Ok(done(paused, text, cli))
@@ -57,9 +57,22 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
 /// The subject with its kind, which a scope does not show.
 fn named(subject: &str) -> String {
     match subject.contains(':') {
-        true => subject.to_owned(),
-        false => format!("scope {subject}"),
+        true => inline(subject),
+        false => format!("scope {}", inline(subject)),
     }
+}
+
+/// Such as `2027-01-31T13:30:00Z (Sun 14:30 CET, in 2h 5m)`, so that the user sees how a time was read.
+fn moment(at: Timestamp) -> String {
+    let local = at.to_zoned(TimeZone::system());
+    let millis = at.as_millisecond() - Timestamp::now().as_millisecond();
+    // A duration was measured from the start of the command.
+    let distance = duration(millis.unsigned_abs() + 500);
+    let distance = match millis < 0 {
+        true => format!("{distance} ago"),
+        false => format!("in {distance}"),
+    };
+    format!("{at:.0} ({}, {distance})", local.strftime("%a %H:%M %Z"))
 }
 
 /// Creates or changes a rule. Returns it.
@@ -88,6 +101,9 @@ async fn delete(server: &Server, subject: &str, cli: &Cli) -> Result<String, Fai
 }
 
 fn advise(failure: Failure) -> Failure {
+    if !failure.to_string().contains("pattern`") {
+        return failure;
+    }
     failure.advise(422, || {
         "use a subject such as `service:Shop`, `service:Shop/order`, `key:Shop/ada`, `client:shop` or the name of a scope"
             .to_owned()
@@ -112,7 +128,7 @@ fn settings(options: &SetLimit) -> Result<Value, Failure> {
         if let Some(count) = count {
             limits[name] = match count.as_str() {
                 "none" => Value::Null,
-                count => number(name, count)?.into(),
+                count => count_of(name, count)?.into(),
             };
         }
     }
@@ -135,15 +151,15 @@ fn settings(options: &SetLimit) -> Result<Value, Failure> {
     Ok(rule)
 }
 
-fn number(name: &str, text: &str) -> Result<u32, Failure> {
-    let number = text.parse().ok().filter(|number| *number > 0);
-    number.ok_or_else(|| Failure::Usage {
+fn count_of(name: &str, text: &str) -> Result<u32, Failure> {
+    number::positive(text).map_err(|hint| Failure::Usage {
         message: format!("invalid {name} '{text}'"),
-        hint: "use a number above 0, or `none`".to_owned(),
+        hint: format!("{hint}, or use `none`"),
     })
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Rule {
     pattern: String,
     concurrency: Option<u32>,
@@ -157,6 +173,17 @@ struct Rule {
     num_waiting: u64,
     waiting_since: Option<Timestamp>,
     description: Option<String>,
+}
+
+impl Rule {
+    /// The rule in a response, which has its limits in an object.
+    fn of(response: &Value) -> Self {
+        let mut fields = response.clone();
+        for (name, limit) in response["limits"].as_object().into_iter().flatten() {
+            fields[name] = limit.clone();
+        }
+        serde_json::from_value(fields).unwrap_or_default()
+    }
 }
 
 fn list(rules: &[Rule]) -> String {
@@ -220,6 +247,16 @@ mod tests {
             priority: None,
             description: None,
         })
+    }
+
+    #[test]
+    fn a_changed_rule_is_shown_as_it_is_stored() {
+        let rule =
+            Rule::of(&json!({"limits": {"rate": "1/second", "concurrency": 3}, "paused": true}));
+        assert_eq!(
+            limits(&rule, Timestamp::now()),
+            "paused, 3 at once, 1/second"
+        );
     }
 
     #[test]

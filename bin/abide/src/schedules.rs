@@ -7,6 +7,7 @@ mod files;
 mod requests;
 mod show;
 
+use abide_input::time::{self, Context, Direction};
 use abide_terminal::{Answer, confirm};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -46,10 +47,7 @@ pub(crate) async fn run(
             Ok(done(run.into(), id, cli.json))
         }
         Command::Backfill { name, from, until } => {
-            let body = json!({ "from": from, "until": until });
-            let started = post(server, name, "backfill", Some(&body)).await?;
-            let text = format!("{name} runs past times; `abide schedules show {name}` lists them");
-            Ok(done(started, text, cli.json))
+            backfill(server, name, (from, until.as_deref()), cli.json).await
         }
         Command::Delete { name } => {
             get(server, name).await?;
@@ -69,6 +67,35 @@ fn done(response: Schedule, text: String, json: bool) -> String {
         true => response.json_line(),
         false => format!("{text}\n"),
     }
+}
+
+/// Reads the times here, in the zone of the schedule, to show what they mean.
+async fn backfill(
+    server: &Server,
+    name: &str,
+    (from, until): (&str, Option<&str>),
+    json: bool,
+) -> Result<String, Failure> {
+    let context = Context {
+        zone: show::zone(&get(server, name).await?.fields),
+        now: jiff::Timestamp::now(),
+        direction: Direction::Past,
+    };
+    let read = |text: &str| {
+        time::parse(text, &context).map_err(|error| Failure::Usage {
+            message: error.to_string(),
+            hint: "`--from` and `--until` are past times in the zone of the schedule".to_owned(),
+        })
+    };
+    let (from, until) = (read(from)?, until.map(read).transpose()?);
+    let body = json!({ "from": from, "until": until });
+    let started = post(server, name, "backfill", Some(&body)).await?;
+    let [from, until] =
+        [from, until.unwrap_or(context.now)].map(|at| show::local(at, &context.zone));
+    let text = format!(
+        "{name} runs its times from {from} until {until}; `abide schedules show {name}` lists them"
+    );
+    Ok(done(started, text, json))
 }
 
 async fn details(server: &Server, name: &str, json: bool) -> Result<String, Failure> {

@@ -1,15 +1,19 @@
 //! Reads the bodies and queries of requests as people write them.
 //!
 //! Names can have any spelling, such as `dryRun`. Unknown ones are ignored, because clients of the reference interface send some,
-//! and the response has a warning about each. Only a misspelled safeguard is an error. Start at [`Json`].
+//! and the response has a warning about each. Only a misspelled safeguard is an error. Numbers and flags can be in quotes. Start
+//! at [`Json`].
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::error::Error;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use abide_input::names::{closest, respell};
+use abide_input::number;
 use abide_input::shape::{self, ITEM, Shape};
-use abide_input::text::in_utf8;
+use abide_input::text::{excerpt, in_utf8};
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::extract::{FromRequest, FromRequestParts, OptionalFromRequest, Request};
@@ -37,18 +41,24 @@ pub(crate) struct Rejection {
 
 impl From<JsonRejection> for Rejection {
     fn from(rejection: JsonRejection) -> Self {
-        Self {
-            status: rejection.status(),
-            text: rejection.body_text(),
-        }
+        let text = match (&rejection, rejection.source()) {
+            (JsonRejection::JsonDataError(_), Some(cause)) => described("field", cause),
+            (JsonRejection::JsonSyntaxError(_), Some(cause)) => format!("invalid JSON: {cause}"),
+            _ => rejection.body_text(),
+        };
+        let status = rejection.status();
+        Self { status, text }
     }
 }
 
 impl From<QueryRejection> for Rejection {
     fn from(rejection: QueryRejection) -> Self {
+        let text = rejection
+            .source()
+            .map(|cause| described("parameter", cause));
         Self {
             status: rejection.status(),
-            text: rejection.body_text(),
+            text: text.unwrap_or_else(|| rejection.body_text()),
         }
     }
 }
@@ -57,6 +67,28 @@ impl IntoResponse for Rejection {
     fn into_response(self) -> Response {
         (self.status, self.text).into_response()
     }
+}
+
+/// Rewrites an error of the form `path: cause at line 1 column 2`. The position is in the corrected text, which the client has
+/// never seen.
+fn described(kind: &str, error: &dyn Error) -> String {
+    let text = error.to_string();
+    let text = (text.rsplit_once(" at line ")).map_or(&*text, |(text, _)| text);
+    match text.split_once(": ") {
+        Some((_, cause)) if cause.starts_with("unknown field") => cause.to_owned(),
+        Some((path, cause)) if !path.contains(' ') => format!("{kind} `{path}`: {cause}"),
+        _ => text.to_owned(),
+    }
+}
+
+/// Reads a whole number. The error is a complete message.
+fn whole(kind: &str, name: &str, text: &str, range: RangeInclusive<u64>) -> Result<u64, String> {
+    number::within(text, range).map_err(|hint| {
+        format!(
+            "{kind} `{name}`: invalid number '{}': {hint}",
+            excerpt(text)
+        )
+    })
 }
 
 /// The error for an unknown name that is a safeguard in a wrong spelling or place.
@@ -174,11 +206,11 @@ async fn corrected(request: Request, shape_at: fn(&[&str]) -> Shape) -> Result<R
     }
 }
 
-/// Corrects names. The other text stays as it is, because handlers receive some of it.
+/// Corrects names, and the types of single values. The other text stays as it is, because handlers receive some of it.
 struct Corrector {
     shape_at: fn(&[&str]) -> Shape,
     warnings: Warnings,
-    /// The first misspelled safeguard.
+    /// The first misspelled safeguard or invalid number.
     error: OnceCell<String>,
 }
 
@@ -192,7 +224,23 @@ impl Corrector {
                 let written: &str = serde_json::from_str(json.get()).ok()?;
                 to_raw_value(respell(written, known).filter(|it| *it != written)?).ok()
             }
-            Shape::Other => None,
+            Shape::Whole { min, max } if json.get() != "null" => {
+                let quoted = serde_json::from_str::<String>(json.get());
+                let written = quoted.as_deref().unwrap_or(json.get());
+                let name = path.join(".").replace(&format!("{ITEM}."), "");
+                let number = whole("field", &name, written, min..=max);
+                let number = number.map_err(|text| self.error.set(text)).ok()?;
+                to_raw_value(&number)
+                    .ok()
+                    .filter(|it| it.get() != json.get())
+            }
+            Shape::Flag => {
+                let written: &str = serde_json::from_str(json.get()).ok()?;
+                to_raw_value(&written.to_ascii_lowercase().parse::<bool>().ok()?).ok()
+            }
+            // Such as the key 42.
+            Shape::Text => to_raw_value(&json.get().parse::<u64>().ok()?.to_string()).ok(),
+            Shape::Whole { .. } | Shape::Other => None,
         }
     }
 
@@ -261,7 +309,18 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
                     }
                     Warnings::of(parts).add_unknown("parameter", written, known);
                 }
-                pairs.push([name.unwrap_or(written), value].concat());
+                pairs.push(match name.map(|name| (name, shape::at::<T>(&[name]))) {
+                    Some((name, Shape::Whole { min, max })) => {
+                        let number =
+                            whole("parameter", name, value.trim_start_matches('='), min..=max);
+                        let status = StatusCode::BAD_REQUEST;
+                        format!(
+                            "{name}={}",
+                            number.map_err(|text| Rejection { status, text })?
+                        )
+                    }
+                    _ => [name.unwrap_or(written), value].concat(),
+                });
             }
             let corrected = format!("/?{}", pairs.join("&"));
             uri = Uri::try_from(corrected).unwrap_or(uri);

@@ -24,7 +24,7 @@ pub enum CalendarError {
     Cron {
         /// The expression.
         expression: String,
-        /// The error of its parser.
+        /// The field at fault, and its valid values.
         reason: String,
     },
     /// The time zone database does not contain the name.
@@ -155,12 +155,10 @@ fn cron(times: &ScheduleTimes) -> Result<Rule, CalendarError> {
     let parser = CronParser::builder();
     let parser = parser.fixed_time_rule(FixedTimeRule::NoWildcard).build();
     let parse = |expression: &String| {
-        parser
-            .parse(expression)
-            .map_err(|error| CalendarError::Cron {
-                expression: expression.clone(),
-                reason: error.to_string(),
-            })
+        parser.parse(expression).map_err(|_| CalendarError::Cron {
+            expression: expression.clone(),
+            reason: abide_input::cron::fault(expression, |other| parser.parse(other).is_ok()),
+        })
     };
     Ok(Rule::Cron {
         expressions: times.cron.iter().map(parse).collect::<Result<_, _>>()?,

@@ -46,7 +46,7 @@ impl Config {
         let mut warnings = Vec::new();
         let variables = variables::sort(environment, &mut warnings)?;
         let file = path.map(read_file).transpose()?;
-        let mut sources = config::Config::builder();
+        let (mut tables, mut errors) = (Vec::new(), Vec::new());
         if let Some((path, text)) = &file {
             let mut file = text.parse::<Table>().map_err(|error| ConfigError::Syntax {
                 path: path.to_path_buf(),
@@ -60,8 +60,7 @@ impl Config {
                 origin: origin.clone(),
                 key,
             }));
-            spelling::correct(&mut file);
-            sources = sources.add_source(File::from_str(&file.to_string(), FileFormat::Toml));
+            tables.push(file);
         }
         let mut overrides = variables::nest(&variables)?;
         // Only inline tables, such as `ABIDE_WORKER={...}`, can still contain obsolete keys.
@@ -71,9 +70,16 @@ impl Config {
             let origin = variable.map_or_else(String::new, |variable| variable.name.clone());
             warnings.push(Warning::obsolete(origin, obsolete));
         }
-        spelling::correct(&mut overrides);
-        sources = sources.add_source(File::from_str(&overrides.to_string(), FileFormat::Toml));
+        tables.push(overrides);
+        let mut sources = config::Config::builder();
+        for table in &mut tables {
+            spelling::correct(table, &mut errors);
+            sources = sources.add_source(File::from_str(&table.to_string(), FileFormat::Toml));
+        }
         let origin = Origin { file, variables };
+        if let Some((key, problem)) = errors.pop() {
+            return Err(origin.error(Some(key), problem));
+        }
         let merged = sources.build().map_err(|error| origin.locate(&error))?;
         let mut config: Self =
             (merged.clone().try_deserialize()).map_err(|error| origin.locate(&error))?;
@@ -92,6 +98,7 @@ impl Config {
                 }
                 None => invalid.into(),
             })?;
+        warnings.extend(origin.doubts(merged, &config));
         Ok((config, warnings))
     }
 
@@ -142,6 +149,10 @@ struct Origin<'a> {
 impl Origin<'_> {
     fn locate(&self, error: &SourceError) -> ConfigError {
         let (key, problem) = explain(error);
+        self.error(key, problem)
+    }
+
+    fn error(&self, key: Option<String>, problem: String) -> ConfigError {
         // Such an error has the key of the section.
         let unknown = (problem.strip_prefix("unknown field `")).and_then(|it| it.split('`').next());
         let path: Vec<&str> = key.as_deref().into_iter().chain(unknown).collect();
@@ -156,6 +167,19 @@ impl Origin<'_> {
             None => problem,
         };
         ConfigError::Value { origin, problem }
+    }
+
+    /// Warnings about the values of `written` that `config` may have misread.
+    fn doubts(&self, written: config::Config, config: &Config) -> Vec<Warning> {
+        let written: Table = written.try_deserialize().unwrap_or_default();
+        let stored = Table::try_from(config).unwrap_or_default();
+        let warning = |(key, reading): spelling::Remark| Warning::Doubtful {
+            origin: self.of(&key).unwrap_or_default(),
+            key,
+            reading,
+        };
+        let doubts = spelling::doubts(&written, &stored);
+        doubts.into_iter().map(warning).collect()
     }
 
     /// The variable that sets `key`, or else its place in the file.

@@ -73,6 +73,15 @@ pub enum Warning {
         /// Name of the option.
         key: &'static str,
     },
+    /// A value probably has another meaning than its author intends.
+    Doubtful {
+        /// File or environment variable with the value.
+        origin: String,
+        /// Section and key.
+        key: String,
+        /// The stored value, and how to write another one.
+        reading: String,
+    },
     /// A key of another service registry has no equivalent here.
     NoEquivalent {
         /// File with the key.
@@ -120,6 +129,11 @@ impl fmt::Display for Warning {
             Self::Removed { origin, key } => {
                 write!(f, "{origin}: `{key}` was removed and has no effect")
             }
+            Self::Doubtful {
+                origin,
+                key,
+                reading,
+            } => write!(f, "{origin}: `{key}` {reading}"),
             Self::NoEquivalent { origin, key } => {
                 write!(f, "{origin}: ignoring `{key}`, which has no equivalent")
             }

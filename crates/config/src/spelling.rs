@@ -3,18 +3,28 @@
 use std::path::{Path, PathBuf};
 
 use abide_input::names::respell;
+use abide_input::number::{self, has_point_of_thousands};
 use abide_input::shape::{self, ITEM, Shape};
-use abide_input::text::unquoted;
+use abide_input::text::{excerpt, unquoted};
+use abide_input::{address, duration};
 use toml::{Table, Value};
 
 use crate::root::Config;
+use crate::text::ByteCount;
 
-/// Corrects the spelling of keys and choices, such as `bind_port` and `Required`, and splits a text where a list is expected.
-pub(crate) fn correct(config: &mut Table) {
-    correct_table(config, &[]);
+/// A smaller size without a unit is probably meant in another one.
+const BARE_SIZE_MIN: ByteCount = ByteCount::mib(1);
+
+/// A key with its sections, and a sentence about its value.
+pub(crate) type Remark = (String, String);
+
+/// Corrects the spelling of keys, choices and numbers, such as `bind_port`, `Required` and `1,200`, and splits a text where a
+/// list is expected. Adds invalid numbers to `errors`.
+pub(crate) fn correct(config: &mut Table, errors: &mut Vec<Remark>) {
+    correct_table(config, &[], errors);
 }
 
-fn correct_table(table: &mut Table, path: &[&str]) {
+fn correct_table(table: &mut Table, path: &[&str], errors: &mut Vec<Remark>) {
     let Shape::Fields(known) = shape::at::<Config>(path) else {
         return;
     };
@@ -25,17 +35,27 @@ fn correct_table(table: &mut Table, path: &[&str]) {
         if let Some(key) = key
             && let Some(mut value) = table.remove(&written)
         {
-            correct_value(&mut value, &[path, &[key]].concat());
+            correct_value(&mut value, &[path, &[key]].concat(), errors);
             table.insert(key.to_owned(), value);
         }
     }
 }
 
-fn correct_value(value: &mut Value, path: &[&str]) {
+fn correct_value(value: &mut Value, path: &[&str], errors: &mut Vec<Remark>) {
     match (shape::at::<Config>(path), &mut *value) {
-        (_, Value::Table(table)) => correct_table(table, path),
+        (_, Value::Table(table)) => correct_table(table, path, errors),
         (Shape::Choices(known), Value::String(text)) => {
             *text = respell(text, known).unwrap_or(text).to_owned();
+        }
+        (Shape::Whole { min, max }, _) => {
+            let text = text_of(value);
+            match number::within::<u64>(&text, min..=max) {
+                Ok(number) => *value = number.to_string().into(),
+                Err(hint) => {
+                    let problem = format!("invalid number '{}': {hint}", excerpt(&text));
+                    errors.push((path.join("."), problem));
+                }
+            }
         }
         (Shape::List, Value::String(text)) => {
             let items = text.split(',').map(unquoted);
@@ -46,11 +66,61 @@ fn correct_value(value: &mut Value, path: &[&str]) {
         }
         (Shape::List, Value::Array(items)) => {
             for item in items {
-                correct_value(item, &[path, &[ITEM]].concat());
+                correct_value(item, &[path, &[ITEM]].concat(), errors);
+            }
+        }
+        (_, Value::String(text)) if path == ["worker", "snapshots", "destination"] => {
+            if let Ok(url) = address::store(text) {
+                *text = url;
             }
         }
         _ => {}
     }
+}
+
+/// The sizes and durations of `written` that probably do not mean what the configuration has `stored` for them.
+pub(crate) fn doubts(written: &Table, stored: &Table) -> Vec<Remark> {
+    let mut found = Vec::new();
+    for (key, value) in written {
+        match (value, stored.get(key)) {
+            (Value::Table(written), Some(Value::Table(stored))) => {
+                let inner = doubts(written, stored).into_iter();
+                found.extend(inner.map(|(inner, doubt)| (format!("{key}.{inner}"), doubt)));
+            }
+            (_, Some(Value::String(stored))) => {
+                found.extend(doubt(&text_of(value), stored).map(|doubt| (key.clone(), doubt)));
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+fn doubt(written: &str, stored: &str) -> Option<String> {
+    // Other texts are stored as they are written.
+    if written == stored {
+        return None;
+    }
+    let is_size = stored.ends_with('B') && stored.parse::<ByteCount>().is_ok();
+    let is_small =
+        (written.trim().parse()).is_ok_and(|bytes| (1..BARE_SIZE_MIN.0).contains(&bytes));
+    if is_size && is_small {
+        Some(format!(
+            "is {stored}, because a number without a unit counts bytes; add a unit, such as {written}MiB"
+        ))
+    } else if has_point_of_thousands(written) && (is_size || duration::parse(stored).is_ok()) {
+        Some(format!(
+            "is {stored}, because a point starts a fraction; write thousands without it"
+        ))
+    } else {
+        None
+    }
+}
+
+fn text_of(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
 }
 
 impl Config {

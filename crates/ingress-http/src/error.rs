@@ -9,7 +9,6 @@ use abide_partition_client::api::RouteError;
 use abide_schema::{InputError, ResolveError};
 use abide_types::{DeploymentId, IdError, LimitKeyError, NameError};
 use http::StatusCode;
-use http::header::ToStrError;
 
 /// What a failed request attempted. Determines the advice about retries in the error message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,13 +86,11 @@ pub(crate) enum IngressError {
     LimitKeyWithoutScope,
     #[error("method not allowed")]
     MethodNotAllowed,
-    #[error("bad header {name}: {source}")]
-    BadHeader { name: String, source: ToStrError },
     #[error(transparent)]
     BadLabel(abide_service_protocol::labels::LabelError),
     #[error("input validation error: {0}")]
     Input(#[from] InputError),
-    #[error("bad delay query parameter, must be a ISO8601 duration: {0}")]
+    #[error("bad delay query parameter: {0}")]
     BadDelay(DurationError),
     #[error(
         "cannot use the delay query parameter with calls. The delay is supported only with sends"
@@ -173,7 +170,6 @@ impl IngressError {
             | Self::BadScope(_)
             | Self::BadLimitKey(_)
             | Self::LimitKeyWithoutScope
-            | Self::BadHeader { .. }
             | Self::BadLabel(_)
             | Self::Input(_)
             | Self::BadDelay(_)

@@ -4,6 +4,7 @@
 //! The order of the checks is part of the interface: [`operation`] does those before the body is
 //! read, and [`new_invocation`] those after it.
 
+use std::borrow::Cow;
 use std::hash::Hash;
 
 use abide_access::Handler;
@@ -169,10 +170,7 @@ fn callee<'a>(
             deployment: service.deployment,
         });
     }
-    let idempotency_key = headers
-        .get(IDEMPOTENCY_KEY)
-        .map(|value| text(&IDEMPOTENCY_KEY, value))
-        .transpose()?;
+    let idempotency_key = headers.get(IDEMPOTENCY_KEY).map(text);
     if idempotency_key.is_some() && handler.handler_kind == HandlerKind::Workflow {
         return Err(IngressError::IdempotencyKeyOnWorkflow);
     }
@@ -186,7 +184,7 @@ fn callee<'a>(
         handler,
         key,
         mode,
-        idempotency_key: idempotency_key.map(str::to_owned),
+        idempotency_key: idempotency_key.map(Cow::into_owned),
         scope,
     })
 }
@@ -220,11 +218,8 @@ pub(crate) fn new_invocation(
         idempotency_key,
         scope,
     } = callee;
-    let content_type = parts.headers.get(header::CONTENT_TYPE);
-    let content_type = content_type
-        .map(|value| text(&header::CONTENT_TYPE, value))
-        .transpose()?;
-    handler.input.check(content_type, &body)?;
+    let content_type = parts.headers.get(header::CONTENT_TYPE).map(text);
+    handler.input.check(content_type.as_deref(), &body)?;
 
     let query = parts.uri.query();
     let delay = parameter(query, "delay")
@@ -236,7 +231,7 @@ pub(crate) fn new_invocation(
         (None, Some(_)) => return Err(IngressError::LimitKeyWithoutScope),
         (None, None) => None,
     };
-    let headers = handler_headers(parts)?;
+    let headers = handler_headers(parts);
     labels::check(&headers).map_err(IngressError::BadLabel)?;
     if delay.is_some() && mode == Mode::Call {
         return Err(IngressError::DelayOnCall);
@@ -266,20 +261,16 @@ pub(crate) fn new_invocation(
 
 /// The limit key in the header or, without one, in the query.
 fn limit_key(headers: &HeaderMap, query: Option<&str>) -> Result<Option<String>, IngressError> {
-    let from_query = parameter(query, "limit-key");
-    let key = match headers.get(&LIMIT_KEY) {
-        Some(value) => Some(text(&LIMIT_KEY, value)?),
-        None => from_query.as_deref(),
-    };
+    let key = (headers.get(&LIMIT_KEY).map(text)).or_else(|| parameter(query, "limit-key"));
     let Some(key) = key else { return Ok(None) };
-    let key = parse_limit_key(key).map_err(IngressError::BadLimitKey)?;
+    let key = parse_limit_key(&key).map_err(IngressError::BadLimitKey)?;
     Ok(key.map(str::to_owned))
 }
 
 /// The headers for the handler: the requested path, then the first value of each request header.
 ///
 /// Handlers trust reserved headers to come from the server, so those of clients are dropped.
-fn handler_headers(parts: &Parts) -> Result<Vec<(String, String)>, IngressError> {
+fn handler_headers(parts: &Parts) -> Vec<(String, String)> {
     let mut headers = Vec::with_capacity(parts.headers.keys_len() + 1);
     let mut path = format!("/{}", path::trimmed(parts.uri.path()));
     if let Some(query) = parts.uri.query() {
@@ -296,17 +287,14 @@ fn handler_headers(parts: &Parts) -> Result<Vec<(String, String)>, IngressError>
             continue;
         }
         if let Some(value) = parts.headers.get(name) {
-            headers.push((name.as_str().to_owned(), text(name, value)?.to_owned()));
+            headers.push((name.as_str().to_owned(), text(value).into_owned()));
         }
     }
-    Ok(headers)
+    headers
 }
 
-fn text<'a>(name: &HeaderName, value: &'a HeaderValue) -> Result<&'a str, IngressError> {
-    value.to_str().map_err(|source| IngressError::BadHeader {
-        name: name.to_string(),
-        source,
-    })
+fn text(value: &HeaderValue) -> Cow<'_, str> {
+    abide_input::text::of_header(value.as_bytes())
 }
 
 #[derive(Deserialize)]

@@ -1,5 +1,7 @@
 //! Addresses, such as `http://localhost:9080`, `localhost:9080` and `9080`.
 
+use std::path::{self, Path, PathBuf};
+
 use http::Uri;
 
 use crate::text;
@@ -59,10 +61,47 @@ pub fn host_and_port(text: &str) -> Result<String, AddressError> {
     }
 }
 
+/// Parses the location of an object store. A folder becomes a `file://` URL with its absolute path.
+pub fn store(text: &str) -> Result<String, AddressError> {
+    let text = text::unquoted(text);
+    if text.contains("://") {
+        return Ok(text.to_owned());
+    }
+    let written = Path::new(text);
+    let in_home = (written.strip_prefix("~").ok()).zip(std::env::home_dir());
+    let folder = match in_home {
+        Some((rest, home)) => Some(home.join(rest)),
+        // Another name can also be a bucket without its scheme.
+        None if ["/", ".", ".."].iter().any(|it| written.starts_with(it)) || written.is_dir() => {
+            path::absolute(written).ok()
+        }
+        None => None,
+    };
+    let folder: Option<PathBuf> = folder.map(|folder| folder.components().collect());
+    let hint =
+        "use a folder such as /var/backups or ./backups, or a URL such as s3://bucket/prefix";
+    let url = folder.map(|folder| format!("file://{}", folder.display()));
+    url.ok_or_else(|| AddressError(hint.to_owned()))
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_folder_is_a_store() {
+        assert_eq!(store("/a/my folder/").unwrap(), "file:///a/my folder");
+        assert_eq!(store("s3://bucket/a").unwrap(), "s3://bucket/a");
+        let here = std::env::current_dir().unwrap();
+        assert_eq!(
+            store("./b").unwrap(),
+            format!("file://{}/b", here.display())
+        );
+        for unclear in ["", "bucket/prefix", "s3:/bucket"] {
+            assert!(store(unclear).is_err(), "{unclear}");
+        }
+    }
 
     #[test]
     fn spellings_of_a_url_have_one_text() {

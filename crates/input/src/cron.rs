@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::{duration, text};
 
-const MONTHS: [&str; 12] = [
+pub(crate) const MONTHS: [&str; 12] = [
     "january",
     "february",
     "march",
@@ -21,7 +21,7 @@ const MONTHS: [&str; 12] = [
     "november",
     "december",
 ];
-const WEEKDAYS: [&str; 7] = [
+pub(crate) const WEEKDAYS: [&str; 7] = [
     "sunday",
     "monday",
     "tuesday",
@@ -62,6 +62,26 @@ const FIELDS: [Field; 6] = [
     field("days", 1, 31, &[]),
     field("months", 1, 12, &MONTHS),
     field("days", 0, 7, &WEEKDAYS),
+];
+
+/// The name of each field, and its values with examples.
+const EXPLANATIONS: [(&str, &str); 7] = [
+    ("second", "0 to 59, such as `0`, `0,30` or `*/10`"),
+    ("minute", "0 to 59, such as `0`, `0,30` or `*/15`"),
+    ("hour", "0 to 23, such as `0` for midnight, `9-17` or `*/6`"),
+    (
+        "day of the month",
+        "1 to 31, such as `1`, `1,15` or `L` for the last",
+    ),
+    (
+        "month",
+        "1 to 12 or a name, such as `1`, `JAN-MAR` or `*/3`",
+    ),
+    (
+        "weekday",
+        "0 to 7 or a name, such as `0` for Sunday or `MON-FRI`",
+    ),
+    ("year", "`*` or a year, such as `2027`"),
 ];
 
 /// The meaning of an expression.
@@ -113,6 +133,36 @@ pub fn parse(expression: &str) -> Result<Expression, String> {
         false => parts.join(" "),
     };
     Ok(Expression::Times { fields, zone })
+}
+
+/// Why an expression in the stored syntax is invalid. `is_valid` checks other expressions, to find the field at fault.
+pub fn fault(expression: &str, is_valid: impl Fn(&str) -> bool) -> String {
+    let parts: Vec<&str> = expression.split_whitespace().collect();
+    let first = match parts.len() {
+        1 if parts[0].starts_with('@') => {
+            return "use @hourly, @daily, @weekly, @monthly, @yearly or `@every 5m`".to_owned();
+        }
+        5 => 1,
+        6 | 7 => 0,
+        count => {
+            return format!(
+                "it needs 5 fields and has {count}: use minute, hour, day, month and weekday, such as `0 9 * * MON-FRI`"
+            );
+        }
+    };
+    let is_valid_alone = |index: usize| {
+        let mut alone = vec!["*"; parts.len()];
+        alone[index] = parts[index];
+        is_valid(&alone.join(" "))
+    };
+    let Some(index) = (0..parts.len()).find(|index| !is_valid_alone(*index)) else {
+        return "its fields contradict each other".to_owned();
+    };
+    let (name, values) = EXPLANATIONS[first + index];
+    format!(
+        "the {name} cannot be '{}': use {values}",
+        text::excerpt(parts[index])
+    )
 }
 
 impl Field {

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use crate::decimal::Decimal;
+use crate::number::{self, has_thousands};
+use crate::text::excerpt;
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -19,15 +21,12 @@ const UNITS: [(&[&str], u64); 8] = [
     (&["w", "wk", "week"], 7 * 86_400 * SECOND),
 ];
 
-/// Why a text is not a valid duration. Its text is that of the reference interface.
+/// A text that is not a duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DurationError {
-    /// It has two meanings.
-    #[error("{0}")]
-    Ambiguous(&'static str),
-    /// It has none.
-    #[error("{0}")]
-    Invalid(String),
+#[error("invalid duration '{text}': {hint}")]
+pub struct DurationError {
+    text: String,
+    hint: String,
 }
 
 /// Parses units such as `1h 2m`, or ISO 8601. Days have 24 hours.
@@ -36,60 +35,58 @@ pub enum DurationError {
 /// The text has another format, is ambiguous or negative, or uses months or years, whose length varies.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
     let text = text.trim();
-    if has_separator_of_thousands(text) {
-        let reason = "the comma can separate thousands or a fraction: remove it, or use a point";
-        return Err(DurationError::Ambiguous(reason));
+    let error = |hint: &str| DurationError {
+        text: excerpt(text),
+        hint: hint.to_owned(),
+    };
+    if has_thousands(text, ',') {
+        let hint = "the comma can separate thousands or a fraction: remove it, or use a point";
+        return Err(error(hint));
     }
-    standard(text).or_else(|error| {
-        let duration = informal(text).ok_or(error)?;
-        // Beside hours or seconds, it is clear.
-        let mut units = text.split(|c: char| !c.is_alphabetic());
-        match units.clone().any(|unit| unit == "M") && !units.any(|unit| ["H", "S"].contains(&unit))
-        {
-            true => Err(DurationError::Ambiguous(
-                "`M` can mean minutes or months: use `m` or days",
-            )),
-            false => Ok(duration),
-        }
-    })
+    if let Some(duration) = standard(text) {
+        return Ok(duration);
+    }
+    let duration = informal(text).ok_or_else(|| error(&hint(text)))?;
+    // Beside hours or seconds, it is clear.
+    let mut units = text.split(|c: char| !c.is_alphabetic());
+    match units.clone().any(|unit| unit == "M") && !units.any(|unit| ["H", "S"].contains(&unit)) {
+        true => Err(error("`M` can mean minutes or months: use `m` or days")),
+        false => Ok(duration),
+    }
 }
 
-/// Like [`parse`], with a complete message for people.
+/// Like [`parse`], with the error as a text.
 pub fn explained(text: &str) -> Result<Duration, String> {
-    parse(text).map_err(|error| match error {
-        DurationError::Ambiguous(reason) => format!("invalid duration '{text}': {reason}"),
-        DurationError::Invalid(_) => format!(
-            "invalid duration '{text}': use a format such as 10s, 1m, 1s 500ms, 1d or PT1M30S"
-        ),
-    })
+    parse(text).map_err(|error| error.to_string())
 }
 
 /// Like [`explained`], for an option that also accepts a number of `unit`.
 pub fn or_count_of(unit: fn(u64) -> Duration, text: &str) -> Result<Duration, String> {
-    (text.trim().parse().map(unit)).or_else(|_| explained(text))
+    (number::parse(text).map(unit)).or_else(|_| explained(text))
 }
 
-/// Whether it contains a number such as `3,600`.
-fn has_separator_of_thousands(text: &str) -> bool {
-    let mut numbers = text.split(|c: char| !c.is_ascii_digit() && c != ',');
-    numbers.any(|number| {
-        number.split_once(',').is_some_and(|(first, second)| {
-            (1..=3).contains(&first.len()) && !first.starts_with('0') && second.len() == 3
-        })
-    })
+/// How to correct a text that is not a duration.
+fn hint(text: &str) -> String {
+    let span = text.parse::<jiff::Span>().ok();
+    if Decimal::split(text).is_some_and(|(_, unit)| unit.is_empty()) {
+        format!("add a unit, such as {text}s or {text}m")
+    } else if span.is_some_and(|span| span.get_years() != 0 || span.get_months() != 0) {
+        "months and years have no fixed length: use days, such as 30d".to_owned()
+    } else if span.is_some_and(|span| span.is_negative()) {
+        "it is negative: use a length such as 10s".to_owned()
+    } else {
+        "use a format such as 10s, 1m, 1s 500ms, 1d or PT1M30S".to_owned()
+    }
 }
 
 /// The formats that the reference interface accepts.
-fn standard(text: &str) -> Result<Duration, DurationError> {
-    let invalid = |reason: &dyn ToString| DurationError::Invalid(reason.to_string());
-    let span: jiff::Span = text.parse().map_err(|error| invalid(&error))?;
+fn standard(text: &str) -> Option<Duration> {
+    let span: jiff::Span = text.parse().ok()?;
     if span.get_years() != 0 || span.get_months() != 0 {
-        return Err(invalid(&"please use units of days or smaller"));
+        return None;
     }
     let duration = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours());
-    Duration::try_from(duration.map_err(|error| invalid(&error))?).map_err(|_| {
-        invalid(&"negative signed durations cannot be converted to an unsigned duration")
-    })
+    Duration::try_from(duration.ok()?).ok()
 }
 
 /// Zero, or numbers with units in any order and case.
@@ -199,8 +196,17 @@ mod tests {
     fn two_meanings_are_named() {
         for text in ["3,600s", "PT3,600S", "1h 1,500s", "5M", "1D 2M"] {
             let error = parse(text).unwrap_err();
-            assert!(matches!(error, DurationError::Ambiguous(_)), "{text}");
+            assert!(error.hint.contains(" can "), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn an_error_has_the_cause_and_an_example() {
+        let error = |text| explained(text).unwrap_err();
+        let expected = "invalid duration '90': add a unit, such as 90s or 90m";
+        assert_eq!(error("90"), expected);
+        assert!(error("1 month").ends_with("use days, such as 30d"));
+        assert!(error("-5s").contains("negative"));
     }
 
     #[test]

@@ -9,6 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::decimal::Decimal;
 use crate::duration;
+use crate::number::has_thousands;
+use crate::text::excerpt;
 
 /// The periods that all versions can read, with their names.
 const USUAL: [(Duration, &str); 3] = [
@@ -27,11 +29,12 @@ pub struct Rate {
 }
 
 /// A text that is not a rate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "invalid rate: use a number and a period of up to 31 days, such as `100/second`, `20/minute` or `100/15m`"
-)]
-pub struct RateError;
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid rate '{text}': {hint}")]
+pub struct RateError {
+    text: String,
+    hint: &'static str,
+}
 
 impl Rate {
     /// The time between two events at this rate.
@@ -72,18 +75,27 @@ impl FromStr for Rate {
 
     fn from_str(text: &str) -> Result<Self, RateError> {
         let text = text.trim();
-        let (count, rest) =
-            Decimal::split(text.strip_prefix('+').unwrap_or(text)).ok_or(RateError)?;
-        let period = match rest.split_at_checked(4) {
-            Some((word, period)) if word.eq_ignore_ascii_case("per ") => period,
-            _ => rest.strip_prefix('/').ok_or(RateError)?,
+        let rate = || {
+            let (count, rest) = Decimal::split(text.strip_prefix('+').unwrap_or(text))?;
+            let period = match rest.split_at_checked(4) {
+                Some((word, period)) if word.eq_ignore_ascii_case("per ") => period,
+                _ => rest.strip_prefix('/')?,
+            };
+            let one = match period.trim_start().starts_with(char::is_alphabetic) {
+                true => "1",
+                false => "",
+            };
+            Self::new(count, duration::parse(&[one, period].concat()).ok()?)
         };
-        let one = match period.trim_start().starts_with(char::is_alphabetic) {
-            true => "1",
-            false => "",
-        };
-        let period = duration::parse(&[one, period].concat()).map_err(|_| RateError)?;
-        Self::new(count, period).ok_or(RateError)
+        rate().ok_or_else(|| RateError {
+            text: excerpt(text),
+            hint: match has_thousands(text, ',') {
+                true => "the comma can separate thousands or a fraction: remove it, or use a point",
+                false => {
+                    "use a number above 0 and a period of up to 31 days, such as `100/second`, `20/minute` or `100/15m`"
+                }
+            },
+        })
     }
 }
 
@@ -137,7 +149,7 @@ mod tests {
         for invalid in [
             "", "5", "0/s", "-1/s", "x/s", "5/0s", "5/month", "5/M", "1,000/s", "1/32d",
         ] {
-            assert_eq!(invalid.parse::<Rate>(), Err(RateError), "{invalid}");
+            assert_eq!(invalid.parse::<Rate>().unwrap_err().text, invalid);
         }
     }
 }

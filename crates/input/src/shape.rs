@@ -21,6 +21,17 @@ pub enum Shape {
     Choices(&'static [&'static str]),
     /// A list.
     List,
+    /// A whole number.
+    Whole {
+        /// The lowest value.
+        min: u64,
+        /// The highest value.
+        max: u64,
+    },
+    /// `true` or `false`.
+    Flag,
+    /// A text, which the type may parse.
+    Text,
     /// Anything else, including tables whose names users choose.
     Other,
 }
@@ -47,11 +58,41 @@ impl<'de> IntoDeserializer<'de, Shape> for Probe<'_> {
     }
 }
 
+/// Only the types that are never zero reject it.
+fn whole<'de, V: Visitor<'de>>(visitor: V, max: u64) -> Result<V::Value, Shape> {
+    let min = visitor.visit_u64::<Shape>(0).is_err().into();
+    Err(Shape::Whole { min, max })
+}
+
 impl<'de> Deserializer<'de> for Probe<'_> {
     type Error = Shape;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Shape> {
         Err(Shape::Other)
+    }
+
+    fn deserialize_bool<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Shape> {
+        Err(Shape::Flag)
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Shape> {
+        Err(Shape::Text)
+    }
+
+    fn deserialize_u8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Shape> {
+        whole(visitor, u8::MAX.into())
+    }
+
+    fn deserialize_u16<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Shape> {
+        whole(visitor, u16::MAX.into())
+    }
+
+    fn deserialize_u32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Shape> {
+        whole(visitor, u32::MAX.into())
+    }
+
+    fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Shape> {
+        whole(visitor, u64::MAX)
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Shape> {
@@ -92,7 +133,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
+        i8 i16 i32 i64 i128 u128 f32 f64 char str bytes byte_buf unit
         unit_struct newtype_struct tuple tuple_struct map identifier ignored_any
     }
 }
@@ -115,6 +156,7 @@ mod tests {
     #[derive(Deserialize)]
     struct Inner {
         mode: Mode,
+        count: Option<std::num::NonZeroU8>,
     }
 
     #[derive(Deserialize)]
@@ -127,7 +169,14 @@ mod tests {
     fn each_place_has_its_shape() {
         assert_eq!(at::<Outer>(&[]), Shape::Fields(&["items", "labels"]));
         assert_eq!(at::<Outer>(&["items"]), Shape::List);
-        assert_eq!(at::<Outer>(&["items", ITEM]), Shape::Fields(&["mode"]));
+        assert_eq!(
+            at::<Outer>(&["items", ITEM]),
+            Shape::Fields(&["mode", "count"])
+        );
+        assert_eq!(
+            at::<Outer>(&["items", ITEM, "count"]),
+            Shape::Whole { min: 1, max: 255 }
+        );
         assert_eq!(
             at::<Outer>(&["items", ITEM, "mode"]),
             Shape::Choices(&["On", "Off"])

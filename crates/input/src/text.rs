@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use toml::de::DeTable;
 
+const EXCERPT_CHARACTERS_MAX: usize = 100;
+
 /// The content of a file in UTF-8, without a byte order mark. With such a mark, it can also be in UTF-16.
 pub fn in_utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
     let (units, unit): (_, fn([u8; 2]) -> u16) = match bytes {
@@ -33,6 +35,23 @@ pub fn unquoted(text: &str) -> &str {
         (!inner.contains(quote)).then_some(inner)
     };
     inner('"').or(inner('\'')).unwrap_or(text)
+}
+
+/// The beginning of a text, for an error that quotes it.
+pub fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(EXCERPT_CHARACTERS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// The value of an HTTP header. Most clients send UTF-8, but `fetch` and Python send Latin-1, which is almost never valid
+/// UTF-8.
+pub fn of_header(bytes: &[u8]) -> Cow<'_, str> {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => Cow::Borrowed(text),
+        Err(_) => Cow::Owned(bytes.iter().copied().map(char::from).collect()),
+    }
 }
 
 /// The text as one argument of a command that users copy into a shell.
@@ -83,6 +102,12 @@ mod tests {
             assert_eq!(&*in_utf8(bytes), b"{}");
         }
         assert!(decode(b"\xFF\xFE{").is_err());
+    }
+
+    #[test]
+    fn headers_are_in_utf8_or_else_in_latin_1() {
+        assert_eq!(of_header("Müller 张三".as_bytes()), "Müller 张三");
+        assert_eq!(of_header(b"M\xFCller"), "Müller");
     }
 
     #[test]

@@ -1,10 +1,13 @@
-//! Times, such as `2027-01-31T09:00:00Z`, `2027-01-31 09:00` and `1h ago`.
+//! Times, such as `2027-01-31T09:00:00Z`, `2027-01-31 09:00`, `tomorrow 9am` and `1h ago`. Start at [`parse`].
+
+mod words;
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
 
 use crate::duration;
+use crate::text::excerpt;
 
 /// What a text leaves open.
 #[derive(Debug, Clone)]
@@ -34,11 +37,12 @@ pub struct TimeError {
     hint: &'static str,
 }
 
-/// Parses a time, a date, which means its beginning, or a duration from now.
+/// Parses a time, a date, which means its beginning, or a duration from now. A time of day or a weekday alone is the
+/// nearest one in the direction of the context.
 pub fn parse(text: &str, context: &Context) -> Result<Timestamp, TimeError> {
     let text = text.trim();
     let error = |hint| TimeError {
-        text: text.to_owned(),
+        text: excerpt(text),
         hint,
     };
     let with_offset = |(time, offset): (&str, &str)| [time, offset].concat().parse().ok();
@@ -46,14 +50,14 @@ pub fn parse(text: &str, context: &Context) -> Result<Timestamp, TimeError> {
     if let Some(at) = exact.or_else(|| relative(text, context)) {
         return Ok(at);
     }
-    let formats = "use a format such as 2027-01-31T09:00:00Z, 2027-01-31 09:00, 2027-01-31 or 1h";
-    let (local, zone) = local(text, &context.zone).ok_or_else(|| error(formats))?;
+    let local = local(text, &context.zone).map_or_else(|| words::read(text, context), Ok);
+    let (local, zone) = local.map_err(error)?;
     let found = zone.to_ambiguous_timestamp(local);
     match found.is_ambiguous() {
         true => Err(error(
             "the clocks skip or repeat it, so add an offset such as +01:00",
         )),
-        false => found.unambiguous().map_err(|_| error(formats)),
+        false => found.unambiguous().map_err(|_| error(words::FORMATS)),
     }
 }
 
@@ -81,7 +85,8 @@ fn relative(text: &str, context: &Context) -> Option<Timestamp> {
         return Some(context.now);
     }
     let past = text.strip_suffix(" ago").or(text.strip_prefix('-'));
-    let future = text.strip_prefix("in ").or(text.strip_prefix('+'));
+    let future =
+        (text.strip_prefix("in ").or(text.strip_prefix('+'))).or(text.strip_suffix(" from now"));
     let (length, direction) = match (past, future) {
         (Some(length), _) => (length, Direction::Past),
         (_, Some(length)) => (length, Direction::Future),
@@ -145,6 +150,23 @@ mod tests {
             ("1h", "2027-01-01T13:00:00Z"),
             ("in 2 days", "2027-01-03T12:00:00Z"),
             ("90m ago", "2027-01-01T10:30:00Z"),
+            ("2027-01-31 9:00", "2027-01-31T08:00:00Z"),
+            ("2027/1/31 9:00:30 +02:00", "2027-01-31T07:00:30Z"),
+            ("2027-1-31T9:00Z", "2027-01-31T09:00:00Z"),
+            ("31.1.2027 9:00-05:00", "2027-01-31T14:00:00Z"),
+            ("Jan 31st, 2027 at 9:30 PM", "2027-01-31T20:30:00Z"),
+            ("Sun, 31 Jan 2027 09:00:00 +0000", "2027-01-31T09:00:00Z"),
+            ("Mon 2027-02-01 09:00:00 CET", "2027-02-01T08:00:00Z"),
+            ("Thu 2027-07-01 09:00:00 CEST", "2027-07-01T07:00:00Z"),
+            ("14:30", "2027-01-01T13:30:00Z"),
+            ("09:00:00", "2027-01-02T08:00:00Z"),
+            ("12:30 UTC", "2027-01-01T12:30:00Z"),
+            ("12am", "2027-01-01T23:00:00Z"),
+            ("Tomorrow", "2027-01-01T23:00:00Z"),
+            ("tomorrow 9am", "2027-01-02T08:00:00Z"),
+            ("yesterday noon", "2026-12-31T11:00:00Z"),
+            ("friday", "2027-01-07T23:00:00Z"),
+            ("last monday 8:00", "2026-12-28T07:00:00Z"),
         ];
         for (text, expected) in table {
             assert_eq!(in_berlin(text).as_deref(), Ok(expected), "{text}");
@@ -158,7 +180,16 @@ mod tests {
             "",
             "0",
             "01/02/2027",
-            "09:00:00",
+            "9",
+            "24:30",
+            "13pm",
+            "9:5",
+            "Jan 31",
+            "31.01.27",
+            "UTC",
+            "today tomorrow",
+            "Mon 2027-01-31",
+            "2027-01-31 9:00 CEST",
             "2027-02-30",
             unknown_zone,
         ] {

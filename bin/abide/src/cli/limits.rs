@@ -1,5 +1,8 @@
 //! `abide limits`.
 
+use std::time::Duration;
+
+use abide_input::duration;
 use abide_input::time::{self, Direction};
 use clap::{Args, Subcommand};
 
@@ -20,7 +23,7 @@ pub(crate) enum LimitsCommand {
     Pause {
         /// Subject, such as `service:Shop` or `key:Shop/ada`
         subject: String,
-        /// Resume at this time, such as `1h`, `2027-01-31T09:00:00Z` or the local time `2027-01-31 09:00`
+        /// Resume at this time, such as `1h`, `2027-01-31T09:00:00Z`, or the local times `14:30` and `tomorrow`
         #[arg(long, value_name = "TIME", value_parser = |text: &str| time::on_this_machine(text, Direction::Future))]
         until: Option<jiff::Timestamp>,
         /// Tell others the reason
@@ -54,9 +57,16 @@ pub(crate) struct SetLimit {
     #[arg(long, value_name = "COUNT")]
     pub(crate) burst: Option<String>,
     /// Let invocations start before others that have been waiting for up to this many seconds longer
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     pub(crate) priority: Option<u32>,
     /// Describe the rule
     #[arg(long, value_name = "TEXT")]
     pub(crate) description: Option<String>,
+}
+
+fn seconds(text: &str) -> Result<u32, String> {
+    let length = duration::or_count_of(Duration::from_secs, text)?;
+    let seconds = u32::try_from(length.as_secs()).ok();
+    (seconds.filter(|_| length.subsec_nanos() == 0))
+        .ok_or_else(|| "use whole seconds, such as 30 or 5m".to_owned())
 }

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU64;
 
+use abide_input::number;
 use clap::{Args, Subcommand};
 
 /// Schedules and what to do with them.
@@ -88,7 +89,7 @@ pub(crate) struct SetSchedule {
     #[arg(long, value_name = "TIME")]
     pub(crate) end: Option<String>,
     /// End the schedule after this number of runs
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = number::parse::<NonZeroU64>)]
     pub(crate) max_runs: Option<NonZeroU64>,
     /// Delay each run by a random duration up to this one
     #[arg(long, value_name = "DURATION")]

@@ -85,20 +85,10 @@ impl Declared {
             && [400, 422].contains(&rejection.status)
         {
             let message = &*rejection.message;
-            let (field, message) = match message.split_once("into the target type: ") {
-                Some((_, cause)) => {
-                    let cause = cause
-                        .rsplit_once(" at line ")
-                        .map_or(cause, |(cause, _)| cause);
-                    (
-                        cause.split([':', '.', '[']).next(),
-                        format!("schedule '{name}': {cause}"),
-                    )
-                }
-                None => {
-                    let is_named = |field: &&str| message.contains(&field.replace('_', " "));
-                    (FIELDS.into_iter().find(is_named), message.to_owned())
-                }
+            let is_named = |field: &&str| message.contains(&field.replace('_', " "));
+            let field = match message.split_once("field `") {
+                Some((_, rest)) => rest.split(['`', '.', '[']).next(),
+                None => FIELDS.into_iter().find(is_named),
             };
             let line = line_of(&self.text, [name].into_iter().chain(field)).unwrap_or(1);
             rejection.message = format!("{}:{line}: {message}", self.file);

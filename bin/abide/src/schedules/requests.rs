@@ -89,7 +89,7 @@ pub(super) async fn delete(server: &Server, name: &str, query: &str) -> Result<(
 
 fn advise(mut failure: Failure, name: &str) -> Failure {
     if let Failure::Rejected(rejection) = &mut failure
-        && !rejection.message.contains(name)
+        && !rejection.message.contains(&format!("'{name}'"))
     {
         // Errors of the JSON parser name only the field.
         rejection.message = format!("schedule '{name}': {}", rejection.message);

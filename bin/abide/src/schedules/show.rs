@@ -1,6 +1,6 @@
 //! Schedules as text. Start at [`list`] and [`details`].
 
-use abide_terminal::{json_lines, note, or_dash, since, table, until};
+use abide_terminal::{inline, json_lines, note, or_dash, since, table, until};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::Value;
@@ -80,7 +80,7 @@ fn text<'a>(schedule: &'a Value, field: &str) -> &'a str {
 fn target(schedule: &Value) -> String {
     let [service, handler] = ["service", "handler"].map(|field| text(schedule, field));
     match schedule["key"].as_str() {
-        Some(key) => format!("{service}/{key}/{handler}"),
+        Some(key) => format!("{service}/{}/{handler}", inline(key)),
         None => format!("{service}/{handler}"),
     }
 }
@@ -185,15 +185,15 @@ fn distance(from: Timestamp, to: Timestamp) -> u64 {
     u64::try_from(to.as_millisecond() - from.as_millisecond()).unwrap_or(0)
 }
 
-/// The time zone of the schedule, or UTC if this machine does not know it.
-fn zone(schedule: &Value) -> TimeZone {
+/// The time zone of the schedule, or UTC if this program does not know it.
+pub(super) fn zone(schedule: &Value) -> TimeZone {
     let zone = schedule["time_zone"].as_str();
-    let zone = zone.and_then(|name| TimeZone::get(name).ok());
+    let zone = zone.and_then(abide_input::time::zone);
     zone.unwrap_or(TimeZone::UTC)
 }
 
 /// Such as `Mon 2027-02-01 09:00:00 CET`.
-fn local(at: Timestamp, zone: &TimeZone) -> String {
+pub(super) fn local(at: Timestamp, zone: &TimeZone) -> String {
     let local = at.to_zoned(zone.clone());
     local.strftime("%a %Y-%m-%d %H:%M:%S %Z").to_string()
 }

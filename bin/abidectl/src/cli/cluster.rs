@@ -1,5 +1,6 @@
 //! Commands about the cluster as a whole and its nodes.
 
+use abide_input::number;
 use abide_types::ReplicationSpec;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ fn interval(text: &str) -> Result<Duration, String> {
 #[derive(Debug, Args)]
 pub(crate) struct Provision {
     /// Set the number of partitions, which cannot be changed later [default: `default-num-partitions` of the node]
-    #[arg(long, short_alias = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, short_alias = 'n', value_name = "COUNT", value_parser = number::positive::<u16>)]
     pub(crate) num_partitions: Option<u16>,
     /// Set the write quorum or a spread, such as `2` or `{zone: 2, node: 3}` [default: `default-replication` of the node]
     #[arg(short = 'r', long, value_name = "REPLICATION", aliases = ["log-replication", "partition-replication"])]
@@ -110,16 +111,16 @@ pub(crate) struct SetConfig {
     #[arg(short = 'r', long, value_name = "REPLICATION")]
     pub(crate) replication: Option<ReplicationSpec>,
     /// Set the number of replicas
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = number::parse::<u8>)]
     pub(crate) replicas: Option<u8>,
     /// Set the number of replicas that must store a write; 0 is a majority
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = number::parse::<u8>)]
     pub(crate) write_quorum: Option<u8>,
     /// Set the minimum number of zones with replicas
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = number::parse::<u8>)]
     pub(crate) zones: Option<u8>,
     /// Set the minimum number of regions with replicas
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = number::parse::<u8>)]
     pub(crate) regions: Option<u8>,
     /// Show the difference without changing anything
     #[arg(short = 'n', long)]

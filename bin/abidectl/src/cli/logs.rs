@@ -1,5 +1,6 @@
 //! Commands about partition logs.
 
+use abide_input::number;
 use clap::{Args, Subcommand};
 
 use super::arguments::{AnyPartitions, SomePartitions};
@@ -27,7 +28,7 @@ pub(crate) enum Logs {
         #[command(flatten)]
         which: SomePartitions,
         /// Last record to delete [default: the last that is safe to delete]
-        #[arg(long, short_alias = 't', alias = "trim-point", value_name = "LSN", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(long, short_alias = 't', alias = "trim-point", value_name = "LSN", value_parser = number::positive::<u64>)]
         to: Option<u64>,
         /// Delete records even if some replicas have not stored their effects
         #[arg(long, requires = "to")]
@@ -60,15 +61,15 @@ pub(crate) enum Logs {
 #[derive(Debug, Args)]
 pub(crate) struct Dump {
     /// Partition of the log
-    #[arg(value_name = "PARTITION")]
+    #[arg(value_name = "PARTITION", value_parser = number::parse::<u16>)]
     pub(crate) partition: u16,
     /// First record to print [default: the first in the log]
-    #[arg(long, value_name = "LSN", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "LSN", value_parser = number::positive::<u64>)]
     pub(crate) from: Option<u64>,
     /// Last record to print [default: the last committed]
-    #[arg(long, value_name = "LSN", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "LSN", value_parser = number::positive::<u64>)]
     pub(crate) to: Option<u64>,
     /// Maximum number of records to print
-    #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = number::positive::<u64>)]
     pub(crate) limit: u64,
 }

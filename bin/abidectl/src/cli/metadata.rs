@@ -1,5 +1,6 @@
 //! Commands about metadata documents.
 
+use abide_input::number;
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
@@ -46,7 +47,7 @@ pub(crate) struct Document {
     #[arg(short = 'k', long)]
     pub(crate) key: String,
     /// Fail unless the document has this version; 0 if it must not exist [default: the current version]
-    #[arg(long)]
+    #[arg(long, value_parser = number::parse::<u64>)]
     pub(crate) version: Option<u64>,
     /// Show the difference without changing anything
     #[arg(short = 'n', long)]

@@ -3,8 +3,8 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use abide_input::duration;
 use abide_input::time::{self, Direction};
+use abide_input::{address, duration, number};
 use abide_types::ReplicationSpec;
 use clap::{Args, Subcommand};
 
@@ -24,7 +24,7 @@ pub(crate) enum Snapshots {
         #[command(flatten)]
         which: AnyPartitions,
         /// Reuse a snapshot that contains this record; 0 always creates a new one
-        #[arg(long, value_name = "LSN", default_value_t = 0)]
+        #[arg(long, value_name = "LSN", default_value_t = 0, value_parser = number::parse::<u64>)]
         min_lsn: u64,
         /// Then trim the logs up to the records that all reachable replicas have stored
         #[arg(long)]
@@ -36,8 +36,8 @@ pub(crate) enum Snapshots {
 pub(crate) enum Backup {
     /// Create a consistent backup of the cluster
     Create {
-        /// Destination: `s3://bucket/prefix`, `gs://...`, `az://...` or `file:///directory`; all nodes must have access
-        #[arg(long, value_name = "URL")]
+        /// Destination: `s3://bucket/prefix`, `gs://...`, `az://...` or a folder; all nodes must have access
+        #[arg(long, value_name = "URL", value_parser = address::store)]
         to: String,
     },
     /// Show or set the schedule by which the cluster creates backups
@@ -46,7 +46,7 @@ pub(crate) enum Backup {
     #[command(alias = "ls")]
     List {
         /// Location of the backups
-        #[arg(long, value_name = "URL")]
+        #[arg(long, value_name = "URL", value_parser = address::store)]
         at: String,
     },
     /// Read a backup and compare its checksums
@@ -55,7 +55,7 @@ pub(crate) enum Backup {
         #[arg(value_name = "BACKUP")]
         id: Option<String>,
         /// Location of the backups
-        #[arg(long, value_name = "URL")]
+        #[arg(long, value_name = "URL", value_parser = address::store)]
         at: String,
     },
     /// Create a cluster from a backup
@@ -64,7 +64,7 @@ pub(crate) enum Backup {
         #[arg(value_name = "BACKUP")]
         id: Option<String>,
         /// Location of the backups
-        #[arg(long, value_name = "URL")]
+        #[arg(long, value_name = "URL", value_parser = address::store)]
         from: String,
         /// Set the write quorum or a spread, such as `2` or `{zone: 2, node: 3}` [default: as in the backup]
         #[arg(short = 'r', long, value_name = "REPLICATION")]
@@ -87,7 +87,7 @@ pub(crate) enum Backup {
         #[arg(value_name = "BACKUP")]
         id: String,
         /// Location of the backups
-        #[arg(long, value_name = "URL")]
+        #[arg(long, value_name = "URL", value_parser = address::store)]
         at: String,
     },
 }
@@ -98,10 +98,10 @@ pub(crate) struct BackupSchedule {
     #[arg(long, value_name = "DURATION", requires = "to", value_parser = duration::explained)]
     pub(crate) every: Option<Duration>,
     /// Keep this many intact scheduled backups, and delete older ones
-    #[arg(long, value_name = "COUNT", requires = "to", default_value = "48")]
+    #[arg(long, value_name = "COUNT", requires = "to", default_value = "48", value_parser = number::parse::<NonZeroU32>)]
     pub(crate) keep: NonZeroU32,
     /// Destination, as for `create`
-    #[arg(long, value_name = "URL", requires = "every")]
+    #[arg(long, value_name = "URL", requires = "every", value_parser = address::store)]
     pub(crate) to: Option<String>,
     /// Remove the schedule; its backups stay
     #[arg(long, conflicts_with = "to")]

@@ -129,6 +129,7 @@ async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Fail
         paused: from.is_paused,
     };
     if let Some(before) = from.before {
+        note!("looking for the latest backup before {before:.0}");
         let url = from.url.to_owned();
         let listed = node
             .snapshots()

@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 use std::str::FromStr;
 
 use abide_input::names::closest;
+use abide_input::number::has_point_of_thousands;
 use abide_input::time::Direction;
 use abide_schema::{Limits, Pattern, Precondition, Rate, Rule, RuleBook, RuleChange, Schema};
 use abide_types::Timestamp;
@@ -40,7 +41,7 @@ pub(super) struct RuleRequest {
     concurrency: Option<Option<NonZeroU32>>,
     #[serde(default, deserialize_with = "present")]
     #[schema(ignore, value_type = Option<String>)]
-    rate: Option<Option<Rate>>,
+    rate: Option<Option<WrittenRate>>,
     #[serde(default, deserialize_with = "present")]
     #[schema(ignore, value_type = Option<u32>)]
     burst: Option<Option<NonZeroU32>>,
@@ -76,11 +77,28 @@ struct LimitsRequest {
     /// Number of starts in a period, such as `100/second` or `1000/day`.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<String>)]
-    rate: Option<Option<Rate>>,
+    rate: Option<Option<WrittenRate>>,
     /// Number of starts at once after a quiet time.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<u32>, minimum = 1)]
     burst: Option<Option<NonZeroU32>>,
+}
+
+/// A rate, and whether its text can have another meaning.
+#[derive(Clone, Copy)]
+struct WrittenRate {
+    rate: Rate,
+    is_doubtful: bool,
+}
+
+impl<'de> Deserialize<'de> for WrittenRate {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        Ok(Self {
+            rate: text.parse().map_err(de::Error::custom)?,
+            is_doubtful: has_point_of_thousands(&text),
+        })
+    }
 }
 
 #[derive(Default, Deserialize, ToSchema)]
@@ -108,8 +126,37 @@ pub(super) fn pattern<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Patt
 }
 
 impl RuleRequest {
+    /// What the sender probably does not mean.
+    pub(super) fn warnings(
+        &self,
+        schema: &Schema,
+        now: Timestamp,
+    ) -> impl Iterator<Item = String> + use<> {
+        let rate = self.rate().flatten().filter(|rate| rate.is_doubtful);
+        let rate = rate.map(|WrittenRate { rate, .. }| {
+            format!(
+                "the rate is {rate}, because a point starts a fraction; write thousands without it"
+            )
+        });
+        let until = self.closed_until().flatten().filter(|until| *until < now);
+        let until = until.map(|until| {
+            let until = abide_calendar::text_of(until);
+            format!("{until} is in the past, so it pauses nothing; use a later time, such as `2h`")
+        });
+        [self.mismatch(schema), rate, until].into_iter().flatten()
+    }
+
+    fn rate(&self) -> Option<Option<WrittenRate>> {
+        self.limits.rate.or(self.rate)
+    }
+
+    fn closed_until(&self) -> Option<Option<Timestamp>> {
+        let until = self.closed_until.as_ref()?.as_ref();
+        Some(until.and_then(|until| until.in_zone(TimeZone::UTC, Direction::Future).ok()))
+    }
+
     /// Why the rule probably does not apply to what its sender means.
-    pub(super) fn warning(&self, schema: &Schema) -> Option<String> {
+    fn mismatch(&self, schema: &Schema) -> Option<String> {
         let pattern = self.pattern.as_str();
         let (kind, subject) = pattern.split_once(':').unwrap_or(("", pattern));
         let (name, rest) = subject.split_at(subject.find('/').unwrap_or(subject.len()));
@@ -143,16 +190,12 @@ impl RuleRequest {
         let known = book.get(&self.pattern);
         let limits = known.map(|rule| rule.limits.clone()).unwrap_or_default();
         let kept = known.filter(|_| missing == Missing::Keep);
-        let closed_until = match &self.closed_until {
-            None => limits.closed_until,
-            Some(until) => (until.as_ref())
-                .and_then(|until| until.in_zone(TimeZone::UTC, Direction::Future).ok())
-                .map(|until| until.0),
-        };
+        let closed_until =
+            (self.closed_until()).map_or(limits.closed_until, |until| until.map(|at| at.0));
         let limits = Limits {
             concurrency: (self.limits.concurrency.or(self.concurrency))
                 .unwrap_or_else(|| kept.and_then(|rule| rule.limits.concurrency)),
-            rate: self.limits.rate.or(self.rate).unwrap_or(limits.rate),
+            rate: (self.rate()).map_or(limits.rate, |written| written.map(|it| it.rate)),
             burst: self.limits.burst.or(self.burst).unwrap_or(limits.burst),
             priority: self.priority.unwrap_or(limits.priority),
             paused: self.paused.unwrap_or(limits.paused),

@@ -97,7 +97,7 @@ async fn change(
         })
         .await?;
     let schema = context.schema();
-    for warning in rules.iter().filter_map(|rule| rule.warning(&schema)) {
+    for warning in rules.iter().flat_map(|rule| rule.warnings(&schema, now)) {
         warnings.add(&warning);
     }
     let written = changes.iter().filter_map(|change| {

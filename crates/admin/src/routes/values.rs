@@ -36,10 +36,7 @@ impl<'de> Deserialize<'de> for Span {
             }
 
             fn visit_u64<E: de::Error>(self, number: u64) -> Result<Span, E> {
-                match number {
-                    0 => Ok(Span(0)),
-                    _ => Err(E::invalid_type(de::Unexpected::Unsigned(number), &self)),
-                }
+                self.visit_str(&number.to_string())
             }
         }
 

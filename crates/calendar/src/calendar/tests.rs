@@ -182,7 +182,19 @@ fn errors_name_the_field_and_a_valid_value() {
         error(cron("0 0 * * *", "Berlin")),
         "unknown time zone 'Berlin': use a name such as 'Europe/Berlin'"
     );
-    assert!(error(cron("0 25 * * *", "")).starts_with("invalid cron expression '0 25 * * *': "));
+    for (expression, reason) in [
+        ("0 24 * * *", "the hour cannot be '24': use 0 to 23"),
+        ("60 0 0 * * *", "the second cannot be '60'"),
+        ("0 9 * * Montag", "the weekday cannot be 'Montag'"),
+        ("0 9 * *", "it needs 5 fields and has 4"),
+        ("@reboot", "use @hourly"),
+    ] {
+        let (found, expected) = (
+            error(cron(expression, "")),
+            format!("'{expression}': {reason}"),
+        );
+        assert!(found.contains(&expected), "{found}");
+    }
     let interval = |interval_ms, offset_ms| ScheduleTimes {
         interval_ms,
         offset_ms,

@@ -338,6 +338,34 @@ fn keys_of_earlier_versions_are_accepted_with_a_warning() {
 }
 
 #[test]
+fn a_doubtful_value_is_shown_as_it_is_stored() {
+    let file = "node-name = '4096'\n[worker]\ncleanup-interval = '1.800s'\n[log-server]\nmin-free-space = 0";
+    let (_, warnings) = load_with_warnings(file, &[("ABIDE_MEMORY_LIMIT", "4096")]).unwrap();
+    assert_eq!(
+        warnings,
+        [
+            "ABIDE_MEMORY_LIMIT: `memory-limit` is 4 KiB, because a number without a unit counts bytes; add a unit, such as 4096MiB",
+            "FILE:3: `worker.cleanup-interval` is 1s 800ms, because a point starts a fraction; write thousands without it",
+        ]
+    );
+}
+
+#[test]
+fn numbers_and_folders_are_read_as_people_write_them() {
+    let file = "bind-port = 5000.0\nworker.snapshots.destination = '/a/folder'";
+    let config = load(file, &[("ABIDE_DEFAULT_NUM_PARTITIONS", "1,200")]).unwrap();
+    assert_eq!(
+        (config.bind_port, config.default_num_partitions),
+        (5000, 1200)
+    );
+    assert_eq!(
+        config.worker.snapshots.destination.unwrap(),
+        "file:///a/folder"
+    );
+    assert!(error_message("default-num-partitions = 1.5", &[]).contains("invalid number '1.5'"));
+}
+
+#[test]
 fn errors_contain_the_key_the_value_and_a_hint() {
     type Case<'a> = (&'a str, &'a [(&'a str, &'a str)], &'a str);
     let cases: &[Case<'_>] = &[
@@ -359,7 +387,7 @@ fn errors_contain_the_key_the_value_and_a_hint() {
         (
             "bind-port = 70000",
             &[],
-            "`bind-port`: found 64-bit unsigned integer `70000`, expected an unsigned 16 bit",
+            "`bind-port`: invalid number '70000': use a whole number from 0 to 65535",
         ),
         (
             "roles = ['wroker']",

@@ -392,7 +392,7 @@ fn sends_can_be_delayed() {
     ]);
     for bad in ["", "10", "-1s", "garbage", "%ff"] {
         let refused = plan("POST", &format!("/greeter/greet/send?delay={bad}"), &[], "");
-        let prefix = "400 bad delay query parameter, must be a ISO8601 duration: ";
+        let prefix = "400 bad delay query parameter: invalid duration ";
         assert!(refused.starts_with(prefix), "{bad}: {refused}");
     }
 }
@@ -417,10 +417,25 @@ fn idempotency_keys_apply_to_all_handlers_except_workflow_runs() {
         plan("POST", "/greeter/greet", &empty, ""),
         r#"Call "greeter/greet" key """#
     );
-    let odd = [("idempotency-key", "k\u{e4}")];
-    assert!(
-        plan("POST", "/greeter/greet", &odd, "").starts_with("400 bad header idempotency-key: ")
-    );
+}
+
+#[test]
+fn headers_can_be_in_utf8_or_latin_1() {
+    let schema = schema();
+    let invocation = |value: &[u8]| {
+        let mut parts = parts("POST", "/greeter/greet", &[]);
+        for name in ["idempotency-key", "x-abide-label-customer"] {
+            (parts.headers).insert(name, HeaderValue::from_bytes(value).unwrap());
+        }
+        let Ok(Operation::Invoke(callee)) = operation(&parts, &schema) else {
+            panic!("expected a call");
+        };
+        new_invocation(callee, &parts, Bytes::new(), ARRIVAL).unwrap()
+    };
+    let (utf8, latin_1) = (invocation("Müller".as_bytes()), invocation(b"M\xFCller"));
+    assert_eq!(utf8.idempotency_key.as_deref(), Some("Müller"));
+    assert_eq!(utf8.headers[1].1, "Müller");
+    assert_eq!((utf8.id, utf8.headers), (latin_1.id, latin_1.headers));
 }
 
 #[test]
@@ -451,11 +466,9 @@ fn input_is_checked_before_the_delay_and_headers_after_it() {
         plan("POST", "/greeter/greet/send?delay=x", &form, "x"),
         "400 input validation error: Content-type 'application/x-www-form-urlencoded' does not match 'application/json'"
     );
-    let odd = [("x-odd", "\u{e4}")];
+    let odd = [("x-abide-label-", "unnamed")];
     assert!(plan("POST", "/greeter/greet/send?delay=x", &odd, "").starts_with("400 bad delay"));
-    assert!(
-        plan("POST", "/greeter/greet?delay=1s", &odd, "").starts_with("400 bad header x-odd: ")
-    );
+    assert!(plan("POST", "/greeter/greet?delay=1s", &odd, "").starts_with("400 invalid label"));
 }
 
 #[test]

@@ -136,7 +136,7 @@ async fn invalid_registrations_are_rejected_with_a_reason() {
     }
     for body in [
         json!({"use_http_11": true}),
-        json!({"uri": 1}),
+        json!({"uri": true}),
         json!({"uri": "http://a b/"}),
         json!({"uri": "http://x/", "additional_headers": {"a b": ""}}),
         json!({"uri": "http://x/", "additional_headers": {"a": "\n"}}),
@@ -144,8 +144,7 @@ async fn invalid_registrations_are_rejected_with_a_reason() {
     ] {
         let (status, text) = api.ask("POST", "/deployments", body).await;
         assert_eq!(status, 422, "{text}");
-        let expected = "Failed to deserialize the JSON body into the target type: ";
-        assert!(text.starts_with(expected), "{text}");
+        assert!(!text.contains(" at line "), "{text}");
     }
     let (status, text) = api.ask("POST", "/deployments", Value::Null).await;
     assert_eq!(
@@ -255,7 +254,7 @@ async fn many_deployments_are_deleted_at_once() {
     check_error(
         delete(json!({"deployment_ids": ["rubbish"], "force": true})).await,
         400,
-        "Invalid request body: Failed to deserialize the JSON body into the target type: deployment_ids[0]: bad format at line 1 column 28",
+        "Invalid request body: field `deployment_ids[0]`: bad format",
     );
     assert_eq!(
         delete(json!({"deployment_ids": []})).await,

@@ -87,9 +87,7 @@ async fn invalid_kafka_clusters_are_rejected() {
     let (status, text) = post(json!({"name": "no host", "properties": {BROKERS: "x"}})).await;
     assert_eq!(status, 422);
     assert!(
-        text.starts_with(
-            "Failed to deserialize the JSON body into the target type: name: invalid uri character"
-        ),
+        text.starts_with("field `name`: invalid uri character"),
         "{text}"
     );
     check_error(

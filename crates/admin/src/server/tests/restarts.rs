@@ -46,7 +46,8 @@ async fn a_restart_returns_the_new_id_and_accepts_an_index_and_a_deployment() {
         api.ask("PATCH", &odd, Value::Null).await,
         (
             400,
-            "Failed to deserialize query string: from: invalid digit found in string".to_owned()
+            "parameter `from`: invalid number 'x': use a whole number of at least 0, such as 10"
+                .to_owned()
         )
     );
     for (text, reason) in [("bad", "bad format"), ("", "bad length")] {

@@ -31,7 +31,7 @@ async fn services_are_shown_and_changed() {
             .ask("PATCH", "/services/wf", json!({"abort_timeout": bad}))
             .await;
         assert_eq!(status, 422);
-        assert!(text.contains("target type: abort_timeout: "), "{text}");
+        assert!(text.contains("field `abort_timeout`: "), "{text}");
     }
     check_error(
         api.get("/services/x").await,

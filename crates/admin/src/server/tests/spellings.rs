@@ -110,6 +110,52 @@ async fn limits_can_stand_beside_their_pattern() {
 }
 
 #[tokio::test]
+async fn a_doubtful_rate_and_a_past_pause_cause_a_warning() {
+    let rules = json!([
+        {"pattern": "a", "rate": "1.000/s"},
+        {"pattern": "b", "closed_until": "2020-01-31 9:00"},
+        {"pattern": "c", "rate": "0.125/s", "closed_until": "tomorrow"},
+    ]);
+    expect![[r#"
+        299 - "the rate is 1/second, because a point starts a fraction; write thousands without it"
+        299 - "2020-01-31T09:00:00Z is in the past, so it pauses nothing; use a later time, such as `2h`""#]]
+    .assert_eq(&warnings(&api(), "PUT", "/limits/rules", rules).await.join("\n"));
+}
+
+#[tokio::test]
+async fn numbers_are_read_in_any_type_and_errors_name_their_field() {
+    let api = api();
+    api.register(json!({"uri": "http://endpoint/"})).await;
+    let put = async |field: &str, value: Value| {
+        let mut body =
+            json!({"service": "greeter", "handler": "greet", "interval": "1h", "dry_run": "true"});
+        body[field] = value;
+        api.ask("PUT", "/schedules/s", body).await
+    };
+    for runs in [json!("1200"), json!(1200.0), json!("1,200")] {
+        let (_, stored) = put("max_runs", runs).await;
+        assert!(stored.contains(r#""max_runs":1200,"#), "{stored}");
+    }
+    let mut errors = String::new();
+    for (field, value) in [
+        ("max_runs", json!(0)),
+        ("max_runs", json!(1.5)),
+        ("interval", json!(10)),
+        ("start", json!("01/02/2030")),
+    ] {
+        let (status, text) = put(field, value).await;
+        errors += &format!("{status} {text}\n");
+    }
+    expect![[r#"
+        422 field `max_runs`: invalid number '0': use a whole number of at least 1, such as 10
+        422 field `max_runs`: invalid number '1.5': use a whole number of at least 1, such as 10
+        422 field `interval`: invalid duration '10': add a unit, such as 10s or 10m
+        422 field `start`: invalid time '01/02/2030': the day or the month can be first: begin with the year, such as 2027-01-31
+    "#]]
+    .assert_eq(&errors);
+}
+
+#[tokio::test]
 async fn a_schedule_is_stored_in_the_clean_form() {
     let api = api();
     api.register(json!({"uri": "http://endpoint/"})).await;
