@@ -26,6 +26,7 @@ fn main() -> io::Result<()> {
         "Command.kind.step_schedule",
         "Command.kind.change_instances",
         "Command.kind.defer",
+        "Command.kind.mutate_entry",
     ] {
         config.boxed(format!(".abide.state.{rare}"));
     }

@@ -128,8 +128,19 @@ impl Server {
 
     /// Posts bytes to the admin API.
     pub(crate) async fn post_bytes(&self, path: &str, body: String) -> Result<Response, Failure> {
-        let request = self.http.post(format!("{}{path}", self.admin)).body(body);
-        self.send(Api::Admin, request.timeout(ADMIN_TIMEOUT)).await
+        self.send_bytes(Method::POST, path, body).await
+    }
+
+    /// Like [`Self::admin`], with a body that is sent unchanged.
+    pub(crate) async fn send_bytes(
+        &self,
+        method: Method,
+        path: &str,
+        body: String,
+    ) -> Result<Response, Failure> {
+        let request = self.http.request(method, format!("{}{path}", self.admin));
+        self.send(Api::Admin, request.body(body).timeout(ADMIN_TIMEOUT))
+            .await
     }
 
     /// A request of long work, which survives a failover. It must be safe to repeat.

@@ -1,37 +1,49 @@
 //! `abide state`: shows and changes the state of objects and workflows.
 //!
-//! Start at [`run`]. [`change`] replaces the state of a key without losing the changes of others.
+//! Start at [`run`]. [`values`] reads a state in pages, and [`change`] changes it without losing the changes of others.
 
 mod change;
 mod values;
 
-use abide_terminal::{Answer, confirm, json_lines, note, size, table};
+use abide_terminal::{Answer, confirm, inline, json_lines, note, size, table};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::change::Edit;
-use self::values::{Object, Values, shown};
+use self::values::{Entry, Object, Part, shown};
 use crate::call::{check_json, text_or_stdin};
 use crate::cli::{Cli, State};
 use crate::failure::Failure;
 use crate::server::{Server, quote};
 
-/// The most keys in a list.
-const MAX_KEYS: usize = 1000;
-/// Characters of a value in a table.
-const MAX_CELL: usize = 100;
+/// The default of the keys in a list.
+const KEYS_DEFAULT: usize = 1000;
+/// Bytes of a value in a table.
+const CELL_BYTES_MAX: usize = 100;
+/// Names in the plan of a deletion.
+const PLANNED_NAMES_MAX: usize = 10;
 
 /// Runs `abide state`.
 pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<String, Failure> {
     match command {
         State::Get {
-            service, key: None, ..
-        } => keys(server, service, cli.json).await,
-        State::Get {
             service,
-            key: Some(key),
+            key,
             name,
-        } => get(server, Object { service, key }, name.as_deref(), cli.json).await,
+            selection,
+        } => {
+            let part = Part {
+                prefix: selection.prefix.as_deref(),
+                limit: selection.limit,
+                value_bytes: (!cli.json).then_some(CELL_BYTES_MAX),
+            };
+            match (key, name) {
+                (None, _) => keys(server, service, part, cli.json).await,
+                (Some(key), None) => entries(server, Object { service, key }, part, cli.json).await,
+                (Some(key), Some(name)) => {
+                    get(server, Object { service, key }, name, cli.json).await
+                }
+            }
+        }
         State::Set(options) => {
             let value = text_or_stdin(&options.value)?;
             if !options.raw {
@@ -41,34 +53,45 @@ pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<S
                 service: &options.service,
                 key: &options.key,
             };
-            let edit = Edit::Set {
-                name: options.name.clone(),
-                value: value.into_bytes(),
-            };
-            change::change(server, object, &edit).await?;
+            let version = values::version(server, object, Some(&options.name)).await?;
+            change::entry(server, object, &options.name, &version, Some(value)).await?;
             Ok(String::new())
         }
         State::Clear { service, key, name } => {
-            clear(server, Object { service, key }, name.as_deref(), cli.yes).await
+            let object = Object { service, key };
+            match name {
+                Some(name) => remove(server, object, name, cli.yes).await?,
+                None => clear(server, object, cli.yes).await?,
+            }
+            Ok(String::new())
         }
     }
 }
 
-async fn keys(server: &Server, service: &str, json: bool) -> Result<String, Failure> {
+async fn keys(
+    server: &Server,
+    service: &str,
+    part: Part<'_>,
+    json: bool,
+) -> Result<String, Failure> {
     #[derive(Deserialize)]
     struct Row {
         service_key: String,
         entries: u64,
         bytes: u64,
     }
+    let limit = part.limit.unwrap_or(KEYS_DEFAULT);
+    let prefix =
+        (part.prefix).map(|prefix| format!("and starts_with(service_key, {})", quote(prefix)));
     let query = format!(
         "select service_key, count(*) as entries, sum(value_length) as bytes from state \
-         where service_name = {} group by service_key order by service_key limit {MAX_KEYS}",
-        quote(service)
+         where service_name = {} {} group by service_key order by service_key limit {limit}",
+        quote(service),
+        prefix.unwrap_or_default()
     );
     let rows: Vec<Row> = server.rows(&query).await?;
-    if rows.len() == MAX_KEYS {
-        note!("only the first {MAX_KEYS} keys are shown; use `abide sql` to find others");
+    if rows.len() == limit {
+        note!("only the first {limit} keys are shown; use `--prefix` or `--limit` to see others");
     }
     if json {
         return Ok(json_lines(rows.iter().map(
@@ -76,7 +99,10 @@ async fn keys(server: &Server, service: &str, json: bool) -> Result<String, Fail
         )));
     }
     if rows.is_empty() {
-        note!("no key of {service} has a state");
+        match part.prefix {
+            Some(prefix) => note!("no key of {service} that begins with '{prefix}' has a state"),
+            None => note!("no key of {service} has a state"),
+        }
         return Ok(String::new());
     }
     let rows = rows
@@ -85,89 +111,101 @@ async fn keys(server: &Server, service: &str, json: bool) -> Result<String, Fail
     Ok(table(&["KEY", "ENTRIES", "SIZE"], rows))
 }
 
+async fn entries(
+    server: &Server,
+    object: Object<'_>,
+    part: Part<'_>,
+    json: bool,
+) -> Result<String, Failure> {
+    let (entries, has_more) = values::entries(server, object, part).await?;
+    if has_more {
+        let shown = entries.len();
+        note!(
+            "only the first {shown} entries are shown; use `--prefix` or `--limit` to see others"
+        );
+    }
+    if json {
+        return Ok(json_lines(
+            entries
+                .iter()
+                .map(|entry| to_json(&entry.name, entry.text())),
+        ));
+    }
+    if entries.is_empty() {
+        match part.prefix {
+            Some(prefix) => note!("no entry of {object} begins with '{prefix}'"),
+            None => note!("{object} has no state"),
+        }
+        return Ok(String::new());
+    }
+    let row = |entry: Entry| {
+        let end = if entry.is_cut { "…" } else { "" };
+        let text = entry.text().trim_end().replace('\n', " ") + end;
+        vec![entry.name, size(entry.size), text]
+    };
+    Ok(table(
+        &["NAME", "SIZE", "VALUE"],
+        entries.into_iter().map(row),
+    ))
+}
+
 async fn get(
     server: &Server,
     object: Object<'_>,
-    name: Option<&str>,
+    name: &str,
     json: bool,
 ) -> Result<String, Failure> {
-    let Some(name) = name else {
-        let (_, values) = values::load(server, object).await?;
-        return Ok(entries(object, &values, json));
-    };
-    let value = values::load_one(server, object, name).await?;
+    let value = values::value(server, object, name).await?;
     let value = value.ok_or_else(|| Failure::NotFound {
-        what: format!("entry '{name}' of {object}"),
+        what: format!("entry '{}' of {object}", inline(name)),
         hint: format!(
-            "run `abide state get {} '{}'` to see all entries",
-            object.service, object.key
+            "run `abide state get {} {}` to see all entries",
+            object.service,
+            inline(&abide_input::text::shell_word(object.key))
         ),
     })?;
     if json {
-        return Ok(json_lines([to_json(name, &value)]));
+        return Ok(json_lines([to_json(name, shown(&value))]));
     }
     Ok(format!("{}\n", shown(&value)))
 }
 
-fn entries(object: Object<'_>, values: &Values, json: bool) -> String {
-    if json {
-        return json_lines(values.iter().map(|(name, value)| to_json(name, value)));
-    }
-    if values.is_empty() {
-        note!("{object} has no state");
-        return String::new();
-    }
-    let rows = values.iter().map(|(name, value)| {
-        let text = shown(value).replace('\n', " ");
-        let text = match text.char_indices().nth(MAX_CELL) {
-            Some((end, _)) => format!("{}…", &text[..end]),
-            None => text,
-        };
-        vec![name.clone(), size(value.len() as u64), text]
-    });
-    table(&["NAME", "SIZE", "VALUE"], rows)
-}
-
 /// An entry. Its value is JSON as most services store it, or else a text.
-fn to_json(name: &str, value: &[u8]) -> Value {
-    let value = serde_json::from_slice(value).unwrap_or_else(|_| Value::String(shown(value)));
+fn to_json(name: &str, text: String) -> Value {
+    let value = serde_json::from_str(&text).unwrap_or(Value::String(text));
     json!({ "name": name, "value": value })
 }
 
-async fn clear(
-    server: &Server,
-    object: Object<'_>,
-    name: Option<&str>,
-    yes: bool,
-) -> Result<String, Failure> {
-    let (_, values) = values::load(server, object).await?;
-    let plan = match name {
-        Some(name) if values.contains_key(name) => {
-            format!("the entry '{name}' of {object} will be deleted")
-        }
-        None if !values.is_empty() => {
-            let names: Vec<&str> = values.keys().map(String::as_str).collect();
-            let entries = if names.len() == 1 { "entry" } else { "entries" };
-            format!(
-                "{} {entries} of {object} will be deleted: {}",
-                names.len(),
-                names.join(", ")
-            )
-        }
-        _ => {
-            note!("there is nothing to delete");
-            return Ok(String::new());
-        }
-    };
+async fn remove(server: &Server, object: Object<'_>, name: &str, yes: bool) -> Result<(), Failure> {
+    let version = values::version(server, object, Some(name)).await?;
+    if version == values::ABSENT {
+        note!("there is nothing to delete");
+        return Ok(());
+    }
+    let plan = format!("the entry '{}' of {object} will be deleted", inline(name));
     if !confirm(&[plan], &Answer::Yes, yes) {
         return Err(Failure::NotConfirmed);
     }
-    let edit = match name {
-        Some(name) => Edit::Remove {
-            name: name.to_owned(),
-        },
-        None => Edit::Clear,
-    };
-    change::change(server, object, &edit).await?;
-    Ok(String::new())
+    change::entry(server, object, name, &version, None).await
+}
+
+async fn clear(server: &Server, object: Object<'_>, yes: bool) -> Result<(), Failure> {
+    let summary = values::summary(server, object).await?;
+    let count = summary.entries.len();
+    if count == 0 {
+        note!("there is nothing to delete");
+        return Ok(());
+    }
+    let names = summary.entries.iter().map(|entry| inline(&entry.name));
+    let more = (PLANNED_NAMES_MAX < count).then(|| "…".to_owned());
+    let names: Vec<String> = names.take(PLANNED_NAMES_MAX).chain(more).collect();
+    let entries = if count == 1 { "entry" } else { "entries" };
+    let plan = format!(
+        "{count} {entries} of {object} will be deleted: {}",
+        names.join(", ")
+    );
+    if !confirm(&[plan], &Answer::Yes, yes) {
+        return Err(Failure::NotConfirmed);
+    }
+    change::clear(server, object, &summary.version).await
 }

@@ -77,7 +77,14 @@ fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Su
         ("services", [Some(name), Some("handlers"), handler]) => service(name, handler),
         ("services", [Some(name), ..])
         | ("internal", [Some("services"), Some(name), _])
-        | ("api", [Some("v1"), Some("state" | "services"), Some(name)]) => service(name, None),
+        | (
+            "api",
+            [
+                Some("v1"),
+                Some("state" | "state-entries" | "services"),
+                Some(name),
+            ],
+        ) => service(name, None),
         ("invocations", [Some(id), ..]) => Subject::Invocation(id),
         ("query", _)
         | ("internal", [Some("invocations_batch_operations"), ..])

@@ -31,6 +31,8 @@ pub struct AdminOptions {
     pub hosts: Vec<String>,
     /// Whether clients must present a certificate of the cluster.
     pub require_certificate: bool,
+    /// Maximum size of a value that a request writes to a state.
+    pub state_value_bytes_max: usize,
     /// How long a shutdown waits for requests in progress.
     pub drain: Duration,
 }
@@ -45,6 +47,7 @@ impl Default for AdminOptions {
             web_ui: true,
             hosts: Vec::new(),
             require_certificate: false,
+            state_value_bytes_max: 32 << 20,
             drain: Duration::from_secs(5),
         }
     }

@@ -3,6 +3,7 @@
 //! Clients compare many of these texts, so they are part of the interface: see `docs/interfaces/admin-api.md`, "Errors".
 
 use abide_access::Denied;
+use abide_input::ByteCount;
 use abide_invoker::{DiscoverError, SerdesError};
 use abide_partition_client::api::RouteError;
 use abide_partition_client::inspect::NoRecording;
@@ -35,8 +36,8 @@ pub(crate) enum AdminError {
     },
     #[error("Invalid request body: {0}")]
     Body(String),
-    #[error("the request body is longer than 2 MiB")]
-    BodyTooLong,
+    #[error("the request body is longer than {}", ByteCount(*.0 as u64))]
+    BodyTooLong(usize),
     #[error("timed out waiting for the request body")]
     BodyStalled,
     /// A parameter of the path is malformed. The response is plain text, as for malformed JSON.
@@ -142,6 +143,12 @@ pub(crate) enum AdminError {
     RulesUnsupported,
     #[error("limits on state need a newer version on some nodes: upgrade all nodes of the cluster")]
     StateLimitsUnsupported,
+    #[error(
+        "changing one entry needs a newer version on some nodes: upgrade all nodes of the cluster"
+    )]
+    EntryChangesUnsupported,
+    #[error("cannot change the entry '{0}': it has changed since it was read")]
+    EntryChanged(String),
     #[error(transparent)]
     Schedule(#[from] ScheduleError),
     #[error(transparent)]
@@ -317,7 +324,7 @@ impl AdminError {
             Self::Traffic(TrafficError::NotFound(_)) => StatusCode::NOT_FOUND,
             Self::Traffic(TrafficError::Steps) => StatusCode::BAD_REQUEST,
             Self::Traffic(_) => StatusCode::CONFLICT,
-            Self::BodyTooLong => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::BodyTooLong(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
             Self::Denied(Denied::MissingGrant { .. }) => StatusCode::FORBIDDEN,
             Self::NoCertificate | Self::Denied(_) => StatusCode::UNAUTHORIZED,
@@ -337,6 +344,7 @@ impl AdminError {
             | Self::CannotMove(_)
             | Self::StillRunning(_)
             | Self::Rules(_)
+            | Self::EntryChanged(_)
             | Self::Schedule(ScheduleError::Conflict { .. } | ScheduleError::Busy(_))
             | Self::Operator(OperatorError::Conflict(_))
             | Self::CompletedCannotResume(_) => StatusCode::CONFLICT,
@@ -375,6 +383,7 @@ impl AdminError {
             | Self::NeedsForce
             | Self::RulesUnsupported
             | Self::StateLimitsUnsupported
+            | Self::EntryChangesUnsupported
             | Self::Schedule(ScheduleError::Unsupported) => StatusCode::NOT_IMPLEMENTED,
         }
     }

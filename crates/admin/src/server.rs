@@ -36,7 +36,7 @@ use crate::routes::{
 };
 use crate::{authorize, browser, request};
 
-/// Maximum size of a request body.
+/// Maximum size of a request body, except for a value of a state.
 const BODY_BYTES_MAX: usize = 2 << 20;
 
 /// The admin API of one node.
@@ -285,13 +285,17 @@ async fn receive_body(
     if body.is_end_stream() {
         return next.run(Request::from_parts(parts, body)).await;
     }
-    match read_body(body, BODY_BYTES_MAX, &context.budget).await {
+    let bytes_max = match object_state::is_value(&parts) {
+        true => context.options.state_value_bytes_max,
+        false => BODY_BYTES_MAX,
+    };
+    match read_body(body, bytes_max, &context.budget).await {
         Ok((body, _memory)) => {
             let request = Request::from_parts(parts, Body::from(body));
             next.run(request).await
         }
         Err(BodyError::NoMemory(_)) => AdminError::TooManyRequests.into_response(),
-        Err(BodyError::TooLong) => AdminError::BodyTooLong.into_response(),
+        Err(BodyError::TooLong) => AdminError::BodyTooLong(bytes_max).into_response(),
         Err(BodyError::Stalled) => AdminError::BodyStalled.into_response(),
         Err(error @ BodyError::Broken(_)) => AdminError::Body(error.to_string()).into_response(),
     }

@@ -313,6 +313,7 @@ pub(crate) fn admin(config: &Config, ports: &[BoundPort]) -> AdminOptions {
         hosts: hosts(&admin.allowed_hosts, ports),
         require_certificate: admin.require_client_certificate,
         connections: files::budget(config).admin.clone(),
+        state_value_bytes_max: config.invoker_message_bytes_max().as_usize(),
         drain: ADMIN_DRAIN,
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! [`PartitionClient`] looks up the leader in [`Leaders`] and retries a request until a leader
 //! answers it. Start there. [`api`], [`scan`], [`summary`] and [`concurrency`] define what callers
-//! use, [`protocol`] defines what a leader receives and returns. [`rows`] and `invocations` read
+//! use, [`protocol`] defines what a leader receives and returns. [`rows`], [`entries`] and `invocations` read
 //! rows without the leader's task; so do [`search`], [`inspect`] and [`explain`]. [`figures`] asks all nodes.
 //! [`schedules`] and [`instances`] change and read schedules and
 //! instances of services, and [`instance_directory`] follows the latter. [`source`] keeps the order
@@ -15,6 +15,7 @@ pub mod api;
 mod client;
 mod codec;
 pub mod concurrency;
+pub mod entries;
 pub mod explain;
 pub mod fake;
 pub mod figures;
@@ -36,7 +37,7 @@ pub mod source;
 mod summarize;
 pub mod summary;
 
-pub use abide_state_machine::{MOVES_SINCE, ORDERED_IDS_SINCE};
+pub use abide_state_machine::{ENTRY_CHANGES_SINCE, MOVES_SINCE, ORDERED_IDS_SINCE, entry_version};
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};
 pub use invocations::{Stored, describe_attempted};

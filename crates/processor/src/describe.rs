@@ -100,6 +100,12 @@ fn command(command: &Command) -> Value {
             "scope": mutate.scope,
             "entries": mutate.entries.len(),
         }),
+        Some(Kind::MutateEntry(change)) => json!({
+            "kind": "mutate-entry",
+            "service": change.service,
+            "key": change.key,
+            "name": change.name,
+        }),
         Some(Kind::RestartAsNew(restart)) => json!({
             "kind": "restart-as-new",
             "invocation": invocation(&restart.id),

@@ -178,6 +178,9 @@ impl Transaction<'_> {
             Some(Kind::Invoke(invoke)) => return self.invoke(invoke),
             Some(Kind::Operate(operate)) => return self.operate(operate),
             Some(Kind::Move(order)) => return self.move_to(order).map(Reply::OperateOutcome),
+            Some(Kind::MutateEntry(change)) => {
+                return self.mutate_entry(&change).map(Reply::OperateOutcome);
+            }
             Some(Kind::RestartAsNew(restart)) => return self.restart_as_new(&restart),
             Some(Kind::ChangeSchedule(change)) => return self.change_schedule(*change),
             Some(Kind::StepSchedule(step)) => self.step_schedule(*step)?,

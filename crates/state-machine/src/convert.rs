@@ -7,17 +7,23 @@ use bytes::Bytes;
 
 use crate::proto;
 
+impl From<ServiceKind> for proto::ServiceKind {
+    fn from(kind: ServiceKind) -> Self {
+        match kind {
+            ServiceKind::Service => Self::Service,
+            ServiceKind::VirtualObject => Self::VirtualObject,
+            ServiceKind::Workflow => Self::Workflow,
+        }
+    }
+}
+
 impl From<&InvocationTarget> for proto::Target {
     fn from(target: &InvocationTarget) -> Self {
         Self {
             service: target.service.clone(),
             key: target.key.clone(),
             handler: target.handler.clone(),
-            service_kind: match target.service_kind {
-                ServiceKind::Service => proto::ServiceKind::Service,
-                ServiceKind::VirtualObject => proto::ServiceKind::VirtualObject,
-                ServiceKind::Workflow => proto::ServiceKind::Workflow,
-            } as i32,
+            service_kind: proto::ServiceKind::from(target.service_kind) as i32,
             handler_kind: match target.handler_kind {
                 HandlerKind::Plain => proto::HandlerKind::Plain,
                 HandlerKind::Exclusive => proto::HandlerKind::Exclusive,

@@ -304,7 +304,10 @@ impl Check<'_> {
         }
         for (entry, value) in &inboxes {
             ensure!(
-                matches!(Waiting::read(value), Some(Waiting::Mutation(_))),
+                matches!(
+                    Waiting::read(value),
+                    Some(Waiting::Mutation(_) | Waiting::Entry(_))
+                ),
                 "the entry {entry:?} of an inbox belongs to no inboxed invocation"
             );
         }

@@ -28,7 +28,7 @@ pub enum Table {
     /// followed by lsn(8) index(4), its former position in the inbox.
     Lock = 5,
     /// `key service lsn(8) index(4)` → id(24) of an invocation that waits for the lock; or 24 zeros
-    /// and a `MutateState` that waits for it.
+    /// and a `MutateState` that waits for it; or 24 ones and a `MutateEntry`.
     Inbox = 6,
     /// `key service name` → `Promise`.
     Promise = 7,

@@ -77,7 +77,7 @@ pub use journal_commands::attach_target_id;
 pub use journal_rows::{PACKED_ENTRIES_MAX, read_journal, unpack_entries};
 pub use lane::LaneId;
 pub use lifecycle::{STATUSES, counted_until, expires_at, is_forgotten, listed_status, purge_at};
-pub use mutations::{StateVersion, state_version};
+pub use mutations::{StateVersion, entry_version, state_version};
 pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name, lacks_name};
 pub use object_state::{has_expired_state, last_state_use};
 pub use position::OutboxPosition;
@@ -85,8 +85,8 @@ pub use retention::journal_expires_at;
 pub use schedules::schedule_id;
 pub use store::{Store, StoreError};
 pub use term::{
-    BACKFILL_QUEUE_SINCE, BACKLOG_SINCE, EXPIRY_SINCE, INSTANCES_SINCE, KEEPER_LEASES_SINCE,
-    MOVES_SINCE, ORDERED_IDS_SINCE, RULES_SINCE, SAFEGUARDS_SINCE, SCHEDULES_SINCE,
-    STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
+    BACKFILL_QUEUE_SINCE, BACKLOG_SINCE, ENTRY_CHANGES_SINCE, EXPIRY_SINCE, INSTANCES_SINCE,
+    KEEPER_LEASES_SINCE, MOVES_SINCE, ORDERED_IDS_SINCE, RULES_SINCE, SAFEGUARDS_SINCE,
+    SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
 };
 pub use trace::context_of;

@@ -1,7 +1,7 @@
-//! Replaces the state of an object or workflow on behalf of an operator.
+//! Changes the state of an object or workflow on behalf of an operator.
 //!
-//! A mutation replaces all entries of a key at once, while no invocation holds the key. Otherwise
-//! it waits in the key's inbox, in order with the waiting invocations.
+//! A mutation replaces all entries of a key at once, or changes one of them, while no invocation
+//! holds the key. Otherwise it waits in the key's inbox, in order with the waiting invocations.
 
 use std::ops::ControlFlow;
 
@@ -12,15 +12,22 @@ use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
+use crate::action::OperateOutcome;
 use crate::apply::Transaction;
 use crate::keys;
-use crate::proto::{self, MutateState, Status};
+use crate::proto::{self, MutateEntry, MutateState, Status};
 use crate::store::StoreError;
+use crate::term::ENTRY_CHANGES_SINCE;
+
+/// What an inbox value has instead of an id, for each kind of mutation.
+const STATE_TAG: [u8; InvocationId::LENGTH] = [0; InvocationId::LENGTH];
+const ENTRY_TAG: [u8; InvocationId::LENGTH] = [1; InvocationId::LENGTH];
 
 /// An entry of a key's inbox.
 pub(crate) enum Waiting {
     Invocation(InvocationId),
     Mutation(MutateState),
+    Entry(MutateEntry),
 }
 
 impl Waiting {
@@ -29,6 +36,11 @@ impl Waiting {
         match value.len() {
             0..InvocationId::LENGTH => None,
             InvocationId::LENGTH => InvocationId::from_bytes(value).map(Self::Invocation),
+            _ if value.starts_with(&ENTRY_TAG) => {
+                MutateEntry::decode(value.slice(InvocationId::LENGTH..))
+                    .ok()
+                    .map(Self::Entry)
+            }
             _ => MutateState::decode(value.slice(InvocationId::LENGTH..))
                 .ok()
                 .map(Self::Mutation),
@@ -37,8 +49,8 @@ impl Waiting {
 }
 
 /// The inbox value of a mutation. It is always longer than an id, which distinguishes the two.
-fn waiting_value(mutation: &MutateState) -> Bytes {
-    let mut value = vec![0; InvocationId::LENGTH];
+fn waiting_value(tag: &[u8], mutation: &impl prost::Message) -> Bytes {
+    let mut value = tag.to_vec();
     // The value must be longer than an id. This holds because the service is never empty.
     mutation
         .encode(&mut value)
@@ -59,32 +71,66 @@ impl Transaction<'_> {
             };
             mutation.service = keys::service_in(Some(&flow), &mutation.service).into_owned();
         }
-        let held = match mutation.service_kind() {
-            proto::ServiceKind::Service => return Ok(()),
-            proto::ServiceKind::VirtualObject => self
-                .store
-                .get(&keys::lock(&mutation.service, &mutation.key))?
-                .is_some(),
-            proto::ServiceKind::Workflow => self.mark_running_workflow(&mutation)?,
-        };
-        if !held {
-            return self.change_state(&mutation);
+        let (service, key) = (&mutation.service, &mutation.key);
+        match mutation.service_kind() {
+            proto::ServiceKind::Service => {}
+            kind if self.must_wait(kind, service, key)? => {
+                self.enqueue_mutation(service, key, waiting_value(&STATE_TAG, &mutation));
+            }
+            _ => self.change_state(&mutation)?,
         }
-        let (lsn, index) = self.unique();
-        self.store.put(
-            keys::inbox(&mutation.service, &mutation.key, lsn, index),
-            waiting_value(&mutation),
-        );
         Ok(())
+    }
+
+    /// Changes an entry now (`Done`), or queues the change if an invocation holds the key
+    /// (`Appended`). `WrongState`: the entry has another version.
+    pub(crate) fn mutate_entry(
+        &mut self,
+        change: &MutateEntry,
+    ) -> Result<OperateOutcome, StoreError> {
+        let (kind, service, key) = (change.service_kind(), &change.service, &change.key);
+        if self.term.version < ENTRY_CHANGES_SINCE
+            || service.is_empty()
+            || kind == proto::ServiceKind::Service
+        {
+            return Ok(OperateOutcome::NotFound);
+        }
+        if let Some(outcome) = self.settled(change)? {
+            return Ok(outcome);
+        }
+        if self.must_wait(kind, service, key)? {
+            self.enqueue_mutation(service, key, waiting_value(&ENTRY_TAG, change));
+            return Ok(OperateOutcome::Appended);
+        }
+        self.change_entry(change);
+        Ok(OperateOutcome::Done)
+    }
+
+    /// Whether an invocation holds the key. If so, the caller has to queue its mutation.
+    fn must_wait(
+        &mut self,
+        kind: proto::ServiceKind,
+        service: &str,
+        key: &str,
+    ) -> Result<bool, StoreError> {
+        match kind {
+            proto::ServiceKind::Workflow => self.mark_running_workflow(service, key),
+            _ => Ok(self.store.get(&keys::lock(service, key))?.is_some()),
+        }
+    }
+
+    fn enqueue_mutation(&mut self, service: &str, key: &str, value: Bytes) {
+        let (lsn, index) = self.unique();
+        self.store.put(keys::inbox(service, key, lsn, index), value);
     }
 
     /// Whether the workflow is running. If so, marks its invocation, so that completing it applies
     /// the mutation.
-    fn mark_running_workflow(&mut self, mutation: &MutateState) -> Result<bool, StoreError> {
-        let (scope, service) = keys::scope_and_service(&mutation.service);
+    fn mark_running_workflow(&mut self, service: &str, key: &str) -> Result<bool, StoreError> {
+        let (scope, service) = keys::scope_and_service(service);
         let run = InvocationTarget {
             service: service.to_owned(),
-            key: Some(mutation.key.clone()),
+            key: Some(key.to_owned()),
             handler: String::new(),
             service_kind: ServiceKind::Workflow,
             handler_kind: HandlerKind::Workflow,
@@ -128,6 +174,11 @@ impl Transaction<'_> {
             self.store.delete(place.clone());
             match Waiting::read(&value) {
                 Some(Waiting::Mutation(mutation)) => self.change_state(&mutation)?,
+                Some(Waiting::Entry(change)) => {
+                    if self.settled(&change)?.is_none() {
+                        self.change_entry(&change);
+                    }
+                }
                 Some(Waiting::Invocation(id)) => {
                     return Ok(Some((id, place.slice(prefix.len()..))));
                 }
@@ -162,6 +213,46 @@ impl Transaction<'_> {
         }
         Ok(())
     }
+
+    /// The outcome of a change whose entry has another version. A request that is repeated after a
+    /// change of leader finds its own value.
+    fn settled(&self, change: &MutateEntry) -> Result<Option<OperateOutcome>, StoreError> {
+        let Some(expected) = &change.version else {
+            return Ok(None);
+        };
+        let name = change.name.as_bytes();
+        let row = keys::state(&change.service, &change.key, name);
+        let current = self.store.get(&row)?;
+        if entry_version(name, current.as_deref()) == *expected {
+            return Ok(None);
+        }
+        Ok(Some(match current == change.value {
+            true => OperateOutcome::Done,
+            false => OperateOutcome::WrongState,
+        }))
+    }
+
+    fn change_entry(&mut self, change: &MutateEntry) {
+        let row = keys::state(&change.service, &change.key, change.name.as_bytes());
+        let Some(value) = &change.value else {
+            self.store.delete(row);
+            return;
+        };
+        self.store.put(row, Bytes::copy_from_slice(value));
+        if change.expires {
+            self.put_state_use(&change.service, &change.key);
+        }
+    }
+}
+
+/// The version of one entry, which is that of a state with no other one. Without a value, it is `none`.
+pub fn entry_version(name: &[u8], value: Option<&[u8]>) -> String {
+    let Some(value) = value else {
+        return "none".to_owned();
+    };
+    let mut version = StateVersion::default();
+    version.add(name, value);
+    version.finish()
 }
 
 /// Computes the version of a key's state: see `docs/interfaces/admin-api.md`, "Object state".
@@ -225,7 +316,8 @@ mod tests {
             service: "S".to_owned(),
             ..Default::default()
         };
-        let Some(Waiting::Mutation(read)) = Waiting::read(&waiting_value(&mutation)) else {
+        let Some(Waiting::Mutation(read)) = Waiting::read(&waiting_value(&STATE_TAG, &mutation))
+        else {
             panic!("expected a mutation");
         };
         assert_eq!(read, mutation);

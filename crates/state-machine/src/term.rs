@@ -64,6 +64,9 @@ pub const MOVES_SINCE: u32 = 6;
 /// failed attempts and what a handler awaits.
 pub const SAFEGUARDS_SINCE: u32 = 7;
 
+/// Since this version, operators can change one entry of a state.
+pub const ENTRY_CHANGES_SINCE: u32 = 7;
+
 /// The LSNs of two terms can overlap by fewer than this power of two. A recovery would have to lose
 /// more records.
 const LSNS_BITS: u32 = 20;

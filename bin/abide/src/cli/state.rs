@@ -1,5 +1,6 @@
 //! `abide state`.
 
+use abide_input::number;
 use clap::{Args, Subcommand};
 
 /// The state of objects and workflows.
@@ -13,6 +14,8 @@ pub(crate) enum State {
         key: Option<String>,
         /// Name of the entry [default: all entries]
         name: Option<String>,
+        #[command(flatten)]
+        selection: StateSelection,
     },
     /// Change an entry
     Set(SetState),
@@ -25,6 +28,17 @@ pub(crate) enum State {
         /// Name of the entry [default: all entries]
         name: Option<String>,
     },
+}
+
+/// A part of the keys or entries.
+#[derive(Debug, Args)]
+pub(crate) struct StateSelection {
+    /// Show only keys or entries whose name begins with this text
+    #[arg(long, value_name = "TEXT", conflicts_with = "name")]
+    pub(crate) prefix: Option<String>,
+    /// Show at most this many [default: 1000 keys, or all entries]
+    #[arg(long, value_name = "COUNT", conflicts_with = "name", value_parser = number::positive::<usize>)]
+    pub(crate) limit: Option<usize>,
 }
 
 #[derive(Debug, Args)]

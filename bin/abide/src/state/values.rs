@@ -1,18 +1,21 @@
-//! Reads the state of a key. Start at [`load`].
+//! Reads the state of a key. Start at [`entries`].
 
-use std::collections::BTreeMap;
 use std::fmt;
 
+use abide_terminal::inline;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use reqwest::header::ETAG;
+use reqwest::{Method, Response};
 use serde::Deserialize;
 
 use crate::failure::Failure;
-use crate::server::{Server, route};
+use crate::server::{Server, parameters, route};
 
-/// How often a state is read again because it has changed in between.
-pub(super) const MAX_TRIES: usize = 5;
-
-/// The entries of a key.
-pub(super) type Values = BTreeMap<String, Vec<u8>>;
+/// The version of an entry that does not exist.
+pub(super) const ABSENT: &str = "none";
+/// The most entries that the server returns at once.
+const PAGE_ENTRIES_MAX: usize = 1000;
 
 /// A key of a virtual object or workflow.
 #[derive(Debug, Clone, Copy)]
@@ -21,63 +24,131 @@ pub(super) struct Object<'a> {
     pub(super) key: &'a str,
 }
 
+impl Object<'_> {
+    /// The path of an entry in the admin API.
+    pub(super) fn path(self, name: &str) -> String {
+        route(&["api", "v1", "state", self.service, self.key, name])
+    }
+}
+
 impl fmt::Display for Object<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.service, self.key)
+        write!(f, "{}/{}", self.service, inline(self.key))
     }
 }
 
-/// The version and the entries of a state, without their values.
+/// What to read of a state. `None` sets no limit.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Part<'a> {
+    pub(super) prefix: Option<&'a str>,
+    pub(super) limit: Option<usize>,
+    pub(super) value_bytes: Option<usize>,
+}
+
+/// An entry. Those of a [`Summary`] have no value.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Entry {
+    pub(super) name: String,
+    pub(super) size: u64,
+    pub(super) is_cut: bool,
+    value: Option<String>,
+    value_base64: String,
+}
+
+impl Entry {
+    /// The value as text, or its bytes in hexadecimal.
+    pub(super) fn text(&self) -> String {
+        let binary = || {
+            BASE64_STANDARD
+                .decode(&self.value_base64)
+                .unwrap_or_default()
+        };
+        (self.value.clone()).unwrap_or_else(|| hexadecimal(&binary()))
+    }
+}
+
+/// The version of a whole state, and its entries.
 #[derive(Debug, Deserialize)]
-pub(super) struct Head {
+pub(super) struct Summary {
     pub(super) version: String,
-    entries: Vec<Entry>,
+    pub(super) entries: Vec<Entry>,
 }
 
-#[derive(Debug, Deserialize)]
-struct Entry {
-    name: String,
-}
-
-/// The current version.
-pub(super) async fn head(server: &Server, object: Object<'_>) -> Result<Head, Failure> {
-    server
-        .get(&route(&["api", "v1", "state", object.service, object.key]))
-        .await
-}
-
-/// All values of one version.
-pub(super) async fn load(server: &Server, object: Object<'_>) -> Result<(String, Values), Failure> {
-    let mut before = head(server, object).await?;
-    for _ in 0..MAX_TRIES {
-        let mut values = Values::new();
-        for Entry { name } in &before.entries {
-            if let Some(value) = load_one(server, object, name).await? {
-                values.insert(name.clone(), value);
-            }
-        }
-        let after = head(server, object).await?;
-        if after.version == before.version {
-            return Ok((after.version, values));
-        }
-        before = after;
+/// The entries in the order of their names, and whether the limit has left out others.
+pub(super) async fn entries(
+    server: &Server,
+    object: Object<'_>,
+    part: Part<'_>,
+) -> Result<(Vec<Entry>, bool), Failure> {
+    #[derive(Deserialize)]
+    struct Page {
+        entries: Vec<Entry>,
+        next: Option<String>,
     }
-    Err(Failure::Conflict {
-        object: object.to_string(),
-    })
+    let path = route(&["api", "v1", "state-entries", object.service, object.key]);
+    let limit = part.limit.unwrap_or(usize::MAX);
+    let value_bytes = part.value_bytes.map(|bytes| bytes.to_string());
+    let (mut entries, mut cursor) = (Vec::new(), None);
+    loop {
+        let count = PAGE_ENTRIES_MAX.min(limit - entries.len()).to_string();
+        let query = parameters(&[
+            ("limit", Some(&count)),
+            ("prefix", part.prefix),
+            ("value_bytes", value_bytes.as_deref()),
+            ("cursor", cursor.as_deref()),
+        ]);
+        let page = server.get(&format!("{path}{query}")).await;
+        let page: Page = page.map_err(|failure| failure.advise(404, older_node))?;
+        entries.extend(page.entries);
+        if page.next.is_none() || limit <= entries.len() {
+            return Ok((entries, page.next.is_some()));
+        }
+        cursor = page.next;
+    }
+}
+
+/// The hint for a route that the server does not have.
+pub(super) fn older_node() -> String {
+    "upgrade the node, or use the `abide` of its version".to_owned()
+}
+
+/// The server reads all values for this.
+pub(super) async fn summary(server: &Server, object: Object<'_>) -> Result<Summary, Failure> {
+    let path = route(&["api", "v1", "state", object.service, object.key]);
+    server.get(&path).await
+}
+
+/// The version of the entry `name`, or else of the whole state.
+pub(super) async fn version(
+    server: &Server,
+    object: Object<'_>,
+    name: Option<&str>,
+) -> Result<String, Failure> {
+    let Some(name) = name else {
+        return Ok(summary(server, object).await?.version);
+    };
+    let response = request(server, Method::HEAD, &object.path(name)).await?;
+    let tag = response.as_ref().map(|response| {
+        let tag = response
+            .headers()
+            .get(ETAG)
+            .and_then(|tag| tag.to_str().ok());
+        // A proxy can mark it as weak.
+        tag.and_then(|tag| tag.split('"').nth(1))
+            .unwrap_or_default()
+    });
+    Ok(tag.unwrap_or(ABSENT).to_owned())
 }
 
 /// One value. `None` if there is none.
-pub(super) async fn load_one(
+pub(super) async fn value(
     server: &Server,
     object: Object<'_>,
     name: &str,
 ) -> Result<Option<Vec<u8>>, Failure> {
-    let path = route(&["api", "v1", "state", object.service, object.key, name]);
-    let response = match server.admin(reqwest::Method::GET, &path, None).await {
-        Ok(response) => response,
-        Err(failure) if failure.has_status(404) => return Ok(None),
-        Err(failure) => return Err(failure),
+    let Some(response) = request(server, Method::GET, &object.path(name)).await? else {
+        return Ok(None);
     };
     let url = response.url().to_string();
     match response.bytes().await {
@@ -89,15 +160,21 @@ pub(super) async fn load_one(
     }
 }
 
+async fn request(server: &Server, method: Method, path: &str) -> Result<Option<Response>, Failure> {
+    match server.admin(method, path, None).await {
+        Err(failure) if failure.has_status(404) => Ok(None),
+        response => response.map(Some),
+    }
+}
+
 /// The value as text, or its bytes in hexadecimal.
 pub(super) fn shown(value: &[u8]) -> String {
-    match std::str::from_utf8(value) {
-        Ok(text) => text.to_owned(),
-        Err(_) => {
-            let digits: String = value.iter().map(|byte| format!("{byte:02x}")).collect();
-            format!("0x{digits}")
-        }
-    }
+    std::str::from_utf8(value).map_or_else(|_| hexadecimal(value), str::to_owned)
+}
+
+fn hexadecimal(value: &[u8]) -> String {
+    let digits: String = value.iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("0x{digits}")
 }
 
 #[cfg(test)]
@@ -108,5 +185,10 @@ mod tests {
     fn binary_values_are_shown_in_hexadecimal() {
         assert_eq!(shown(b"\"x\""), "\"x\"");
         assert_eq!(shown(&[0xff, 0x01]), "0xff01");
+        let entry = Entry {
+            value_base64: "/wE=".to_owned(),
+            ..Entry::default()
+        };
+        assert_eq!(entry.text(), "0xff01");
     }
 }

@@ -1,4 +1,6 @@
-//! Replaces the state of virtual objects and workflows.
+//! Replaces the state of virtual objects and workflows. [`entries`] has the routes for parts of a state.
+
+mod entries;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,6 +17,7 @@ use serde::{Deserialize, Deserializer};
 use utoipa::openapi::{ArrayBuilder, ObjectBuilder, Type};
 use utoipa::{OpenApi, ToSchema};
 
+pub(crate) use self::entries::is_value;
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
@@ -22,11 +25,13 @@ use crate::openapi::responses::{BadRequest, InvalidJson, NotFound, ServerError};
 use crate::request::Json;
 
 #[derive(OpenApi)]
-#[openapi(paths(change))]
+#[openapi(paths(change, entries::page, entries::value, entries::set, entries::remove))]
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/services/{service}/state", post(change))
+    RouteTable::default()
+        .route("/services/{service}/state", post(change))
+        .merge(entries::router())
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -106,15 +111,7 @@ async fn change(
     Path(service): Path<String>,
     Json(body): Json<ChangeBody>,
 ) -> Result<StatusCode, AdminError> {
-    let service_kind = match context.schema().service(&service) {
-        Ok(view) => view.kind,
-        // An operator can clear the state that a removed service left behind.
-        Err(_) if body.new_state.is_empty() => ServiceKind::VirtualObject,
-        Err(_) => return Err(AdminError::ServiceNotFound(service)),
-    };
-    if !service_kind.is_keyed() {
-        return Err(AdminError::NoState("Service"));
-    }
+    let service_kind = keyed_kind(&context, &service, body.new_state.is_empty())?;
     if body.scope.is_some() {
         return Err(AdminError::NotSupported("changing the state of a scope"));
     }
@@ -130,4 +127,15 @@ async fn change(
         })
         .await?;
     Ok(StatusCode::ACCEPTED)
+}
+
+/// The kind of a service whose state a request changes.
+fn keyed_kind(context: &Context, service: &str, deletes: bool) -> Result<ServiceKind, AdminError> {
+    match context.schema().service(service) {
+        Ok(view) if view.kind.is_keyed() => Ok(view.kind),
+        Ok(_) => Err(AdminError::NoState("Service")),
+        // An operator can clear the state that a removed service left behind.
+        Err(_) if deletes => Ok(ServiceKind::VirtualObject),
+        Err(_) => Err(AdminError::ServiceNotFound(service.to_owned())),
+    }
 }

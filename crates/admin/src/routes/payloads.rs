@@ -20,7 +20,7 @@ use crate::openapi::parameters::PayloadName;
 use crate::openapi::responses::{BadRequest, NotFound, ServerError};
 
 #[derive(OpenApi)]
-#[openapi(paths(journal_payload, state, state_value))]
+#[openapi(paths(journal_payload, state))]
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
@@ -30,7 +30,6 @@ pub(crate) fn router() -> RouteTable {
             get(journal_payload),
         )
         .route("/api/v1/state/{service}/{key}", get(state))
-        .route("/api/v1/state/{service}/{key}/{name}", get(state_value))
 }
 
 /// Download a payload of a journal entry
@@ -113,30 +112,8 @@ async fn state(
     Ok(Json(body).into_response())
 }
 
-/// Download a value of a key's state
-#[utoipa::path(
-    get, path = "/api/v1/state/{service}/{key}/{name}", operation_id = "get_state_value", tag = "payload",
-    params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path)),
-    responses(
-        (
-            status = 200,
-            description = "The bytes. `content-disposition` and `x-content-type-options` keep browsers from interpreting them.",
-            content(("application/octet-stream")),
-        ),
-        NotFound, ServerError,
-    ),
-)]
-async fn state_value(
-    State(context): State<Arc<Context>>,
-    Path((service, key, name)): Path<(String, String, String)>,
-) -> Result<Response, AdminError> {
-    let found = context.engine.state_value(&service, &key, &name).await?;
-    let missing = || AdminError::PayloadNotFound(format!("state '{name}' of {service}/{key}"));
-    Ok(download(found.ok_or_else(missing)?))
-}
-
 /// A browser must save the bytes, which come from handlers and their callers, and never interpret them.
-fn download(bytes: Bytes) -> Response {
+pub(super) fn download(bytes: Bytes) -> Response {
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),

@@ -4,6 +4,7 @@ use crate::harness::World;
 use crate::harness::effect::*;
 use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{self as state, Operation, ServiceKind, command::Kind};
+use abide_state_machine::{OperateOutcome, Reply, entry_version};
 use abide_types::InvocationId;
 use bytes::Bytes;
 
@@ -140,4 +141,73 @@ fn stored_state_does_not_keep_its_record_in_memory() {
     for (_, lsn, record) in &world.log {
         assert!(record.is_unique(), "a row is a slice of record {lsn}");
     }
+}
+
+/// Changes the entry `name` of the key of `beside`, if it has the value `expected`.
+fn change_entry(
+    world: &mut World,
+    beside: &InvocationId,
+    name: &str,
+    [expected, value]: [Option<&str>; 2],
+) -> OperateOutcome {
+    let row = world.invocation(beside).expect("the invocation exists");
+    let target = row.target.expect("the invocation has a target");
+    let change = state::MutateEntry {
+        service: target.service,
+        key: target.key.unwrap_or_default(),
+        service_kind: target.service_kind,
+        name: name.to_owned(),
+        value: value.map(|value| Bytes::copy_from_slice(value.as_bytes())),
+        version: Some(entry_version(name.as_bytes(), expected.map(str::as_bytes))),
+        expires: false,
+    };
+    match world.command(beside, Kind::MutateEntry(Box::new(change))) {
+        Reply::OperateOutcome(outcome) => outcome,
+        other => panic!("expected an outcome, found {other:?}"),
+    }
+}
+
+#[test]
+fn a_change_of_one_entry_needs_its_version_and_can_be_repeated() {
+    let mut world = World::new(1);
+    let id = world.invoke("Obj", Some("k"), "add");
+    world.effects(&id, vec![set("a", "1"), set("b", "2"), output(""), end()]);
+    for (name, change, outcome) in [
+        ("a", [Some("1"), Some("5")], OperateOutcome::Done),
+        ("a", [Some("1"), Some("5")], OperateOutcome::Done),
+        ("a", [Some("1"), Some("6")], OperateOutcome::WrongState),
+        ("a", [None, Some("6")], OperateOutcome::WrongState),
+        ("b", [Some("2"), None], OperateOutcome::Done),
+        ("c", [None, Some("")], OperateOutcome::Done),
+    ] {
+        assert_eq!(change_entry(&mut world, &id, name, change), outcome);
+    }
+    assert_eq!(world.state("Obj", "k"), pairs(&[("a", "5"), ("c", "")]));
+}
+
+#[test]
+fn a_change_of_one_entry_waits_for_the_handler_and_keeps_its_writes() {
+    for (service, handler) in [("Obj", "add"), ("Wf", "run")] {
+        let mut world = World::new(1);
+        let id = world.invoke(service, Some("k"), handler);
+        world.effects(&id, vec![set("a", "1"), set("b", "1")]);
+        for name in ["a", "b"] {
+            let outcome = change_entry(&mut world, &id, name, [Some("1"), Some("9")]);
+            assert_eq!(outcome, OperateOutcome::Appended);
+        }
+        assert_eq!(world.state(service, "k"), pairs(&[("a", "1"), ("b", "1")]));
+        world.effects(&id, vec![set("b", "2"), set("c", "3"), output(""), end()]);
+        let expected = pairs(&[("a", "9"), ("b", "2"), ("c", "3")]);
+        assert_eq!(world.state(service, "k"), expected);
+        assert_eq!(world.rows(Table::Inbox), 0);
+    }
+}
+
+#[test]
+fn older_versions_ignore_a_change_of_one_entry() {
+    let mut world = World::at_version(1, 6);
+    let id = world.invoke("Obj", Some("k"), "add");
+    change_entry(&mut world, &id, "a", [None, Some("1")]);
+    world.effects(&id, vec![output(""), end()]);
+    assert_eq!(world.rows(Table::State), 0);
 }

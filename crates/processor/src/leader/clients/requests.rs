@@ -12,7 +12,7 @@ use abide_partition_client::protocol::{Request, Response};
 use abide_partition_client::scan::AttemptInfo;
 use abide_state_machine::keys::{self, TimerKind};
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_state_machine::{BACKLOG_SINCE, MOVES_SINCE, StoreError};
+use abide_state_machine::{BACKLOG_SINCE, ENTRY_CHANGES_SINCE, MOVES_SINCE, StoreError};
 use abide_types::{InvocationId, InvocationTarget};
 
 use super::queries::{self, Leadership};
@@ -146,6 +146,11 @@ fn prepare(state: &LeaderState<'_>, command: &mut Kind) -> bool {
         Kind::MutateState(change) => {
             let limits = state_limits(&state.context.schema.borrow(), &change.service);
             change.expires = limits.is_some_and(|limits| limits.expires);
+        }
+        Kind::MutateEntry(change) => {
+            let limits = state_limits(&state.context.schema.borrow(), &change.service);
+            change.expires = limits.is_some_and(|limits| limits.expires);
+            return ENTRY_CHANGES_SINCE <= state.version;
         }
         Kind::Move(order) => {
             let attempt =

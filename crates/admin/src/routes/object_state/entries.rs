@@ -1,0 +1,249 @@
+//! Reads a state in pages, and reads and changes one entry of it. Start at [`page`] and [`change`].
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use abide_input::text::excerpt;
+use abide_partition_client::entries::{EntryChange, EntryOutcome, EntryRange};
+use abide_partition_client::{ENTRY_CHANGES_SINCE, entry_version};
+use axum::extract::{DefaultBodyLimit, Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use base64::Engine as _;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use http::request::Parts;
+use http::{Method, StatusCode, header};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::keyed_kind;
+use crate::context::Context;
+use crate::error::AdminError;
+use crate::openapi::responses::{BadRequest, Conflict, NotFound, NotImplemented, ServerError};
+use crate::request::{Json, Query};
+use crate::routes::payloads::download;
+use crate::routes::table::RouteTable;
+
+const LIMIT_DEFAULT: usize = 100;
+const LIMIT_MAX: usize = 1000;
+
+pub(super) fn router() -> RouteTable {
+    // The server has limited the body already: see `is_value`.
+    let entry = (get(value).put(set).delete(remove)).layer(DefaultBodyLimit::disable());
+    RouteTable::default()
+        .route("/api/v1/state-entries/{service}/{key}", get(page))
+        .route("/api/v1/state/{service}/{key}/{name}", entry)
+}
+
+/// Whether the body of a request is a value, which can be as large as those that handlers write.
+pub(crate) fn is_value(request: &Parts) -> bool {
+    request.method == Method::PUT && request.uri.path().contains("/api/v1/state/")
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct PageQuery {
+    /// The maximum number of entries. The default is 100, and values above 1000 count as 1000.
+    #[param(value_type = Option<usize>, minimum = 1)]
+    limit: Option<NonZeroUsize>,
+    /// The `next` of the previous page.
+    cursor: Option<String>,
+    /// Only names that begin with this text.
+    prefix: Option<String>,
+    /// Return at most this many bytes of each value.
+    value_bytes: Option<usize>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = StatePage)]
+pub(super) struct PageBody {
+    /// In the order of the names.
+    entries: Vec<EntryBody>,
+    /// The cursor of the next page. Null after the last one.
+    next: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = StatePageEntry)]
+struct EntryBody {
+    name: String,
+    /// Size of the whole value in bytes.
+    size: usize,
+    /// The version to send with a change of this entry.
+    version: String,
+    /// The value, if it is UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    value: Option<String>,
+    /// Any other value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    value_base64: Option<String>,
+    /// Whether only the beginning of the value is included.
+    is_cut: bool,
+}
+
+impl EntryBody {
+    fn new(name: &[u8], value: &[u8], bytes_max: usize) -> Self {
+        let text = std::str::from_utf8(value).ok();
+        let end = bytes_max.min(value.len());
+        Self {
+            name: String::from_utf8_lossy(name).into_owned(),
+            size: value.len(),
+            version: entry_version(name, Some(value)),
+            value: text.map(|text| text[..text.floor_char_boundary(end)].to_owned()),
+            value_base64: text
+                .is_none()
+                .then(|| BASE64_STANDARD.encode(&value[..end])),
+            is_cut: end < value.len(),
+        }
+    }
+}
+
+/// Read a page of a key's state
+///
+/// A page also ends after about 1 MiB. Handlers can change the state between two pages.
+#[utoipa::path(
+    get, path = "/api/v1/state-entries/{service}/{key}", operation_id = "list_state_entries", tag = "payload",
+    params(("service" = String, Path), ("key" = String, Path), PageQuery),
+    responses(
+        (status = 200, description = "The entries. An unknown key has none.", body = PageBody),
+        BadRequest, ServerError,
+    ),
+)]
+pub(super) async fn page(
+    State(context): State<Arc<Context>>,
+    Path((service, key)): Path<(String, String)>,
+    Query(query): Query<PageQuery>,
+) -> Result<Json<PageBody>, AdminError> {
+    let from = BASE64_URL_SAFE_NO_PAD.decode(query.cursor.unwrap_or_default());
+    let from = from.map_err(|_| AdminError::Parameter {
+        parameter: "cursor",
+        reason: "use the `next` of the previous page".to_owned(),
+    })?;
+    let range = EntryRange {
+        prefix: query.prefix.as_deref().unwrap_or_default(),
+        from: &from,
+        limit: (query.limit).map_or(LIMIT_DEFAULT, |limit| limit.get().min(LIMIT_MAX)),
+    };
+    let partitions = context.engine.partitions();
+    let page = partitions.state_page(&service, &key, range).await?;
+    let bytes_max = query.value_bytes.unwrap_or(usize::MAX);
+    let entries = (page.entries.iter()).map(|(name, value)| EntryBody::new(name, value, bytes_max));
+    Ok(Json(PageBody {
+        entries: entries.collect(),
+        next: page.next.map(|name| BASE64_URL_SAFE_NO_PAD.encode(name)),
+    }))
+}
+
+/// Download a value of a key's state
+#[utoipa::path(
+    get, path = "/api/v1/state/{service}/{key}/{name}", operation_id = "get_state_value", tag = "payload",
+    params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path)),
+    responses(
+        (
+            status = 200,
+            description = "The bytes. `content-disposition` and `x-content-type-options` keep browsers from interpreting them.",
+            content(("application/octet-stream")),
+            headers(("etag" = String, description = "The version of the entry, in quotes.")),
+        ),
+        NotFound, ServerError,
+    ),
+)]
+pub(super) async fn value(
+    State(context): State<Arc<Context>>,
+    Path((service, key, name)): Path<(String, String, String)>,
+) -> Result<Response, AdminError> {
+    let found = context.engine.state_value(&service, &key, &name).await?;
+    let missing = || AdminError::PayloadNotFound(format!("state '{name}' of {service}/{key}"));
+    let value = found.ok_or_else(missing)?;
+    let tag = format!("\"{}\"", entry_version(name.as_bytes(), Some(&value)));
+    Ok(([(header::ETAG, tag)], download(value)).into_response())
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ChangeQuery {
+    /// Change the entry only if it has this version. `none`: only if it does not exist.
+    version: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = StateEntryChange)]
+pub(super) struct ChangedBody {
+    /// `applied`, or `queued` if an invocation holds the key.
+    status: &'static str,
+    /// The version of the entry after the change.
+    version: String,
+}
+
+/// Set one entry of a key's state
+///
+/// While an invocation holds the key, the change waits in its queue. It is dropped if the entry then has another version.
+#[utoipa::path(
+    put, path = "/api/v1/state/{service}/{key}/{name}", operation_id = "set_state_value", tag = "payload",
+    params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path), ChangeQuery),
+    request_body(description = "The value.", content(("application/octet-stream"))),
+    responses(
+        (status = 200, description = "Applied.", body = ChangedBody),
+        (status = 202, description = "Queued.", body = ChangedBody),
+        BadRequest, NotFound, Conflict, ServerError, NotImplemented,
+    ),
+)]
+pub(super) async fn set(
+    State(context): State<Arc<Context>>,
+    Path(entry): Path<(String, String, String)>,
+    Query(query): Query<ChangeQuery>,
+    value: Bytes,
+) -> Result<Response, AdminError> {
+    change(&context, entry, query, Some(value)).await
+}
+
+/// Delete one entry of a key's state
+///
+/// While an invocation holds the key, the change waits in its queue. It is dropped if the entry then has another version.
+#[utoipa::path(
+    delete, path = "/api/v1/state/{service}/{key}/{name}", operation_id = "delete_state_value", tag = "payload",
+    params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path), ChangeQuery),
+    responses(
+        (status = 200, description = "Applied.", body = ChangedBody),
+        (status = 202, description = "Queued.", body = ChangedBody),
+        BadRequest, Conflict, ServerError, NotImplemented,
+    ),
+)]
+pub(super) async fn remove(
+    State(context): State<Arc<Context>>,
+    Path(entry): Path<(String, String, String)>,
+    Query(query): Query<ChangeQuery>,
+) -> Result<Response, AdminError> {
+    change(&context, entry, query, None).await
+}
+
+async fn change(
+    context: &Context,
+    (service, key, name): (String, String, String),
+    query: ChangeQuery,
+    value: Option<Bytes>,
+) -> Result<Response, AdminError> {
+    let service_kind = keyed_kind(context, &service, value.is_none())?;
+    if context.engine.state_machine() < ENTRY_CHANGES_SINCE {
+        return Err(AdminError::EntryChangesUnsupported);
+    }
+    let version = entry_version(name.as_bytes(), value.as_deref());
+    let conflict = AdminError::EntryChanged(excerpt(&name));
+    let change = EntryChange {
+        service,
+        service_kind,
+        key,
+        name,
+        value,
+        version: (query.version).map(|version| version.trim_matches('"').to_owned()),
+    };
+    let (code, status) = match context.engine.partitions().change_entry(change).await? {
+        EntryOutcome::Applied => (StatusCode::OK, "applied"),
+        EntryOutcome::Queued => (StatusCode::ACCEPTED, "queued"),
+        EntryOutcome::Conflict => return Err(conflict),
+    };
+    Ok((code, Json(ChangedBody { status, version })).into_response())
+}
