@@ -11,6 +11,9 @@ use crate::cli::{Apply, Cli};
 use crate::failure::Failure;
 use crate::server::{Server, parameters};
 
+/// The fields whose values can be read in another way than their author expects.
+const READ_FIELDS: [&str; 4] = ["interval", "start", "end", "max_runs"];
+
 /// What happens to a schedule.
 #[derive(Debug)]
 enum Change {
@@ -82,14 +85,22 @@ async fn compare(
     // The server writes values in its own format.
     let wanted = put(server, name, &request).await?;
     request.fields["dry_run"] = false.into();
-    let Some(existing) = existing else {
+    let differences = (existing.as_ref()).map(|existing| differences(existing, &wanted));
+    if differences.as_ref().is_some_and(Vec::is_empty) {
+        return Ok(None);
+    }
+    for field in READ_FIELDS {
+        let (written, stored) = (&definition[field], &wanted.fields[field]);
+        if !written.is_null() && written != stored {
+            note!("{name}: reading the {field} {written} as {}", shown(stored));
+        }
+    }
+    let Some((existing, differences)) = existing.zip(differences) else {
         request.fields["expected_version"] = 0.into();
         return Ok(Some(Change::Create { request }));
     };
     request.fields["expected_version"] = existing.fields["version"].clone();
-    let differences = differences(&existing, &wanted);
-    let is_same = differences.is_empty();
-    Ok((!is_same).then_some(Change::Update {
+    Ok(Some(Change::Update {
         request,
         differences,
     }))

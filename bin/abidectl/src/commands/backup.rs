@@ -26,7 +26,7 @@ pub(crate) async fn create(node: &Node, to: &str, json: bool) -> Result<String, 
         return Ok(json_lines([object]));
     }
     Ok(format!(
-        "created backup {}: {}, {}\n",
+        "created backup {}: {}, {}, at {to}\n",
         backup.id,
         count(backup.partitions as usize, "partition"),
         size(backup.bytes)

@@ -1,5 +1,7 @@
 //! Runs the commands of `abide` against real servers: their effect, their output as text and as JSON, and their errors.
 
+mod input;
+mod large_state;
 mod lists;
 
 use std::collections::BTreeMap;
