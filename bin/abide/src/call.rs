@@ -1,24 +1,41 @@
 //! `abide call`: calls a handler through the ingress.
+//!
+//! Start at [`run`]. [`progress`] says why a call takes long, and [`mistakes`] why the ingress does not know its target.
+
+mod mistakes;
+mod progress;
 
 use std::io::Read as _;
 
-use reqwest::RequestBuilder;
+use reqwest::{RequestBuilder, Response};
 use serde_json::{Value, json};
 
+use self::progress::Identity;
 use crate::cli::Call;
 use crate::failure::Failure;
 use crate::server::{Server, decode, parameters, route};
 
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
+
 /// Calls the handler and returns its result.
 pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<String, Failure> {
-    let mut path = route(&parts(&call.target)?);
+    let parts = parts(&call.target)?;
+    let mut path = route(&parts);
     let sends = call.send || call.delay.is_some();
     if sends {
         path.push_str("/send");
         path.push_str(&parameters(&[("delay", call.delay.as_deref())]));
     }
-    let request = with_content(server.request(&path), call)?;
-    let response = server.call(request).await.map_err(advise)?;
+    let input = call.input.as_deref().map(text_or_stdin).transpose()?;
+    let request = || with_content(server.request(&path), call, input.clone());
+    let response = match sends {
+        true => server.call(request()?).await,
+        false => wait_for_result(server, call, &parts, request).await,
+    };
+    let response = match response {
+        Ok(response) => response,
+        Err(failure) => return Err(mistakes::explain(server, &parts, failure).await),
+    };
     if sends {
         let sent: Value = decode(response).await?;
         let id = sent["invocationId"].as_str().unwrap_or_default();
@@ -48,6 +65,38 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
     Ok(format!("{text}{end}"))
 }
 
+/// Sends a call, and explains a long wait. The response has the id only at its end, so the id is derived from a key.
+async fn wait_for_result(
+    server: &Server,
+    call: &Call,
+    parts: &[&str],
+    request: impl Fn() -> Result<RequestBuilder, Failure>,
+) -> Result<Response, Failure> {
+    let send = async |request, identity| {
+        tokio::select! {
+            response = server.call(request) => response,
+            never = progress::report(server, parts, identity) => match never {},
+        }
+    };
+    let mut headers = call.headers.iter().flat_map(|it| name_and_value(it));
+    let header = headers.find(|(name, _)| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY));
+    if let Some(key) = (call.idempotency_key.as_deref()).or(header.map(|(_, key)| key)) {
+        return send(request()?, Identity::IdempotencyKey(key.to_owned())).await;
+    }
+    let key = format!("{:032x}", rand::random::<u128>());
+    let keyed = request()?.header(IDEMPOTENCY_KEY, &key);
+    match send(keyed, Identity::IdempotencyKey(key)).await {
+        // Nothing has started. The run of a workflow needs no further key.
+        Err(Failure::Rejected(rejection))
+            if !rejection.from_handler
+                && rejection.message.contains("idempotency key with workflow") =>
+        {
+            send(request()?, Identity::Workflow).await
+        }
+        response => response,
+    }
+}
+
 /// Splits a target at its first and last slash, because a key can contain slashes.
 pub(crate) fn parts(target: &str) -> Result<Vec<&str>, Failure> {
     let parts = target.split_once('/').map(|(service, rest)| {
@@ -72,9 +121,13 @@ pub(crate) fn parts(target: &str) -> Result<Vec<&str>, Failure> {
 }
 
 /// Adds the headers and the input.
-fn with_content(mut request: RequestBuilder, call: &Call) -> Result<RequestBuilder, Failure> {
+fn with_content(
+    mut request: RequestBuilder,
+    call: &Call,
+    input: Option<String>,
+) -> Result<RequestBuilder, Failure> {
     if let Some(key) = &call.idempotency_key {
-        request = request.header("idempotency-key", key);
+        request = request.header(IDEMPOTENCY_KEY, key);
     }
     let mut has_type = false;
     for header in &call.headers {
@@ -82,10 +135,9 @@ fn with_content(mut request: RequestBuilder, call: &Call) -> Result<RequestBuild
         has_type |= name.eq_ignore_ascii_case("content-type");
         request = request.header(name, value);
     }
-    let Some(input) = &call.input else {
+    let Some(input) = input else {
         return Ok(request);
     };
-    let input = text_or_stdin(input)?;
     if has_type {
         return Ok(request.body(input));
     }
@@ -124,23 +176,6 @@ pub(crate) fn check_json(text: &str, what: &str) -> Result<(), Failure> {
                 .to_owned(),
         }),
     }
-}
-
-fn advise(failure: Failure) -> Failure {
-    let Failure::Rejected(mut rejection) = failure else {
-        return failure;
-    };
-    rejection.hint = match (&rejection.invocation, rejection.status) {
-        (Some(id), _) if rejection.from_handler => Some(format!(
-            "run `abide invocations show {id}` to see what happened"
-        )),
-        (_, 404) if !rejection.from_handler => Some(
-            "run `abide services` to see all services, or register one with `abide services register URL`"
-                .to_owned(),
-        ),
-        _ => None,
-    };
-    Failure::Rejected(rejection)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod run;
 mod schedules;
 mod services;
 mod state;
+mod test;
 
 use std::path::PathBuf;
 
@@ -25,6 +26,7 @@ pub(crate) use self::run::Run;
 pub(crate) use self::schedules::{Apply, Schedules, SchedulesCommand, SetSchedule};
 pub(crate) use self::services::{Register, Services, ServicesCommand};
 pub(crate) use self::state::State;
+pub(crate) use self::test::Test;
 
 /// Develop and operate services on Abide.
 #[derive(Debug, Parser)]
@@ -108,6 +110,9 @@ pub(crate) enum Command {
     /// Run a server on this machine, and register a service again when it changes
     #[command(after_help = examples::DEV)]
     Dev(Dev),
+    /// Run the tests of a service beside a temporary server
+    #[command(after_help = examples::TEST)]
+    Test(Test),
     /// Run a service, and register it in the instance registry while it runs
     #[command(after_help = examples::RUN)]
     Run(Run),

@@ -9,7 +9,9 @@ use crate::{call, deployments, init, invocations, limits, schedules, services, s
 pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure> {
     match &cli.command {
         // They print while they run.
-        Command::Dev(_) | Command::Run(_) | Command::Mcp { .. } => Ok(String::new()),
+        Command::Dev(_) | Command::Test(_) | Command::Run(_) | Command::Mcp { .. } => {
+            Ok(String::new())
+        }
         Command::Completions { shell } => Ok(completions(*shell)),
         Command::Init(options) => init::run(options, cli.json),
         Command::Services(options) => services::run(server, options, cli.json).await,

@@ -1,141 +1,129 @@
 //! `abide dev`: runs a server on this machine for the development of services.
 //!
-//! Start at [`run`]. [`process`] starts the server, [`service`] registers services when they change, and [`calls`]
-//! finds out what their handlers do. All of them report [`event`]s, which one loop prints.
+//! Start at [`run`]. [`ports`] refuses ports in use, [`command`] runs the user's command, and [`service`] registers services
+//! when they change. [`calls`], [`deadlocks`] and [`replays`] find out what their handlers do. All of them report
+//! [`event`]s, which one loop prints.
 
-mod calls;
-mod event;
-mod process;
+pub(crate) mod calls;
+mod command;
+pub(crate) mod deadlocks;
+pub(crate) mod event;
+mod ports;
+mod replays;
 mod service;
 
-use std::ffi::OsString;
-use std::io;
 use std::net::IpAddr;
-use std::process::Stdio;
 
 use abide_terminal::piece;
-use tokio::process::{Child, Command};
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::task::JoinSet;
 
-use self::event::Event;
-use self::process::Cluster;
+use self::command::UserCommand;
+use self::event::{CallEvent, Change, Event};
 use crate::cli::{Dev, Target};
 use crate::failure::Failure;
+use crate::local::cluster::{Cluster, Layout};
+use crate::local::endpoint::Endpoint;
+use crate::local::process::PORT_VARIABLE;
+use crate::local::signals::{ENDING, Signals};
 use crate::server::Server;
 
 /// Events that wait to be printed. A full queue slows down the watchers.
-const MAX_EVENTS: usize = 100;
-/// The service to register if the command line has none.
+pub(crate) const MAX_EVENTS: usize = 100;
+/// The service to register if neither the command line nor the environment has one.
 const DEFAULT_SERVICE: &str = "9080";
 
-/// Runs until the user or the server ends it.
+/// Runs until the user or the server ends it, or the user's command fails to start.
 pub(crate) async fn run(options: &Dev, json: bool) -> Result<(), Failure> {
-    let services = match options.services.as_slice() {
-        [] => vec![service::url(DEFAULT_SERVICE)?],
-        services => services
-            .iter()
-            .map(|text| service::url(text))
-            .collect::<Result<_, _>>()?,
-    };
-    let target = target(options);
-    let server = Server::new(&target)?;
-    let mut process = Cluster::start(options)?;
-    let mut signals = Signals::new().map_err(|source| Failure::Io {
-        what: "listen for signals".to_owned(),
-        source,
-    })?;
-    let service = start_service(&options.command)?;
+    let services = services(options)?;
+    let own = services.first().filter(|_| !options.command.is_empty());
+    ports::check(options, own).await?;
+    let mut signals = Signals::new(&ENDING)?;
+    let mut command = UserCommand::new(&options.command, own.cloned());
+    let mut cluster = Cluster::start(&layout(options))?;
+    let (events, happened) = mpsc::channel(MAX_EVENTS);
     let result = tokio::select! {
-        result = serve(&mut process, &server, services, &target, json) => result,
-        () = signals.next() => Ok(()),
+        // Ctrl-C also ends the server, which is then not a failure.
+        biased;
+        _ = signals.next() => Ok(()),
+        result = command.keep_running(events.clone()) => result.map(|never| match never {}),
+        result = serve(&mut cluster, options, services, (events, happened), json) => result,
     };
-    process::terminate(
-        service
-            .and_then(|it| it.id())
-            .map(|group| format!("-{group}")),
-    )
-    .await;
-    process.stop().await;
+    command.stop().await;
+    cluster.stop().await;
     result
 }
 
-/// Starts the user's command, if there is one. It gets a process group, because tools such as npm start further processes.
-fn start_service(command: &[OsString]) -> Result<Option<Child>, Failure> {
-    let Some((program, arguments)) = command.split_first() else {
-        return Ok(None);
-    };
-    let mut command = Command::new(program);
-    // The events have stdout for themselves.
-    command
-        .args(arguments)
-        .process_group(0)
-        .stdin(Stdio::null())
-        .stdout(io::stderr());
-    command.spawn().map(Some).map_err(|source| Failure::Io {
-        what: format!("start {}", program.display()),
-        source,
-    })
-}
-
 async fn serve(
-    process: &mut Cluster,
-    server: &Server,
-    services: Vec<reqwest::Url>,
-    target: &Target,
+    cluster: &mut Cluster,
+    options: &Dev,
+    services: Vec<Endpoint>,
+    (events, mut happened): (Sender<Event>, Receiver<Event>),
     json: bool,
 ) -> Result<(), Failure> {
-    process.wait_until_serving(server).await?;
+    let target = target(options);
+    let server = Server::new(&target)?;
+    cluster.wait_until_serving(&server).await?;
     let ready = Event::Ready {
-        ingress: target.ingress.clone(),
-        admin: target.admin.clone(),
-        log: process.log().to_owned(),
+        ingress: target.ingress,
+        admin: target.admin,
+        log: cluster.log().to_owned(),
     };
     piece(&ready.line(json)).map_err(Failure::Output)?;
 
-    let (events, mut happened) = mpsc::channel(MAX_EVENTS);
     // Dropping the set ends the watchers.
     let mut watchers = JoinSet::new();
-    for url in services {
-        watchers.spawn(service::watch(server.clone(), url, events.clone()));
+    for endpoint in services {
+        watchers.spawn(service::watch(server.clone(), endpoint, events.clone()));
     }
-    watchers.spawn(calls::watch(server.clone(), events));
+    let (completed, to_replay) = mpsc::channel(MAX_EVENTS);
+    if !options.no_replay {
+        watchers.spawn(replays::check(server.clone(), to_replay, events.clone()));
+    }
+    watchers.spawn(deadlocks::watch(server.clone(), events.clone()));
+    watchers.spawn(calls::watch(server, events));
     loop {
-        tokio::select! {
-            Some(event) = happened.recv() => {
-                let is_open = piece(&event.line(json)).map_err(Failure::Output)?;
-                if !is_open {
-                    return Ok(());
-                }
-            }
-            failure = process.exited() => return Err(failure),
+        let event = tokio::select! {
+            Some(event) = happened.recv() => event,
+            failure = cluster.exited() => return Err(failure),
+        };
+        if !piece(&event.line(json)).map_err(Failure::Output)? {
+            return Ok(());
+        }
+        if let Event::Call(CallEvent { id, change, .. }) = event
+            && matches!(change, Change::Succeeded { .. } | Change::Failed { .. })
+        {
+            // Under load, a sample is enough.
+            let _ = completed.try_send(id);
         }
     }
 }
 
-/// The signals that end this program.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
+fn services(options: &Dev) -> Result<Vec<Endpoint>, Failure> {
+    if options.services.is_empty() {
+        let port = std::env::var(PORT_VARIABLE).ok();
+        let port = port.filter(|port| port.parse::<u16>().is_ok());
+        return Ok(vec![Endpoint::parse(
+            port.as_deref().unwrap_or(DEFAULT_SERVICE),
+        )?]);
+    }
+    options
+        .services
+        .iter()
+        .map(|it| Endpoint::parse(it))
+        .collect()
 }
 
-impl Signals {
-    fn new() -> io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
-        })
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
-        }
+fn layout(options: &Dev) -> Layout {
+    Layout {
+        data: options.data.clone(),
+        nodes: options.nodes,
+        partitions: 4,
+        bind_ip: options.bind_ip,
+        ingress_port: options.ingress_port,
+        admin_port: options.admin_port,
+        node_port: options.node_port,
+        defaults: Vec::new(),
     }
 }
 

@@ -45,8 +45,6 @@ pub(crate) enum Failure {
     NotConfirmed,
     #[error("cannot find the program abide-server")]
     NoServer,
-    #[error("port {port} is in use by another program")]
-    PortInUse { port: u16, option: &'static str },
     #[error("abide-server exited with {status}\n{log}")]
     ServerExited { status: String, log: String },
     #[error("cannot {what}: {source}")]
@@ -95,6 +93,12 @@ impl fmt::Display for Rejection {
 }
 
 impl Failure {
+    /// Turns an I/O error into `cannot {what}: …`.
+    pub(crate) fn cannot(what: &str) -> impl FnOnce(io::Error) -> Self + use<> {
+        let what = what.to_owned();
+        |source| Self::Io { what, source }
+    }
+
     /// Adds a hint to a response with this status.
     pub(crate) fn advise(mut self, status: u16, hint: impl FnOnce() -> String) -> Self {
         if let Self::Rejected(rejection) = &mut self
@@ -144,9 +148,6 @@ impl Failure {
             Self::NoServer => {
                 "set ABIDE_BIN to the folder that contains it, or add the folder to the PATH"
                     .to_owned()
-            }
-            Self::PortInUse { option, .. } => {
-                format!("stop that program, or set another port with `{option}`")
             }
             Self::Incomplete { .. } => "add a `limit` or a condition to the query".to_owned(),
             Self::Response { .. }

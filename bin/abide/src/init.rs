@@ -8,55 +8,66 @@ use serde_json::json;
 use crate::cli::{Init, Language};
 use crate::failure::Failure;
 
-/// The files of a service, and the command that installs its SDK and runs it.
+/// The files of a service, the command that installs its SDK and runs it, and the command that tests it.
 struct Template {
     files: &'static [(&'static str, &'static str)],
     start: &'static str,
+    test: &'static str,
+}
+
+/// The name and the content of a file in a folder of `templates`, where it can have another name.
+macro_rules! source {
+    ($folder:literal, $name:literal) => {
+        source!($folder, $name, $name)
+    };
+    ($folder:literal, $name:literal, $source:literal) => {
+        (
+            $name,
+            include_str!(concat!("../templates/", $folder, "/", $source)),
+        )
+    };
 }
 
 const fn template(language: Language) -> Template {
     match language {
         Language::Typescript => Template {
             files: &[
-                (
-                    "package.json",
-                    include_str!("../templates/typescript/package.json"),
-                ),
-                (
-                    "service.ts",
-                    include_str!("../templates/typescript/service.ts"),
-                ),
+                source!("typescript", "package.json"),
+                source!("typescript", "service.ts"),
+                source!("typescript", "service.test.ts"),
+                source!("typescript", "abide-test.toml"),
             ],
             start: "npm run dev",
+            test: "npm test",
         },
         Language::Python => Template {
             files: &[
-                (
-                    "requirements.txt",
-                    include_str!("../templates/python/requirements.txt"),
-                ),
-                ("service.py", include_str!("../templates/python/service.py")),
-                ("start.sh", include_str!("../templates/python/start.sh")),
+                source!("python", "requirements.txt"),
+                source!("python", "service.py"),
+                source!("python", "start.sh"),
+                source!("python", "test_service.py"),
+                source!("python", "abide-test.toml"),
             ],
             start: "sh start.sh",
+            test: "python3 -m unittest",
         },
         Language::Rust => Template {
             files: &[
                 // Under its real name, `cargo install --git` would take it for a package of this repository.
-                (
-                    "Cargo.toml",
-                    include_str!("../templates/rust/manifest.toml"),
-                ),
-                ("src/main.rs", include_str!("../templates/rust/main.rs")),
+                source!("rust", "Cargo.toml", "manifest.toml"),
+                source!("rust", "src/main.rs", "main.rs"),
+                source!("rust", "tests/greeter.rs", "greeter.rs"),
+                source!("rust", "abide-test.toml"),
             ],
             start: "cargo run",
+            test: "cargo test",
         },
     }
 }
 
 /// Writes all files, or none if one of them exists.
 pub(crate) fn run(options: &Init, json: bool) -> Result<String, Failure> {
-    let Template { files, start } = template(options.language);
+    let Template { files, start, test } = template(options.language);
     let mut paths = files.iter().map(|(name, _)| options.folder.join(name));
     if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
         return Err(Failure::Usage {
@@ -76,10 +87,17 @@ pub(crate) fn run(options: &Init, json: bool) -> Result<String, Failure> {
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
     if json {
-        return Ok(json_lines([json!({ "files": names, "start": start })]));
+        return Ok(json_lines([
+            json!({ "files": names, "start": start, "test": test }),
+        ]));
     }
     Ok(format!(
-        "created {} in {}\n\nStart it there, and call it from another terminal:\n\n  abide dev -- {start}\n  abide call Greeter/greet '\"Ada\"'\n",
+        "created {} in {}\n\n\
+         Start it there, and call it from another terminal:\n\n  \
+           abide dev -- {start}\n  \
+           abide call Greeter/greet '\"Ada\"'\n\n\
+         Run its test:\n\n  \
+           abide test -- {test}\n",
         names.join(", "),
         options.folder.display()
     ))
@@ -88,7 +106,22 @@ pub(crate) fn run(options: &Init, json: bool) -> Result<String, Failure> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use abide_service_protocol::replay::is_tested;
+
     use super::*;
+
+    #[test]
+    fn templates_use_versions_of_the_sdks_that_are_tested() {
+        for (language, sdk, before) in [
+            (Language::Typescript, "typescript", r#"restate-sdk": ""#),
+            (Language::Python, "python", "restate-sdk=="),
+            (Language::Rust, "rust", r#"restate-sdk = ""#),
+        ] {
+            let (_, manifest) = template(language).files[0];
+            let (_, version) = manifest.split_once(before).unwrap();
+            assert!(is_tested(&format!("restate-sdk-{sdk}/{version}")), "{sdk}");
+        }
+    }
 
     #[test]
     fn nothing_is_written_beside_a_file_that_would_be_replaced() {

@@ -15,6 +15,7 @@ mod failure;
 mod init;
 mod invocations;
 mod limits;
+mod local;
 mod mcp;
 mod progress;
 mod run;
@@ -23,6 +24,7 @@ mod server;
 mod services;
 mod sql;
 mod state;
+mod test;
 
 use std::process::ExitCode;
 
@@ -53,6 +55,7 @@ async fn run(cli: &Cli) -> Result<u8, Failure> {
     let server = Server::new(&cli.target)?;
     match &cli.command {
         Command::Dev(options) => return dev::run(options, cli.json).await.map(|()| 0),
+        Command::Test(options) => return test::run(options).await,
         Command::Run(options) => return run::run(options, &cli.target, &server).await,
         Command::Mcp { allow_changes } => {
             return mcp::run(&server, *allow_changes).await.map(|()| 0);

@@ -1,24 +1,22 @@
 //! `abide run`: runs a service, and registers it in the instance registry while it runs.
 //!
-//! Start at [`run`]. [`registration`] registers the instance, and [`sockets`] finds out where the service listens and who is
-//! connected to it.
+//! Start at [`run`]. [`registration`] registers the instance.
 
 mod registration;
-mod sockets;
 
-use std::ffi::OsString;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
-use std::process::ExitStatus;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::process::{Child, Command};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use self::registration::{Registration, keep_registered};
 use crate::cli::{Run, Target};
 use crate::failure::Failure;
+use crate::local::process::{command, exit_code, send};
+use crate::local::signals::Signals;
+use crate::local::sockets;
 use crate::server::Server;
 
 /// Pause between two looks at the sockets of the service.
@@ -30,15 +28,20 @@ const PROPAGATION: Duration = Duration::from_secs(1);
 
 /// Runs until the service exits. Returns its exit code.
 pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Result<u8, Failure> {
-    let mut signals = Signals::new().map_err(cannot("listen for signals"))?;
-    let mut child = start(&options.command)?;
+    let mut signals = Signals::new(&[Signal::INT, Signal::TERM])?;
+    let mut command = command(&options.command);
+    let start = format!("start {}", command.as_std().get_program().display());
+    let mut child = command
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(Failure::cannot(&start))?;
     let process = child.id().unwrap_or_default();
     let found = tokio::select! {
         found = find(options, target, process) => found,
-        status = child.wait() => return exited(status),
+        status = child.wait() => return exit_code(status),
         received = signals.next() => {
-            pass_on(&child, received).await;
-            return exited(child.wait().await);
+            send(&child, received);
+            return exit_code(child.wait().await);
         }
     };
     let registration = match found {
@@ -52,19 +55,19 @@ pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Resu
     let received = tokio::select! {
         status = child.wait() => {
             registration.remove(server).await;
-            return exited(status);
+            return exit_code(status);
         }
         received = signals.next() => received,
         never = keep_registered(server, &registration) => match never {},
     };
     registration.remove(server).await;
     tokio::select! {
-        status = child.wait() => return exited(status),
+        status = child.wait() => return exit_code(status),
         () = drain(registration.port, options.drain_timeout) => {}
         _ = signals.next() => {}
     }
-    pass_on(&child, received).await;
-    exited(child.wait().await)
+    send(&child, received);
+    exit_code(child.wait().await)
 }
 
 /// Waits until the service listens, and returns how others find it.
@@ -73,7 +76,7 @@ async fn find(options: &Run, target: &Target, process: u32) -> Result<Registrati
         Some(ip) => ip,
         None => own_address(target)
             .await
-            .map_err(cannot("find the IP address of this machine"))?,
+            .map_err(Failure::cannot("find the IP address of this machine"))?,
     };
     let service = match &options.service {
         Some(name) => name.clone(),
@@ -95,20 +98,6 @@ async fn find(options: &Run, target: &Target, process: u32) -> Result<Registrati
     })
 }
 
-fn start(command: &[OsString]) -> Result<Child, Failure> {
-    let Some((program, arguments)) = command.split_first() else {
-        return Err(Failure::Usage {
-            message: "the command of the service is missing".to_owned(),
-            hint: "add it after `--`, as in `abide run -- node app.js`".to_owned(),
-        });
-    };
-    let started = Command::new(program)
-        .args(arguments)
-        .kill_on_drop(true)
-        .spawn();
-    started.map_err(cannot(&format!("start {}", program.display())))
-}
-
 /// The address of this machine in the network of the server.
 async fn own_address(target: &Target) -> io::Result<IpAddr> {
     let url = reqwest::Url::parse(&target.ingress).map_err(io::Error::other)?;
@@ -128,7 +117,7 @@ async fn own_address(target: &Target) -> io::Result<IpAddr> {
 }
 
 fn folder_name() -> Result<String, Failure> {
-    let folder = std::env::current_dir().map_err(cannot("read the current folder"))?;
+    let folder = std::env::current_dir().map_err(Failure::cannot("read the current folder"))?;
     let name = folder.file_name().map(|name| name.to_string_lossy());
     name.map(|name| name.into_owned())
         .ok_or_else(|| Failure::Usage {
@@ -193,49 +182,4 @@ async fn drain(port: u16, timeout: Duration) {
         }
     };
     let _ = tokio::time::timeout(timeout, drained).await;
-}
-
-/// Sends a signal to the service.
-async fn pass_on(child: &Child, signal: &'static str) {
-    if let Some(id) = child.id() {
-        let mut command = Command::new("kill");
-        // The caller waits for the service. A second signal to this program ends both.
-        let _ = command.args(["-s", signal, &id.to_string()]).status().await;
-    }
-}
-
-/// The exit code of the service, as a shell would report it.
-fn exited(status: io::Result<ExitStatus>) -> Result<u8, Failure> {
-    use std::os::unix::process::ExitStatusExt as _;
-    let status = status.map_err(cannot("wait for the service"))?;
-    let code = status.code().or_else(|| Some(128 + status.signal()?));
-    Ok(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
-}
-
-fn cannot(what: &str) -> impl FnOnce(io::Error) -> Failure {
-    let what = what.to_owned();
-    |source| Failure::Io { what, source }
-}
-
-/// The signals that end the service.
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    fn new() -> io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-        })
-    }
-
-    /// The name of the next signal.
-    async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            _ = self.interrupt.recv() => "INT",
-            _ = self.terminate.recv() => "TERM",
-        }
-    }
 }

@@ -9,7 +9,7 @@ use clap::{Args, ValueEnum};
 /// A server on this machine and the services to register.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// URLs or ports of services to register [default: http://localhost:9080]
+    /// URLs or ports of services to register [default: the variable PORT, or 9080]
     #[arg(value_name = "SERVICE")]
     pub(crate) services: Vec<String>,
     /// Keep the data of the server in this folder [default: a temporary folder]
@@ -30,7 +30,10 @@ pub(crate) struct Dev {
     /// Bind all ports to this IP address
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub(crate) bind_ip: IpAddr,
-    /// Command that starts a service, which then runs as long as the server
+    /// Do not replay completed calls to check that their handlers are deterministic
+    #[arg(long)]
+    pub(crate) no_replay: bool,
+    /// Command that starts the first service, with its port in the variable PORT; it is restarted if it fails
     #[arg(last = true)]
     pub(crate) command: Vec<OsString>,
 }

@@ -22,6 +22,14 @@ Examples:
   abide dev --nodes 3 -- npm start
   abide dev 9080 http://localhost:9081 --data ./abide-data";
 
+pub(super) const TEST: &str = "\
+Each service gets a free port in the variable PORT. The tests find the server in ABIDE_INGRESS_URL and ABIDE_ADMIN_URL.
+The exit code is that of the tests, or 1 if they pass in spite of a journal mismatch or a deadlock.
+
+Examples:
+  abide test -- npm test
+  abide test --service 'node app.js' --repeat-steps --skip-sleeps -- node --test";
+
 pub(super) const RUN: &str = "\
 When this program receives SIGTERM, it deregisters the service, waits until its requests are complete, and passes the signal
 on. Register the deployment once: `abide services register registry://payments`.

@@ -17,7 +17,7 @@ const WINDOW: usize = 200;
 const MAX_OLDER: usize = 100;
 
 /// Reports the changes of all invocations until the receiver is closed.
-pub(super) async fn watch(server: Server, events: Sender<Event>) {
+pub(crate) async fn watch(server: Server, events: Sender<Event>) {
     let mut calls = Calls::default();
     let mut is_first = true;
     loop {
@@ -106,6 +106,7 @@ fn change(before: Option<&Latest>, now: &Latest) -> Option<Change> {
             match failure() {
                 Some(failure) if now.retry_count > attempts => Some(Change::Retrying {
                     attempts: now.retry_count,
+                    is_new: before.is_none_or(|before| before.last_failure != now.last_failure),
                     failure,
                     next_at: now.next_retry_at,
                 }),
@@ -151,6 +152,7 @@ mod tests {
         let failing = changes(&mut calls, vec![row("a", "backing-off", 2)]);
         let retrying = Change::Retrying {
             attempts: 2,
+            is_new: true,
             failure: "[500] boom".to_owned(),
             next_at: None,
         };

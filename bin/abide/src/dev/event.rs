@@ -3,14 +3,22 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use abide_service_protocol::invocation_code::JOURNAL_MISMATCH;
 use abide_terminal::{duration, short_duration};
 use jiff::{Timestamp, tz::TimeZone};
 use serde::Serialize;
 
+/// What to do about a handler that is not deterministic.
+pub(crate) const DETERMINISM_HINT: &str = "a replay must repeat the same steps with the same names and arguments; \
+    get the time, random numbers and external data in a step";
+/// How to avoid a deadlock.
+pub(crate) const DEADLOCK_HINT: &str = "a handler that holds a key cannot wait for a call that needs it; \
+    send the call without waiting, or make the called handler shared";
+
 /// Something that happened to the server, a service or a call.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// The server accepts requests.
     Ready {
         ingress: String,
@@ -28,40 +36,63 @@ pub(super) enum Event {
     },
     /// The server did not accept the services at a URL.
     NotRegistered { url: String, error: String },
+    /// The command of the user has exited, and is started again after this time.
+    CommandExited {
+        command: String,
+        code: u8,
+        restart_ms: Option<u64>,
+    },
+    /// The command of the user listens on other ports than that of its service.
+    OtherPort { expected: u16, ports: String },
+    /// Calls cannot be replayed to check their determinism.
+    NotChecked { error: String },
     /// A call started, failed or ended.
     Call(CallEvent),
 }
 
 /// A registered service.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub(super) struct Registered {
-    pub(super) name: String,
-    pub(super) handlers: String,
+pub(crate) struct Registered {
+    pub(crate) name: String,
+    pub(crate) handlers: String,
 }
 
 /// What happened to a call.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub(super) struct CallEvent {
-    pub(super) id: String,
-    pub(super) target: String,
+pub(crate) struct CallEvent {
+    pub(crate) id: String,
+    pub(crate) target: String,
     #[serde(flatten)]
-    pub(super) change: Change,
+    pub(crate) change: Change,
 }
 
 /// The new state of a call.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "status", rename_all = "kebab-case")]
-pub(super) enum Change {
+pub(crate) enum Change {
     Started,
     /// An attempt has failed, and another one follows.
     Retrying {
         attempts: u64,
+        /// Whether the failure differs from the last one.
+        #[serde(skip)]
+        is_new: bool,
         failure: String,
         next_at: Option<Timestamp>,
     },
     /// The server does not try again until the call is resumed.
     Paused {
         failure: Option<String>,
+    },
+    /// The call waits for itself, directly or through others.
+    Deadlock {
+        reason: String,
+        /// Whether one of the calls also waits for a timeout.
+        has_timeout: bool,
+    },
+    /// A replay of the call has taken other steps.
+    Nondeterministic {
+        reason: String,
     },
     Succeeded {
         duration_ms: u64,
@@ -74,7 +105,7 @@ pub(super) enum Change {
 
 impl Event {
     /// The event as a line of text or of JSON.
-    pub(super) fn line(&self, json: bool) -> String {
+    pub(crate) fn line(&self, json: bool) -> String {
         if json {
             // A type without maps always becomes JSON.
             return serde_json::to_string(self).unwrap_or_default() + "\n";
@@ -84,10 +115,54 @@ impl Event {
             Self::Ready { .. } => format!("{self}\n"),
             _ => {
                 let now = Timestamp::now().to_zoned(TimeZone::system());
-                format!("{}  {self}\n", now.strftime("%H:%M:%S"))
+                let hint = self.hint().map(|hint| format!("          hint: {hint}\n"));
+                let hint = hint.unwrap_or_default();
+                format!("{}  {self}\n{hint}", now.strftime("%H:%M:%S"))
             }
         }
     }
+
+    /// What the user can do about it.
+    fn hint(&self) -> Option<String> {
+        match self {
+            Self::CommandExited {
+                restart_ms: Some(_),
+                ..
+            } => Some("see its output above; calls wait until it is back".to_owned()),
+            Self::OtherPort { .. } => Some(
+                "listen on the port in the variable PORT, or name the port, as in `abide dev PORT -- COMMAND`"
+                    .to_owned(),
+            ),
+            Self::Call(call) => call.hint(),
+            _ => None,
+        }
+    }
+}
+
+impl CallEvent {
+    fn hint(&self) -> Option<String> {
+        let run = |command: &str| format!("run `abide invocations {command} {}`", self.id);
+        Some(match &self.change {
+            Change::Retrying { is_new: false, .. } => return None,
+            Change::Retrying { failure, .. } if is_mismatch(failure) => format!(
+                "{DETERMINISM_HINT}; if you have changed the code since the call began, {}",
+                run("kill")
+            ),
+            Change::Retrying { .. } => format!(
+                "fix the cause, and the call continues; only a terminal error ends it, or {}",
+                run("kill")
+            ),
+            Change::Paused { .. } => format!("{} to continue it", run("resume")),
+            Change::Deadlock { .. } => format!("{DEADLOCK_HINT}; {} to end it", run("kill")),
+            Change::Nondeterministic { .. } => DETERMINISM_HINT.to_owned(),
+            _ => return None,
+        })
+    }
+}
+
+/// Whether a failure such as `[570] …` is a journal mismatch.
+pub(crate) fn is_mismatch(failure: &str) -> bool {
+    failure.starts_with(&format!("[{JOURNAL_MISMATCH}]"))
 }
 
 impl fmt::Display for Event {
@@ -117,6 +192,25 @@ impl fmt::Display for Event {
             Self::NotRegistered { url, error } => {
                 write!(f, "cannot register the services at {url}: {error}")
             }
+            Self::CommandExited {
+                command,
+                code,
+                restart_ms,
+            } => {
+                write!(f, "`{command}` exited with code {code}")?;
+                restart_ms.map_or(Ok(()), |pause| {
+                    write!(f, "; starting it again in {}", duration(pause))
+                })
+            }
+            Self::OtherPort { expected, ports } => {
+                write!(f, "the command listens on port {ports}, not on {expected}")
+            }
+            Self::NotChecked { error } => {
+                write!(
+                    f,
+                    "warning: cannot check that handlers are deterministic: {error}"
+                )
+            }
             Self::Call(call) => {
                 let CallEvent { id, target, change } = call;
                 write!(f, "{target} {change}  {id}")
@@ -133,6 +227,7 @@ impl fmt::Display for Change {
                 attempts,
                 failure,
                 next_at,
+                ..
             } => {
                 write!(f, "failed at attempt {attempts}: {failure}")?;
                 let left = next_at.map_or(0, |at| {
@@ -147,6 +242,8 @@ impl fmt::Display for Change {
             Self::Paused {
                 failure: Some(failure),
             } => write!(f, "paused after the failure: {failure}"),
+            Self::Deadlock { reason, .. } => write!(f, "is stuck: {reason}"),
+            Self::Nondeterministic { reason } => write!(f, "is not deterministic: {reason}"),
             Self::Succeeded { duration_ms } => {
                 write!(f, "succeeded in {}", short_duration(*duration_ms))
             }

@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
-use reqwest::{Method, Url};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::Sender;
 
 use super::event::{Event, Registered};
 use crate::failure::Failure;
-use crate::server::{Server, decode};
+use crate::local::endpoint::Endpoint;
+use crate::server::Server;
 use crate::services::handler_names;
 
 /// Pause between two attempts to connect to a service or to register it.
@@ -20,21 +20,11 @@ const RETRY: Duration = Duration::from_millis(250);
 /// Some services load new code without a restart. Their handlers are compared after this time.
 const COMPARE: Duration = Duration::from_secs(10);
 
-/// Parses a URL, `host:port` or a port on this machine.
-pub(super) fn url(text: &str) -> Result<Url, Failure> {
-    let url = abide_input::address::url(text).ok();
-    let url = url.and_then(|url| Url::parse(&url.to_string()).ok());
-    url.ok_or_else(|| Failure::Usage {
-        message: format!("invalid service '{text}'"),
-        hint: "use a URL such as http://localhost:9080, or a port".to_owned(),
-    })
-}
-
 /// Watches a service until the receiver is closed.
-pub(super) async fn watch(server: Server, url: Url, events: Sender<Event>) {
+pub(super) async fn watch(server: Server, endpoint: Endpoint, events: Sender<Event>) {
     let mut service = Service {
         server,
-        url,
+        endpoint,
         events,
         registered: None,
         reported: None,
@@ -47,7 +37,7 @@ struct Closed;
 
 struct Service {
     server: Server,
-    url: Url,
+    endpoint: Endpoint,
     events: Sender<Event>,
     /// The services as they were registered.
     registered: Option<Value>,
@@ -58,7 +48,7 @@ struct Service {
 impl Service {
     /// Registers the service if it has changed, and waits until it can have changed again.
     async fn follow(&mut self) -> Result<(), Closed> {
-        let Some(mut connection) = self.connect().await else {
+        let Some(mut connection) = self.endpoint.connect().await else {
             self.problem(Event::ServiceDown {
                 url: self.shown_url(),
             })
@@ -85,20 +75,14 @@ impl Service {
         }
     }
 
-    async fn connect(&self) -> Option<TcpStream> {
-        let host = self.url.host_str()?;
-        let port = self.url.port_or_known_default()?;
-        TcpStream::connect(format!("{host}:{port}")).await.ok()
-    }
-
     /// Compares the services with the registered ones, and replaces those if they differ.
     async fn register(&mut self) -> Result<Result<(), Failure>, Closed> {
-        let found = match self.discover(true).await {
+        let found = match self.endpoint.discover(&self.server).await {
             Ok(found) => found,
             Err(failure) => return Ok(Err(failure)),
         };
         if self.registered.as_ref() != Some(&found) {
-            if let Err(failure) = self.discover(false).await {
+            if let Err(failure) = self.endpoint.register(&self.server).await {
                 return Ok(Err(failure));
             }
             let services = found.as_array().into_iter().flatten();
@@ -122,21 +106,6 @@ impl Service {
         Ok(Ok(()))
     }
 
-    /// The services at the URL, without fields that differ in each registration.
-    async fn discover(&self, dry_run: bool) -> Result<Value, Failure> {
-        let body = json!({ "uri": self.url.as_str(), "force": true, "dry_run": dry_run });
-        let response = self.server.admin(Method::POST, "/deployments", Some(&body));
-        let mut found: Value = decode(response.await?).await?;
-        let mut services = found["services"].take();
-        for service in services.as_array_mut().into_iter().flatten() {
-            if let Some(fields) = service.as_object_mut() {
-                fields.remove("deployment_id");
-                fields.remove("revision");
-            }
-        }
-        Ok(services)
-    }
-
     async fn problem(&mut self, event: Event) -> Result<(), Closed> {
         if self.reported.as_ref() == Some(&event) {
             return Ok(());
@@ -146,7 +115,7 @@ impl Service {
     }
 
     fn shown_url(&self) -> String {
-        self.url.as_str().trim_end_matches('/').to_owned()
+        self.endpoint.base().to_owned()
     }
 }
 
@@ -154,21 +123,4 @@ impl Service {
 async fn closed(connection: &mut TcpStream) {
     let mut ignored = [0; 256];
     while let Ok(1..) = connection.read(&mut ignored).await {}
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_service_can_be_a_port_or_an_address() {
-        let full = |text: &str| url(text).unwrap().to_string();
-        assert_eq!(full("9080"), "http://localhost:9080/");
-        assert_eq!(full("shop:9080"), "http://shop:9080/");
-        assert_eq!(full("https://shop/api"), "https://shop/api");
-        for wrong in ["", "ftp://shop", "a b"] {
-            assert!(url(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -1,5 +1,6 @@
 //! Runs the commands of `abide` against real servers: their effect, their output as text and as JSON, and their errors.
 
+mod commands;
 mod input;
 mod large_state;
 mod lists;

@@ -15,7 +15,7 @@ struct Socket {
 }
 
 /// The ports on which a process and its descendants listen.
-pub(super) fn listening_ports(process: u32) -> io::Result<Vec<u16>> {
+pub(crate) fn listening_ports(process: u32) -> io::Result<Vec<u16>> {
     let mut inodes = HashSet::new();
     for process in with_descendants(process)? {
         inodes.extend(socket_inodes(process));
@@ -28,7 +28,7 @@ pub(super) fn listening_ports(process: u32) -> io::Result<Vec<u16>> {
 }
 
 /// Whether a client is connected to a port of this machine.
-pub(super) fn has_connections(port: u16) -> io::Result<bool> {
+pub(crate) fn has_connections(port: u16) -> io::Result<bool> {
     let mut sockets = sockets()?.into_iter();
     Ok(sockets.any(|socket| socket.port == port && socket.state == ESTABLISHED))
 }

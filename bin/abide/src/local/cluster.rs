@@ -2,16 +2,18 @@
 
 use std::fs::File;
 use std::io::IsTerminal as _;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 use std::{env, fs, io};
 
+use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::cli::{ADMIN_VARIABLE, Dev, INGRESS_VARIABLE, TOKEN_VARIABLE};
+use super::process::send;
+use crate::cli::{ADMIN_VARIABLE, INGRESS_VARIABLE, TOKEN_VARIABLE};
 use crate::failure::Failure;
 use crate::server::Server;
 
@@ -19,14 +21,28 @@ const PROGRAM: &str = "abide-server";
 /// The folder with the programs of Abide. `cluster.sh` uses the same variable.
 const PROGRAMS_VARIABLE: &str = "ABIDE_BIN";
 /// Pause between two looks at whether the server accepts requests.
-const INTERVAL: Duration = Duration::from_millis(50);
+const INTERVAL: Duration = Duration::from_millis(20);
 /// The server is killed if it does not stop within this time.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// Lines of the log in an error.
 const SHOWN_LINES: usize = 20;
 
+/// The nodes to start. Each further node uses the next ports.
+pub(crate) struct Layout {
+    /// The folder for the data, unless it is temporary.
+    pub(crate) data: Option<PathBuf>,
+    pub(crate) nodes: u16,
+    pub(crate) partitions: u16,
+    pub(crate) bind_ip: IpAddr,
+    pub(crate) ingress_port: u16,
+    pub(crate) admin_port: u16,
+    pub(crate) node_port: u16,
+    /// Environment variables with options of the server. Those of the user have priority.
+    pub(crate) defaults: Vec<(&'static str, &'static str)>,
+}
+
 /// The running nodes.
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     nodes: Vec<ServerProcess>,
     /// Removed with its data when the nodes have stopped.
     temporary: Option<TempDir>,
@@ -40,19 +56,7 @@ struct ServerProcess {
 
 impl Cluster {
     /// Starts the nodes. Does not wait until they accept requests.
-    pub(super) fn start(options: &Dev) -> Result<Self, Failure> {
-        for (first, option) in [
-            (options.ingress_port, "--ingress-port"),
-            (options.admin_port, "--admin-port"),
-            (options.node_port, "--node-port"),
-        ] {
-            for port in (0..options.nodes).map(|index| first.saturating_add(index)) {
-                let listening = TcpListener::bind((options.bind_ip, port));
-                if listening.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
-                    return Err(Failure::PortInUse { port, option });
-                }
-            }
-        }
+    pub(crate) fn start(options: &Layout) -> Result<Self, Failure> {
         let (folder, temporary) = match &options.data {
             Some(folder) => {
                 fs::create_dir_all(folder).map_err(cannot("create the folder", folder))?;
@@ -76,12 +80,12 @@ impl Cluster {
     }
 
     /// The file with the output of the first node.
-    pub(super) fn log(&self) -> &Path {
+    pub(crate) fn log(&self) -> &Path {
         &self.nodes[0].log
     }
 
     /// Waits until the first node accepts requests. Fails if a node exits.
-    pub(super) async fn wait_until_serving(&mut self, server: &Server) -> Result<(), Failure> {
+    pub(crate) async fn wait_until_serving(&mut self, server: &Server) -> Result<(), Failure> {
         while !server.is_serving().await {
             for node in &mut self.nodes {
                 if matches!(node.child.try_wait(), Ok(Some(_))) {
@@ -94,17 +98,17 @@ impl Cluster {
     }
 
     /// Waits until the first node exits, through which this program works. Users can kill the others in a drill.
-    pub(super) async fn exited(&mut self) -> Failure {
+    pub(crate) async fn exited(&mut self) -> Failure {
         self.nodes[0].exited().await
     }
 
     /// Stops the nodes, and removes their data if it is temporary.
-    pub(super) async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         // Nodes whose data is removed need not finish anything.
         if self.temporary.is_none() {
             // Ctrl-C in a terminal has reached them, too. A second signal would make them exit at once.
             for node in self.nodes.iter().filter(|_| !io::stdin().is_terminal()) {
-                terminate(node.child.id().map(|id| id.to_string())).await;
+                send(&node.child, Signal::TERM);
             }
             for node in &mut self.nodes {
                 let _ = tokio::time::timeout(STOP_WITHIN, node.child.wait()).await;
@@ -118,7 +122,7 @@ impl Cluster {
 }
 
 impl ServerProcess {
-    fn start(options: &Dev, folder: &Path, index: u16) -> Result<Self, Failure> {
+    fn start(options: &Layout, folder: &Path, index: u16) -> Result<Self, Failure> {
         let log = folder.join(name(PROGRAM, index) + ".log");
         let output = File::options().create(true).append(true).open(&log);
         let output = output.map_err(cannot("write", &log))?;
@@ -156,19 +160,6 @@ impl ServerProcess {
     }
 }
 
-/// Sends SIGTERM to a process, or to a group if the id is negative.
-pub(super) async fn terminate(id: Option<String>) {
-    if let Some(id) = id {
-        let mut command = Command::new("kill");
-        // It is killed later if this fails.
-        let _ = command
-            .args(["-s", "TERM", "--", &id])
-            .stderr(Stdio::null())
-            .status()
-            .await;
-    }
-}
-
 /// `first` for the first node, and with its number for the others.
 fn name(first: &str, index: u16) -> String {
     match index {
@@ -177,9 +168,11 @@ fn name(first: &str, index: u16) -> String {
     }
 }
 
-fn command(options: &Dev, folder: &Path, index: u16) -> Command {
+fn command(options: &Layout, folder: &Path, index: u16) -> Command {
     let port = |first: u16| first.saturating_add(index).to_string();
     let mut command = Command::new(program());
+    let defaults = options.defaults.iter().copied();
+    command.envs(defaults.filter(|(name, _)| env::var_os(name).is_none()));
     if options.nodes > 1 {
         let ip = Some(options.bind_ip).filter(|ip| !ip.is_unspecified());
         let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST.into());
@@ -197,7 +190,7 @@ fn command(options: &Dev, folder: &Path, index: u16) -> Command {
     command
         .args(["--node-name", &name("dev", index), "--cluster-name", "dev"])
         .args(["--auto-provision", &(index == 0).to_string()])
-        .args(["--default-num-partitions", "4"])
+        .args(["--default-num-partitions", &options.partitions.to_string()])
         .arg("--base-dir")
         .arg(folder)
         .args(["--bind-ip", &options.bind_ip.to_string()])
@@ -225,7 +218,6 @@ fn program() -> PathBuf {
     }
 }
 
-fn cannot(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
-    let what = format!("{what} {}", path.display());
-    |source| Failure::Io { what, source }
+fn cannot(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
+    Failure::cannot(&format!("{what} {}", path.display()))
 }

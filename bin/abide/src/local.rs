@@ -1,0 +1,10 @@
+//! Processes on this machine, for `abide dev`, `abide test` and `abide run`.
+//!
+//! [`cluster`] starts nodes, and [`process`] the commands of the user. [`sockets`] finds out where a service listens,
+//! [`endpoint`] registers it, and [`signals`] tells when to stop.
+
+pub(crate) mod cluster;
+pub(crate) mod endpoint;
+pub(crate) mod process;
+pub(crate) mod signals;
+pub(crate) mod sockets;

@@ -1,0 +1,104 @@
+//! Registers the services at a URL. Start at [`Endpoint`].
+
+use abide_service_protocol::ErrorCode;
+use reqwest::{Method, Url};
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+
+use crate::failure::Failure;
+use crate::server::{Server, decode};
+
+/// The address of a process with services.
+#[derive(Debug, Clone)]
+pub(crate) struct Endpoint {
+    pub(crate) url: Url,
+    /// Whether it lacks HTTP/2, as [`Self::discover`] has found.
+    pub(crate) uses_http_11: bool,
+}
+
+impl Endpoint {
+    /// Parses a URL, `host:port` or a port on this machine.
+    pub(crate) fn parse(text: &str) -> Result<Self, Failure> {
+        let url = abide_input::address::url(text).ok();
+        let url = url.and_then(|url| Url::parse(&url.to_string()).ok());
+        let url = url.ok_or_else(|| Failure::Usage {
+            message: format!("invalid service '{text}'"),
+            hint: "use a URL such as http://localhost:9080, or a port; write a command after `--`"
+                .to_owned(),
+        })?;
+        Ok(Self {
+            url,
+            uses_http_11: false,
+        })
+    }
+
+    /// The URL without a slash at its end.
+    pub(crate) fn base(&self) -> &str {
+        self.url.as_str().trim_end_matches('/')
+    }
+
+    /// Its port, if it is on this machine.
+    pub(crate) fn local_port(&self) -> Option<u16> {
+        let is_local = matches!(self.url.host_str()?, "localhost" | "127.0.0.1" | "[::1]");
+        self.url.port_or_known_default().filter(|_| is_local)
+    }
+
+    pub(crate) async fn connect(&self) -> Option<TcpStream> {
+        let host = self.url.host_str()?;
+        let port = self.url.port_or_known_default()?;
+        TcpStream::connect(format!("{host}:{port}")).await.ok()
+    }
+
+    /// Its services, without the fields that differ in each registration. Registers nothing.
+    pub(crate) async fn discover(&mut self, server: &Server) -> Result<Value, Failure> {
+        let lacks_http_2 =
+            |failure: &Failure| (failure.to_string()).contains(ErrorCode::Meta0014.as_str());
+        self.uses_http_11 = false;
+        let mut found = self.post(server, true).await;
+        if found.as_ref().is_err_and(lacks_http_2) {
+            self.uses_http_11 = true;
+            found = self.post(server, true).await;
+        }
+        let mut services = found?["services"].take();
+        for service in services.as_array_mut().into_iter().flatten() {
+            if let Some(fields) = service.as_object_mut() {
+                fields.remove("deployment_id");
+                fields.remove("revision");
+            }
+        }
+        Ok(services)
+    }
+
+    /// Registers its services, in place of earlier ones at its URL.
+    pub(crate) async fn register(&self, server: &Server) -> Result<(), Failure> {
+        self.post(server, false).await.map(drop)
+    }
+
+    async fn post(&self, server: &Server, dry_run: bool) -> Result<Value, Failure> {
+        let body = json!({
+            "uri": self.url.as_str(),
+            "use_http_11": self.uses_http_11,
+            "force": true,
+            "dry_run": dry_run,
+        });
+        let response = server.admin(Method::POST, "/deployments", Some(&body));
+        decode(response.await?).await
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_can_be_a_port_or_an_address() {
+        let full = |text: &str| Endpoint::parse(text).unwrap().url.to_string();
+        assert_eq!(full("9080"), "http://localhost:9080/");
+        assert_eq!(full("shop:9080"), "http://shop:9080/");
+        assert_eq!(full("https://shop/api"), "https://shop/api");
+        for wrong in ["", "ftp://shop", "a b"] {
+            assert!(Endpoint::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! A command of the user, with the processes that it starts. Start at [`Process`].
+
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
+use tokio::process::{Child, Command};
+
+use super::sockets;
+use crate::failure::Failure;
+
+/// The environment variable that tells a service where to listen.
+pub(crate) const PORT_VARIABLE: &str = "PORT";
+/// Pause between two looks at whether a process group is empty.
+const INTERVAL: Duration = Duration::from_millis(10);
+
+/// A command that was started.
+pub(crate) struct Process {
+    child: Child,
+    /// Its own process group, because tools such as npm start further processes.
+    group: Option<Pid>,
+}
+
+impl Process {
+    /// Starts a service. Its output goes to stderr, because stdout has the output of this program.
+    pub(crate) fn service(command: &mut Command) -> Result<Self, Failure> {
+        Self::in_own_group(command.stdin(Stdio::null()).stdout(io::stderr()))
+    }
+
+    /// Starts a command that cannot read from a terminal.
+    pub(crate) fn in_own_group(command: &mut Command) -> Result<Self, Failure> {
+        let mut process = Self::in_foreground(command.process_group(0))?;
+        process.group = pid(&process.child);
+        Ok(process)
+    }
+
+    /// Starts a command that shares the terminal with this program, and so receives Ctrl-C itself.
+    pub(crate) fn in_foreground(command: &mut Command) -> Result<Self, Failure> {
+        let started = command.kill_on_drop(true).spawn();
+        let program = command.as_std().get_program().display();
+        match started {
+            Ok(child) => Ok(Self { child, group: None }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Failure::Negative {
+                message: format!("cannot find the program '{program}'"),
+                hint: Some(
+                    "check that it is installed, and write the command after `--` without quotes"
+                        .to_owned(),
+                ),
+            }),
+            Err(error) => Err(Failure::cannot(&format!("start {program}"))(error)),
+        }
+    }
+
+    /// Waits until the command exits. Returns its exit code, as a shell would report it.
+    pub(crate) async fn exited(&mut self) -> Result<u8, Failure> {
+        exit_code(self.child.wait().await)
+    }
+
+    /// The ports on which the command listens, if the system tells them and `wanted` is not among them.
+    pub(crate) fn ports_other_than(&self, wanted: u16) -> Option<String> {
+        let ports = sockets::listening_ports(self.child.id()?).ok()?;
+        let listed: Vec<String> = ports.iter().map(u16::to_string).collect();
+        (!ports.is_empty() && !ports.contains(&wanted)).then(|| listed.join(", "))
+    }
+
+    /// Sends a signal to all processes, and kills those that remain after `patience`.
+    pub(crate) async fn stop(&mut self, signal: Signal, patience: Duration) {
+        // Each signal fails if its receivers have exited.
+        match self.group {
+            Some(group) => drop(kill_process_group(group, signal)),
+            None if signal == Signal::INT => {}
+            None => send(&self.child, signal),
+        }
+        let ended = async {
+            let _ = self.child.wait().await;
+            while (self.group).is_some_and(|group| test_kill_process_group(group).is_ok()) {
+                tokio::time::sleep(INTERVAL).await;
+            }
+        };
+        let is_late = tokio::time::timeout(patience, ended).await.is_err();
+        if let Some(group) = self.group.take().filter(|_| is_late) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+        let _ = self.child.kill().await;
+    }
+}
+
+/// The command with these words. The parser of the command line ensures that there is one.
+pub(crate) fn command(words: &[OsString]) -> Command {
+    let mut words = words.iter();
+    let mut command = Command::new(words.next().cloned().unwrap_or_default());
+    command.args(words);
+    command
+}
+
+/// Sends a signal to a process, unless it has exited.
+pub(crate) fn send(child: &Child, signal: Signal) {
+    if let Some(pid) = pid(child) {
+        let _ = kill_process(pid, signal);
+    }
+}
+
+/// The exit code of a process, as a shell would report it.
+pub(crate) fn exit_code(status: io::Result<ExitStatus>) -> Result<u8, Failure> {
+    let status = status.map_err(Failure::cannot("wait for the command"))?;
+    let code = status.code().and_then(|code| u8::try_from(code).ok());
+    Ok(code.or(status.signal().map(code_of_signal)).unwrap_or(1))
+}
+
+/// The exit code of a program that this signal has ended.
+pub(crate) fn code_of_signal(signal: i32) -> u8 {
+    u8::try_from(128 + signal).unwrap_or(1)
+}
+
+fn pid(child: &Child) -> Option<Pid> {
+    Pid::from_raw(child.id()?.try_into().ok()?)
+}

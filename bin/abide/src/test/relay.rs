@@ -1,0 +1,211 @@
+//! Passes the attempts of the node on to a service, and changes how they end. Start at [`Relay::listen`].
+//!
+//! The relay is registered with HTTP/1.1. A request therefore ends after the journal, and the handler suspends at each wait,
+//! whatever its own timeouts are. [`Attempt`] reads the frames of the response.
+
+use std::collections::HashSet;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use abide_service_protocol::invocation_code::{INTERNAL, JOURNAL_MISMATCH};
+use abide_service_protocol::{Frame, FrameDecoder, MessageType, decode_control, frame, proto};
+use abide_terminal::root_cause;
+use axum::body::Body;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
+use axum::http::{HeaderMap, StatusCode, request::Parts};
+use axum::response::{IntoResponse as _, Response};
+use axum::serve::ListenerExt as _;
+use bytes::{BufMut as _, Bytes, BytesMut};
+use futures::StreamExt as _;
+use reqwest::Client;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+use super::findings::{Findings, LOST_RESULT};
+use crate::failure::Failure;
+use crate::local::endpoint::Endpoint;
+
+/// The flag of a frame that requests an acknowledgement.
+const REQUESTED_ACK: u16 = 0x8000;
+
+/// Stands between the node and one service.
+pub(super) struct Relay {
+    client: Client,
+    service: String,
+    repeats_steps: bool,
+    /// The steps that have lost a result: their invocations and completion ids.
+    repeated: Mutex<HashSet<(String, u32)>>,
+    findings: Findings,
+}
+
+/// The response to one attempt.
+struct Attempt {
+    relay: Arc<Relay>,
+    invocation: String,
+    /// `Service/handler`.
+    target: String,
+    decoder: FrameDecoder,
+    /// Whether a result was dropped. The node then gets nothing but a final error.
+    is_broken: bool,
+}
+
+impl Relay {
+    pub(super) fn new(
+        service: &Endpoint,
+        repeats_steps: bool,
+        findings: Findings,
+    ) -> Result<Self, Failure> {
+        let client = match service.uses_http_11 {
+            true => Client::builder().http1_only(),
+            false => Client::builder().http2_prior_knowledge(),
+        };
+        let client = client.no_proxy().build().map_err(io::Error::other);
+        Ok(Self {
+            client: client.map_err(Failure::cannot("create an HTTP client"))?,
+            service: service.base().to_owned(),
+            repeats_steps,
+            repeated: Mutex::default(),
+            findings,
+        })
+    }
+
+    /// Serves in one of the `tasks`. Returns the endpoint to register in place of the service.
+    pub(super) async fn listen(self, tasks: &mut JoinSet<()>) -> Result<Endpoint, Failure> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
+        let listener = listener.and_then(|it| Ok((it.local_addr()?, it)));
+        let (address, listener) = listener.map_err(Failure::cannot("find a free port"))?;
+        // Frames are small, and the node waits for each.
+        let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
+        let router = axum::Router::new()
+            .fallback(pass_on)
+            .layer(DefaultBodyLimit::disable())
+            .with_state(Arc::new(self));
+        // It never returns.
+        tasks.spawn(async move { drop(axum::serve(listener, router).await) });
+        Ok(Endpoint {
+            uses_http_11: true,
+            ..Endpoint::parse(&address.to_string())?
+        })
+    }
+}
+
+async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Bytes) -> Response {
+    let path = request.uri.path();
+    let sent = (relay.client)
+        .request(request.method, format!("{}{path}", relay.service))
+        .headers(end_to_end(&request.headers))
+        .body(body);
+    let response = match sent.send().await {
+        Ok(response) => response,
+        Err(error) => return (StatusCode::BAD_GATEWAY, root_cause(&error)).into_response(),
+    };
+    let (status, headers) = (response.status(), end_to_end(response.headers()));
+    let invocation = request.headers.get("x-restate-invocation-id");
+    let body = match (path.strip_prefix("/invoke/"), invocation) {
+        (Some(target), Some(invocation)) if status.is_success() => {
+            let invocation = String::from_utf8_lossy(invocation.as_bytes());
+            let mut attempt = Attempt::new(relay, &invocation, target);
+            let pieces = response.bytes_stream();
+            Body::from_stream(
+                pieces.map(move |piece| attempt.read(piece.map_err(io::Error::other)?)),
+            )
+        }
+        _ => Body::from_stream(response.bytes_stream()),
+    };
+    (status, headers, body).into_response()
+}
+
+/// The headers that do not describe the connection.
+fn end_to_end(headers: &HeaderMap) -> HeaderMap {
+    let mut headers = headers.clone();
+    for name in [CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING] {
+        headers.remove(name);
+    }
+    headers
+}
+
+impl Attempt {
+    fn new(relay: Arc<Relay>, invocation: &str, target: &str) -> Self {
+        Self {
+            relay,
+            invocation: invocation.to_owned(),
+            target: target.to_owned(),
+            // The node enforces the limit.
+            decoder: FrameDecoder::new(usize::MAX),
+            is_broken: false,
+        }
+    }
+
+    /// Reads a piece of the response, and returns what the node gets for it.
+    fn read(&mut self, piece: Bytes) -> io::Result<Bytes> {
+        self.decoder.push(piece);
+        let mut out = BytesMut::new();
+        while let Some(frame) = self.decoder.next_frame().map_err(io::Error::other)? {
+            match self.replacement(&frame) {
+                Some(error) => frame::put_message(MessageType::Error, &error, &mut out),
+                None if self.is_broken => {}
+                None => put_frame(&frame, &mut out)?,
+            }
+        }
+        Ok(out.freeze())
+    }
+
+    /// The error that ends the attempt in place of this frame.
+    fn replacement(&mut self, frame: &Frame) -> Option<proto::Error> {
+        let ty = MessageType::from_code(frame.ty)?;
+        if ty == MessageType::Error
+            && let Ok(mut error) = decode_control::<proto::Error>(frame)
+            && error.code == u32::from(JOURNAL_MISMATCH)
+        {
+            self.relay
+                .findings
+                .add_mismatch(&self.target, &difference(&error));
+            // A retry could succeed by chance.
+            error.set_behavior(proto::ErrorBehavior::Fail);
+            return Some(error);
+        }
+        if ty == MessageType::ProposeRunCompletion && self.relay.repeats_steps {
+            let proposal: proto::ProposeRunCompletion = decode_control(frame).ok()?;
+            let step = (self.invocation.clone(), proposal.result_completion_id);
+            let repeated = self.relay.repeated.lock();
+            self.is_broken |= repeated
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(step);
+        }
+        // Only at the end, so that concurrent steps lose their results together, and none overlaps with its repetition.
+        let is_last = matches!(
+            ty,
+            MessageType::Suspension | MessageType::End | MessageType::Error
+        );
+        (self.is_broken && is_last).then(|| proto::Error {
+            code: INTERNAL.into(),
+            message: LOST_RESULT.to_owned(),
+            // With a delay of its own, the attempt does not count for the retry policy.
+            next_retry_delay: Some(0),
+            ..proto::Error::default()
+        })
+    }
+}
+
+/// The message of the SDK on one line, with the name of the step.
+fn difference(error: &proto::Error) -> String {
+    let message = Vec::from_iter(error.message.split_whitespace()).join(" ");
+    match error.related_command_name() {
+        "" => message,
+        name => format!("the replay differs at the step '{name}': {message}"),
+    }
+}
+
+fn put_frame(frame: &Frame, out: &mut BytesMut) -> io::Result<()> {
+    out.put_u16(frame.ty);
+    out.put_u16(if frame.requested_ack {
+        REQUESTED_ACK
+    } else {
+        0
+    });
+    out.put_u32(frame.payload.len().try_into().map_err(io::Error::other)?);
+    out.put_slice(&frame.payload);
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! `abide test` and `abide dev` run the commands of the user, report their exits, and leave nothing behind.
+
+use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::{Process, beside_the_test, free_ports};
+
+use super::WITHIN;
+
+/// Notes its port in the file `ports`.
+const SERVICE: &str = r#"echo $PORT >> ports; "$SERVICES""#;
+
+/// `abide` in a folder, with its temporary files in `tmp`.
+fn abide(folder: &Path, arguments: &[&str]) -> Command {
+    fs::create_dir_all(folder.join("tmp")).unwrap();
+    let mut command = Command::new(beside_the_test("abide"));
+    command
+        .args(arguments)
+        .current_dir(folder)
+        .env("TMPDIR", folder.join("tmp"))
+        .env("ABIDE", beside_the_test("abide"))
+        .env("SERVICES", beside_the_test("conformance-services"))
+        .stdin(Stdio::null());
+    command
+}
+
+#[track_caller]
+fn fails(command: &mut Command, code: i32, words: &str) {
+    let output = command.output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    assert!(
+        stderr.contains(words) && stderr.contains("hint: "),
+        "{stderr}"
+    );
+}
+
+#[tokio::test]
+async fn two_tests_run_at_once_and_clean_up_also_after_a_signal() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let test = |script: &str| {
+        let script = format!("echo ${{ABIDE_ADMIN_URL##*:}} >> ports; {script}");
+        abide(
+            folder,
+            &["test", "--service", SERVICE, "--", "sh", "-ec", &script],
+        )
+    };
+    let mut waiting = test("echo begun; sleep 600");
+    let mut waiting = Process::start("abide test", &mut waiting, &folder.join("log")).unwrap();
+    let deadline = Instant::now() + WITHIN;
+    while !waiting.output().contains("begun") {
+        assert!(waiting.is_running() && Instant::now() < deadline);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+
+    let output = test(r#""$ABIDE" call RustStore/a/add 2; exit 7"#)
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(7), "{output:?}");
+    assert_eq!(output.stdout, b"2\n", "only the tests write to stdout");
+
+    waiting.signal("INT");
+    assert!(waiting.wait_for_exit(WITHIN).await);
+    assert_eq!(fs::read_dir(folder.join("tmp")).unwrap().count(), 0);
+    let ports = fs::read_to_string(folder.join("ports")).unwrap();
+    assert_eq!(ports.lines().count(), 4);
+    for port in ports.lines() {
+        assert!(
+            TcpStream::connect(format!("127.0.0.1:{port}")).is_err(),
+            "{port}"
+        );
+    }
+}
+
+#[test]
+fn a_command_that_cannot_start_is_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let abide = |arguments: &[&str]| abide(folder.path(), arguments);
+    let exits = ["test", "--service", "exit 3", "--", "true"];
+    fails(&mut abide(&exits), 1, "`exit 3` exited with code 3");
+    fails(
+        &mut abide(&["test", "--repeat-steps", "--", "true"]),
+        2,
+        "needs a service",
+    );
+    fs::write(folder.path().join("abide-test.toml"), "service = 1").unwrap();
+    fails(
+        &mut abide(&["test", "--", "true"]),
+        2,
+        "invalid abide-test.toml",
+    );
+
+    let first = free_ports(4);
+    let [service, ingress, admin, node] = [0, 1, 2, 3].map(|index| (first + index).to_string());
+    let dev = |command: &[&str]| {
+        let mut dev = abide(&["dev", &service, "--ingress-port", &ingress]);
+        dev.args(["--admin-port", &admin, "--node-port", &node, "--"]);
+        dev.args(command);
+        dev
+    };
+    fails(&mut dev(&["sh", "-c", "exit 9"]), 1, "exited with code 9");
+    fails(&mut dev(&["npm run dev"]), 1, "without quotes");
+    let _other_project = TcpListener::bind(("127.0.0.1", first)).unwrap();
+    fails(&mut dev(&["true"]), 1, &format!("port {service} is in use"));
+    assert_eq!(fs::read_dir(folder.path().join("tmp")).unwrap().count(), 0);
+}

@@ -1,0 +1,207 @@
+//! `abide test`, `abide dev` and `abide call` find the mistakes in the services `mistakes.js` and `mistakes.py`, and the
+//! templates of `abide init` pass their tests.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use abide_test_cluster::{Process, beside_the_test, free_ports, node};
+
+/// How long a line may take to appear. Generous, because tests share few cores.
+const WITHIN: Duration = Duration::from_secs(60);
+
+/// The folder of some services, and the shell command that starts them.
+struct Project {
+    folder: PathBuf,
+    service: String,
+}
+
+fn project(language: &str, service: String) -> Project {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("services");
+    let folder = folder.join(language);
+    Project { folder, service }
+}
+
+fn typescript() -> Project {
+    project(
+        "typescript",
+        format!("exec '{}' mistakes.js", node().display()),
+    )
+}
+
+fn python() -> Project {
+    let service = "exec .venv/bin/python -B -m hypercorn --bind 127.0.0.1:$PORT mistakes:app";
+    project("python", service.to_owned())
+}
+
+/// `abide` in a folder. Scripts find it in `$ABIDE`.
+fn abide(folder: &Path) -> Command {
+    let program = beside_the_test("abide");
+    let mut command = Command::new(&program);
+    command.current_dir(folder).stdin(Stdio::null());
+    command.env("ABIDE", program).env_remove("CARGO_TARGET_DIR");
+    command
+}
+
+/// Checks the exit code of a command, and that its output has all `words`.
+#[track_caller]
+fn check(command: &mut Command, code: i32, words: &[&str]) {
+    let output = command.output().unwrap();
+    let text = [output.stdout, output.stderr].concat();
+    let text = String::from_utf8_lossy(&text);
+    assert_eq!(output.status.code(), Some(code), "{command:?}: {text}");
+    for word in words {
+        assert!(text.contains(word), "{command:?}: no '{word}' in {text}");
+    }
+}
+
+fn tests_find_mistakes(project: &Project) {
+    let test = |options: &[&str], script: &str| {
+        let mut command = abide(&project.folder);
+        command.args(["test", "--service", &project.service]);
+        command.args(options).args(["--", "sh", "-ec", script]);
+        command
+    };
+    let charges_once = |handler: &str| {
+        format!(
+            r#"n=$("$ABIDE" call Shop/{handler} '"ada"'); echo "$n charges"; [ $n = 1 ] || exit 7"#
+        )
+    };
+    // The fault fails the run even if the test ignores it.
+    let unstable = r#""$ABIDE" call Shop/unstable || true"#;
+    let both = format!("{unstable}; {}", charges_once("charge"));
+    check(&mut test(&[], &both), 0, &["1 charges"]);
+    let found = ["Shop/unstable is not deterministic", "draw 0."];
+    check(
+        &mut test(&["--replay"], &both),
+        1,
+        &[found[0], found[1], "1 charges"],
+    );
+
+    let repeat = ["--repeat-steps"];
+    check(
+        &mut test(&repeat, &charges_once("charge")),
+        7,
+        &["2 charges"],
+    );
+    check(
+        &mut test(&repeat, &charges_once("chargeOnce")),
+        0,
+        &["1 charges"],
+    );
+
+    let nap = r#""$ABIDE" call Shop/nap"#;
+    check(&mut test(&["--skip-sleeps"], nap), 0, &["awake"]);
+    let stuck = r#"! "$ABIDE" call Shop/broken; ! "$ABIDE" call Acct/ada/total"#;
+    check(&mut test(&[], stuck), 1, &["out of stock", "a deadlock"]);
+}
+
+/// Waits until the output has a line with all `words`.
+async fn line(process: &mut Process, words: &[&str]) {
+    let deadline = Instant::now() + WITHIN;
+    let matches = |line: &str| words.iter().all(|word| line.contains(word));
+    while !process.output().lines().any(matches) {
+        assert!(process.is_running(), "it exited without {words:?}");
+        assert!(Instant::now() < deadline, "no line has {words:?}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+async fn dev_and_call_explain_mistakes(project: &Project) {
+    let logs = tempfile::tempdir().unwrap();
+    let first = free_ports(4);
+    let [service, ingress, admin, node] = [0, 1, 2, 3].map(|index| (first + index).to_string());
+    let start = |name: &str, command: &mut Command| {
+        Process::start(name, command, &logs.path().join(name)).unwrap()
+    };
+    let mut command = abide(&project.folder);
+    command.args(["dev", &service, "--ingress-port", &ingress]);
+    command.args(["--admin-port", &admin, "--node-port", &node]);
+    let script = format!(
+        "echo $$ > '{}/pid'; {}",
+        logs.path().display(),
+        project.service
+    );
+    let mut dev = start("dev", command.args(["--", "sh", "-c", &script]));
+    line(&mut dev, &["Shop: "]).await;
+    let call = |target: &str| {
+        let mut command = abide(&project.folder);
+        command.args(["call", target, "--ingress", &ingress, "--admin", &admin]);
+        command
+    };
+
+    check(
+        &mut call("Acct/get"),
+        1,
+        &["Acct needs a key", "Acct/KEY/get"],
+    );
+    check(&mut call("shop/nap"), 1, &["did you mean Shop?"]);
+    check(call("Shop/chargeOnce").arg(r#""ada""#), 0, &["1"]);
+    check(&mut call("Shop/unstable"), 0, &["1"]);
+    line(
+        &mut dev,
+        &["Shop/unstable is not deterministic", "'draw 0."],
+    )
+    .await;
+    assert!(!dev.output().contains("chargeOnce is not deterministic"));
+    for (target, words) in [
+        ("Shop/broken", "out of stock"),
+        ("Acct/ada/total", "a deadlock"),
+    ] {
+        let mut waiting = start(words, &mut call(target));
+        line(&mut waiting, &["waiting for inv_", words]).await;
+        line(&mut dev, &[target, words]).await;
+    }
+
+    let pid = std::fs::read_to_string(logs.path().join("pid")).unwrap();
+    check(Command::new("kill").args(["-9", pid.trim()]), 0, &[]);
+    line(&mut dev, &["exited with code 137"]).await;
+    line(&mut dev, &["connected to the service", "again"]).await;
+    dev.signal("TERM");
+    assert!(dev.wait_for_exit(WITHIN).await);
+}
+
+/// Installs the SDK, as a user would.
+fn template_passes_its_test(language: &str, test: &str, passed: &str) {
+    let folder = tempfile::tempdir().unwrap();
+    let advice = format!("abide test -- {test}");
+    check(abide(folder.path()).args(["init", language]), 0, &[&advice]);
+    let mut command = abide(folder.path());
+    command.args(["test", "--repeat-steps", "--"]);
+    check(command.args(test.split(' ')), 0, &[passed]);
+}
+
+#[test]
+fn tests_find_mistakes_in_typescript() {
+    tests_find_mistakes(&typescript());
+}
+
+#[test]
+fn tests_find_mistakes_in_python() {
+    tests_find_mistakes(&python());
+}
+
+#[tokio::test]
+async fn dev_and_call_explain_mistakes_in_typescript() {
+    dev_and_call_explain_mistakes(&typescript()).await;
+}
+
+#[tokio::test]
+async fn dev_and_call_explain_mistakes_in_python() {
+    dev_and_call_explain_mistakes(&python()).await;
+}
+
+#[test]
+fn the_template_in_typescript_passes_its_test() {
+    template_passes_its_test("typescript", "npm test", "pass 1");
+}
+
+#[test]
+fn the_template_in_python_passes_its_test() {
+    template_passes_its_test("python", "python3 -m unittest", "Ran 1 test");
+}
+
+#[test]
+fn the_template_in_rust_passes_its_test() {
+    template_passes_its_test("rust", "cargo test", "1 passed");
+}
