@@ -3,7 +3,7 @@
 //! The test fails when the page is out of date. To update the page:
 //!
 //! ```console
-//! $ UPDATE_EXPECT=1 cargo test --locked --package abide-config --test it reference::
+//! $ UPDATE_EXPECT=1 cargo test --workspace --locked --test it reference::
 //! ```
 //!
 //! A doc comment can end with `[default: …]` to describe the default of an option that is unset.
@@ -21,7 +21,7 @@ const INTRODUCTION: &str = "\
 # Configuration
 
 <!-- Generated from the doc comments in crates/config/src. To update this page, run
-     `UPDATE_EXPECT=1 cargo test --locked --package abide-config --test it reference::`. -->
+     `UPDATE_EXPECT=1 cargo test --workspace --locked --test it reference::`. -->
 
 A node reads its configuration at startup from these sources. Later sources override earlier ones.
 
