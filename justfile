@@ -54,3 +54,5 @@ kill-drill *ARGUMENTS:
 # Build archives, npm packages and the Helm chart of a release for this machine.
 release:
     scripts/release build
+    scripts/release launcher
+    scripts/release chart

@@ -1,4 +1,5 @@
 # Publishes a release when a tag like v0.2.0 is pushed. `scripts/release prepare` comes first.
+# After a failure, choose "Re-run failed jobs": each job that publishes can be repeated with the same files.
 name: release
 
 on:
@@ -9,82 +10,97 @@ permissions:
   contents: read
 
 jobs:
-  build:
-    strategy:
-      matrix:
-        # The programs run on this Linux release or a later one.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm, macos-15-intel, macos-15]
-    runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
+  # The files that are the same for all platforms.
+  common:
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
-      - if: runner.os == 'macOS'
-        run: brew install openssl@3 pkgconf
+      - run: scripts/release launcher dist
+      - run: ABIDE_IMAGE_REPOSITORY="ghcr.io/${GITHUB_REPOSITORY,,}" scripts/release chart dist
+      - name: The tag is the version of the programs
+        run: test -f "dist/abide-server-${GITHUB_REF_NAME#v}.tgz"
+      - uses: actions/upload-artifact@v6
+        with:
+          name: dist-common
+          path: dist
+          overwrite: true
+
+  linux:
+    needs: common
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, architecture: amd64 }
+          - { runner: ubuntu-24.04-arm, architecture: arm64 }
+    runs-on: ${{ matrix.runner }}
+    # It has the oldest glibc that we support, `glibc_min` of scripts/release.
+    container: ubuntu:22.04
+    timeout-minutes: 240
+    steps:
+      # Without git, the checkout would lack the commit that `--version` prints. scripts/optimize needs Python 3.11.
+      - name: Install git, Python and rustup
+        shell: bash
+        run: |
+          apt-get update
+          DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends ca-certificates curl git python3.11
+          ln -s /usr/bin/python3.11 /usr/local/bin/python3
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          curl --proto '=https' --silent --show-error --fail https://sh.rustup.rs | sh -s -- -y --default-toolchain none
+          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
+      - uses: actions/checkout@v6
+      - run: rustup toolchain install
       - run: scripts/bootstrap
         env:
           ROCKSDB_COMPILE: 1
       - run: scripts/release build dist
       - uses: actions/upload-artifact@v6
         with:
-          name: ${{ matrix.runner }}
+          name: dist-linux-${{ matrix.architecture }}
           path: dist
           if-no-files-found: error
+          overwrite: true
 
-  publish:
-    # The chart refers to the image.
-    needs: [build, image-index]
-    runs-on: ubuntu-24.04
-    permissions:
-      contents: write
-      packages: write
-      # npm trusts this workflow by its identity, so that no token is stored.
-      id-token: write
+  macos:
+    needs: common
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15-intel, macos-15]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v6
-      - uses: actions/download-artifact@v7
+      - run: brew install openssl@3 pkgconf
+      - run: scripts/bootstrap
+        env:
+          ROCKSDB_COMPILE: 1
+      - run: scripts/release build dist
+      - uses: actions/upload-artifact@v6
         with:
+          name: dist-${{ matrix.runner }}
           path: dist
-          merge-multiple: true
-      - name: The tag is the version of the programs
-        run: test -f "dist/abide-${GITHUB_REF_NAME#v}-linux-x64.tar.gz"
-      - run: ABIDE_IMAGE_REPOSITORY="ghcr.io/${GITHUB_REPOSITORY,,}" scripts/release chart dist
-      - run: cd dist && sha256sum --check ./*.sha256
-      - name: GitHub release
-        run: |
-          scripts/release notes "${GITHUB_REF_NAME#v}" >notes.md
-          gh release create "$GITHUB_REF_NAME" --title "$GITHUB_REF_NAME" --notes-file notes.md dist/*
-        env:
-          GH_TOKEN: ${{ github.token }}
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 24
-      - name: npm packages, those of the platforms first
-        run: |
-          # Without `./`, npm takes the path for a repository.
-          for package in ./dist/abide-server-{linux,darwin}-*.tgz ./dist/abide-server-[0-9]*.tgz; do
-            npm publish --access public "$package"
-          done
-      - name: Helm chart
-        run: |
-          echo "$GH_TOKEN" | helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
-          helm push dist/abide-chart-*.tgz "oci://ghcr.io/${GITHUB_REPOSITORY,,}/charts"
-        env:
-          GH_TOKEN: ${{ github.token }}
+          if-no-files-found: error
+          overwrite: true
 
   image:
-    # One architecture per machine: emulation would take hours.
+    # Nothing is published before all platforms are built.
+    needs: [linux, macos]
     strategy:
       matrix:
         include:
           - { runner: ubuntu-24.04, architecture: amd64 }
           - { runner: ubuntu-24.04-arm, architecture: arm64 }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 180
     permissions:
       contents: read
       packages: write
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
+        with:
+          name: dist-linux-${{ matrix.architecture }}
+          path: dist
       - uses: docker/login-action@v3
         with:
           registry: ghcr.io
@@ -92,22 +108,65 @@ jobs:
           password: ${{ github.token }}
       - run: |
           image=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}-${{ matrix.architecture }}
-          scripts/release image "$image"
+          scripts/release image "$image" dist
+          docker run --rm "$image" --version
           docker push "$image"
 
-  image-index:
+  github:
     needs: image
     runs-on: ubuntu-24.04
     permissions:
+      contents: write
       packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
     steps:
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: dist-*
+          path: dist
+          merge-multiple: true
+      - run: cd dist && sha256sum --check ./*.sha256
       - uses: docker/login-action@v3
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ github.token }}
-      - run: |
+      - name: One image for both architectures
+        run: |
           image=ghcr.io/${GITHUB_REPOSITORY,,}
           version=${GITHUB_REF_NAME#v}
           docker buildx imagetools create --tag "$image:$version" --tag "$image:latest" \
             "$image:$version-amd64" "$image:$version-arm64"
+      - name: Helm chart
+        run: |
+          echo "$GH_TOKEN" | helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
+          helm push dist/abide-chart-*.tgz "oci://ghcr.io/${GITHUB_REPOSITORY,,}/charts"
+      - name: GitHub release
+        run: |
+          scripts/release notes "${GITHUB_REF_NAME#v}" >notes.md
+          gh release view "$GITHUB_REF_NAME" >/dev/null ||
+            gh release create "$GITHUB_REF_NAME" --draft --title "$GITHUB_REF_NAME" --notes-file notes.md
+          gh release upload "$GITHUB_REF_NAME" --clobber dist/*
+          gh release edit "$GITHUB_REF_NAME" --draft=false
+
+  # Fails in the first release, because npm trusts a workflow only for packages that exist. See CONTRIBUTING.md.
+  npm:
+    needs: github
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      # npm trusts this workflow by its identity, so that no token is stored.
+      id-token: write
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: dist-*
+          path: dist
+          merge-multiple: true
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - run: scripts/release npm dist

@@ -17,7 +17,9 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - id: list
-        run: echo "suites=$(scripts/test --suites | jq --raw-input . | jq --slurp --compact-output .)" >>"$GITHUB_OUTPUT"
+        run: |
+          suites=$(scripts/test --suites)
+          echo "suites=$(jq --raw-input . <<<"$suites" | jq --slurp --compact-output .)" >>"$GITHUB_OUTPUT"
 
   suite:
     needs: list

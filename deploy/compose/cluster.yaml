@@ -7,9 +7,6 @@ name: abide-cluster
 
 x-node: &node
   image: abide:${ABIDE_VERSION:-0.2.0}
-  build:
-    context: ../..
-    dockerfile: deploy/docker/Dockerfile
   read_only: true
   tmpfs:
     - /tmp
@@ -52,6 +49,10 @@ x-environment: &environment
 services:
   node1:
     <<: *node
+    # The other nodes use this image. Several builds of one tag can fail.
+    build:
+      context: ../..
+      dockerfile: deploy/docker/Dockerfile
     # Name and address of the node. The name cannot change later.
     hostname: node1
     environment:
@@ -66,6 +67,7 @@ services:
 
   node2:
     <<: *node
+    pull_policy: never
     hostname: node2
     environment:
       <<: *environment
@@ -75,6 +77,7 @@ services:
 
   node3:
     <<: *node
+    pull_policy: never
     hostname: node3
     environment:
       <<: *environment

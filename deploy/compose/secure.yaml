@@ -25,6 +25,8 @@ services:
   # Creates the authority once, and renews the certificates of the nodes at each start.
   certificates:
     image: abide:${ABIDE_VERSION:-0.2.0}
+    # node1 builds it.
+    pull_policy: never
     entrypoint: [/usr/local/bin/abidectl]
     command: [access, ca, init, --if-needed, --cluster-name, abide, --nodes, "node1,node2,node3", --dir, /abide-data]
     # The image contains this folder, so that its user can write to the volume.

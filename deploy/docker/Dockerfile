@@ -4,7 +4,7 @@
 #   docker build --file deploy/docker/Dockerfile --tag abide:0.2.0 .
 #
 # To use compiled programs, add `--build-context build=DIR`. DIR contains the folders out/usr/local/bin with the programs and
-# out/abide-data.
+# out/abide-data. `scripts/release image` does that with the faster programs of `scripts/optimize`.
 #
 # The build stage must not have a newer C library than the last stage.
 
@@ -34,7 +34,7 @@ FROM gcr.io/distroless/cc-debian12:nonroot AS node
 LABEL org.opencontainers.image.title="Abide" \
       org.opencontainers.image.description="One node of an Abide cluster" \
       org.opencontainers.image.licenses="Apache-2.0"
-COPY --from=build /out/usr/local/bin/ /usr/local/bin/
+COPY --from=build /out/usr/local/ /usr/local/
 COPY --from=build --chown=1000:1000 /out/abide-data/ /abide-data/
 # The log of a container is not a terminal. Test harnesses of the SDKs configure the server with `RESTATE_` variables.
 ENV ABIDE_BASE_DIR=/abide-data \

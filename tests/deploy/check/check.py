@@ -69,17 +69,21 @@ def dockerfile(path):
 
 
 def base_images():
-    """Checks that a release fixes the digest of each base image."""
+    """Checks that a release fixes the digest of its base image. It does not use the stage that compiles."""
     stages = re.findall(r"^FROM (\S+)", (ROOT / "deploy/docker/Dockerfile").read_text(), re.M)
     fixed = re.findall(r"^([^#\n]+)@sha256:[0-9a-f]{64}$", (ROOT / "deploy/docker/base-images.txt").read_text(), re.M)
-    if sorted(stages) != sorted(fixed):
-        raise Invalid(f"base-images.txt lists {fixed}, the Dockerfile uses {stages}")
+    if stages[-1:] != fixed:
+        raise Invalid(f"base-images.txt lists {fixed}, the Dockerfile ends with {stages[-1]}")
 
 
 def compose(path):
     example = ROOT / "deploy/compose/.env.example"
     text = run([tool("docker-compose"), "--env-file", example, "--file", path, "config"])
     model = yaml.safe_load(text)
+    # Builds run at the same time, and can fail if another one has just created their tag.
+    built = [service.get("image") for service in model["services"].values() if "build" in service]
+    if len(set(built)) < len(built):
+        raise Invalid(f"{path.name}: several services build the same image")
     for name, service in model["services"].items():
         for key in ("healthcheck", "restart", "read_only"):
             if not service.get(key):
