@@ -30,8 +30,8 @@ use crate::error::AdminError;
 use crate::ports::{MetricsText, Observer, Operator, Sql};
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
-    cluster, deployments, figures, invocation_events, invocations, kafka_clusters, limits,
-    object_state, openapi, payloads, placement, query, repairs, replays, schedules, search,
+    cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters,
+    limits, object_state, openapi, payloads, placement, query, repairs, replays, schedules, search,
     services, subscriptions, summary, system, traffic, web_ui, why,
 };
 use crate::{authorize, browser, request};
@@ -225,6 +225,7 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(figures::router())
         .merge(search::router())
         .merge(why::router())
+        .merge(incidents::router())
         .merge(repairs::router())
         .merge(services::router())
         .merge(object_state::router())

@@ -125,6 +125,60 @@ pub struct Effects {
     pub effects: Vec<Effect>,
     /// The memory of large messages, which is released when the effects are dropped.
     pub memory: Option<OwnedSemaphorePermit>,
+    /// What the attempt has sent since its previous effects.
+    pub sent: Sent,
+}
+
+/// What attempts have sent to their endpoints.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Sent {
+    /// The number of requests.
+    pub attempts: u32,
+    /// Those of them whose journal had more than the input.
+    pub replays: u32,
+    /// The size of their bodies.
+    pub bytes: u64,
+    /// The state in their Start messages.
+    pub state_bytes: u64,
+    /// The journals of the replays.
+    pub replayed_bytes: u64,
+}
+
+impl Attempt {
+    /// The size of the entries of its journal.
+    pub fn journal_bytes(&self) -> u64 {
+        self.journal.iter().map(|it| it.payload.len() as u64).sum()
+    }
+}
+
+impl Sent {
+    /// The beginning of a request. Its bytes are counted when the endpoint reads them.
+    pub(crate) fn starting(attempt: &Attempt) -> Self {
+        let is_replay = 1 < attempt.journal.len();
+        let state = attempt.state.iter();
+        Self {
+            attempts: 1,
+            replays: is_replay.into(),
+            bytes: 0,
+            state_bytes: state
+                .map(|(name, value)| (name.len() + value.len()) as u64)
+                .sum(),
+            replayed_bytes: if is_replay {
+                attempt.journal_bytes()
+            } else {
+                0
+            },
+        }
+    }
+
+    /// Adds what was sent later.
+    pub fn add(&mut self, later: Self) {
+        self.attempts += later.attempts;
+        self.replays += later.replays;
+        self.bytes += later.bytes;
+        self.state_bytes += later.state_bytes;
+        self.replayed_bytes += later.replayed_bytes;
+    }
 }
 
 /// An effect of an attempt.

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::api::{Attempt, AttemptHandle, Effect, Effects};
+use crate::api::{Attempt, AttemptHandle, Effect, Effects, Sent};
 use crate::attempt;
 use crate::attempt::idle_limits::IdleLimits;
 use crate::attempt::shared::Shared;
@@ -189,6 +189,7 @@ impl Invoker {
                     attempt: number,
                     effects: vec![effect],
                     memory: None,
+                    sent: Sent::default(),
                 };
                 let _ = effects.send(failed).await;
             }

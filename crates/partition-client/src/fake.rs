@@ -25,6 +25,7 @@ use prost::Message as _;
 use tokio::sync::{Notify, watch};
 
 use crate::api::{Accepted, Finished, IngestOutcome, InvocationInfo, InvocationStatus, Outcome};
+use crate::incidents::{Part, Tally, Trouble, TroubleCounts};
 use crate::protocol::{Request, Response};
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
@@ -180,6 +181,30 @@ impl FakePartitions {
     /// Inserts or replaces a row.
     pub fn insert_row(&self, partition: PartitionId, key: Bytes, value: Bytes) {
         self.state().rows.insert((partition, key), (value, None));
+    }
+
+    /// Inserts an invocation that was paused after a failure with this message.
+    pub fn insert_paused(&self, id: InvocationId, [service, handler]: [&str; 2], message: &str) {
+        let failure = state::Failure {
+            code: 500,
+            message: message.to_owned(),
+            ..Default::default()
+        };
+        let row = state::Invocation {
+            target: Some(state::Target {
+                service: service.to_owned(),
+                handler: handler.to_owned(),
+                ..Default::default()
+            }),
+            status: state::Status::Paused.into(),
+            last_failure: Some(Box::new(state::AttemptFailure {
+                failure: Some(failure),
+                ..Default::default()
+            })),
+            ..Default::default()
+        };
+        let partition = self.client().partition_of(&id);
+        self.insert_row(partition, keys::invocation(&id), row.encode_to_vec().into());
     }
 
     /// Adds attempt information to the row of an invocation. The row must exist.
@@ -347,6 +372,7 @@ impl State {
         let table = Table::Invocation;
         let rows = (partition, keys::table_start(table))..(partition, keys::table_end(table));
         let (mut latest, mut counts, mut invoked) = (Vec::new(), Vec::new(), Vec::new());
+        let mut troubles = BTreeMap::<Part, Tally>::new();
         for ((_, key), (value, _)) in self.rows.range(rows) {
             let (Some(id), Ok(row)) = (
                 keys::parse_invocation(key),
@@ -357,6 +383,10 @@ impl State {
             let created_at = Timestamp(row.created_at);
             latest.push(Listed { created_at, id });
             invoked.extend((row.status() == state::Status::Invoked).then_some(id));
+            if let Some(trouble) = Trouble::of(&row) {
+                let (known, one) = (troubles.entry(Part::of(&trouble)), Tally::of(&trouble));
+                known.and_modify(|tally| tally.add(&one)).or_insert(one);
+            }
             let status = InvocationStatus::of_stored(row.status());
             let service = row.target.unwrap_or_default().service;
             let is_same = |it: &&mut StatusCount| it.status == status && it.service == service;
@@ -376,6 +406,10 @@ impl State {
             latest,
             forgotten: None,
             invoked: filter.lists_invoked.then_some(invoked),
+            troubles: filter.counts_troubles.then(|| TroubleCounts {
+                counts: troubles.into_iter().collect(),
+                complete: true,
+            }),
             complete: true,
         }
     }

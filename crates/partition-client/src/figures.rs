@@ -89,6 +89,24 @@ pub struct Period {
     /// Their number in each of [`BUCKETS_MS`]. Empty buckets at the end are left out.
     #[prost(uint64, repeated, tag = "6")]
     pub durations: Vec<u64>,
+    /// Attempts that have reached their service.
+    #[prost(uint64, tag = "7")]
+    pub attempts: u64,
+    /// Those of them whose journal had more than the input.
+    #[prost(uint64, tag = "8")]
+    pub replays: u64,
+    /// All bytes that attempts have sent.
+    #[prost(uint64, tag = "9")]
+    pub sent_bytes: u64,
+    /// The state among them that was sent with the start of an attempt.
+    #[prost(uint64, tag = "10")]
+    pub state_bytes: u64,
+    /// The journals of the replays among them.
+    #[prost(uint64, tag = "11")]
+    pub replayed_bytes: u64,
+    /// The size of the largest journal.
+    #[prost(uint64, tag = "12")]
+    pub largest_journal_bytes: u64,
 }
 
 /// The figures of a cluster.
@@ -172,17 +190,28 @@ impl Period {
     pub fn add(&mut self, other: &Self) {
         self.durations
             .resize(self.durations.len().max(other.durations.len()), 0);
+        self.largest_journal_bytes = self.largest_journal_bytes.max(other.largest_journal_bytes);
         let sums = [
             &mut self.succeeded,
             &mut self.failed,
             &mut self.failed_attempts,
             &mut self.millis,
+            &mut self.attempts,
+            &mut self.replays,
+            &mut self.sent_bytes,
+            &mut self.state_bytes,
+            &mut self.replayed_bytes,
         ];
         let terms = [
             &other.succeeded,
             &other.failed,
             &other.failed_attempts,
             &other.millis,
+            &other.attempts,
+            &other.replays,
+            &other.sent_bytes,
+            &other.state_bytes,
+            &other.replayed_bytes,
         ];
         for (sum, term) in
             (sums.into_iter().zip(terms)).chain(self.durations.iter_mut().zip(&other.durations))

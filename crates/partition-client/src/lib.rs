@@ -4,6 +4,7 @@
 //! answers it. Start there. [`api`], [`scan`], [`summary`] and [`concurrency`] define what callers
 //! use, [`protocol`] defines what a leader receives and returns. [`rows`], [`entries`] and `invocations` read
 //! rows without the leader's task; so do [`search`], [`inspect`] and [`explain`]. [`figures`] asks all nodes.
+//! [`incidents`] groups stuck and failed invocations.
 //! [`schedules`] and [`instances`] change and read schedules and
 //! instances of services, and [`instance_directory`] follows the latter. [`source`] keeps the order
 //! of messages from other systems. The processor implements [`LocalPartitions`] for the partitions
@@ -12,6 +13,7 @@
 //! Must not depend on the partition store, the invoker or the metadata plane.
 
 pub mod api;
+mod cause;
 mod client;
 mod codec;
 pub mod concurrency;
@@ -19,6 +21,7 @@ pub mod entries;
 pub mod explain;
 pub mod fake;
 pub mod figures;
+pub mod incidents;
 pub mod inspect;
 pub mod instance_directory;
 pub mod instances;
@@ -38,6 +41,7 @@ mod summarize;
 pub mod summary;
 
 pub use abide_state_machine::{ENTRY_CHANGES_SINCE, MOVES_SINCE, ORDERED_IDS_SINCE, entry_version};
+pub use cause::cause_of;
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};
 pub use invocations::{Stored, describe_attempted};

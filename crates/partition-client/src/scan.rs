@@ -82,6 +82,8 @@ pub struct AttemptInfo {
     pub waits_for_rule: Option<String>,
     /// Whether the next attempt can be late, because many invocations of the handler fail.
     pub retries_limited: bool,
+    /// Whether the last attempt has failed, and none has stored an entry since.
+    pub is_retried: bool,
 }
 
 /// Why a page was not read.

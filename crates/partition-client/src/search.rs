@@ -17,6 +17,7 @@ use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::api::{InvocationInfo, InvocationStatus, MayRead, Outcome};
+use crate::incidents::IncidentId;
 use crate::invocations::stored_statuses;
 use crate::rows::{only_key, page_of};
 use crate::scan::{ScanError, ScanRequest, ScanRow};
@@ -43,6 +44,8 @@ pub struct Search {
     pub status: Option<StatusFilter>,
     /// See [`Stored::deployment`].
     pub deployment: Option<DeploymentId>,
+    /// See [`Stored::incident`].
+    pub incident: Option<IncidentId>,
 }
 
 /// A status, or a group of them.
@@ -264,6 +267,7 @@ impl Search {
                 .deployment
                 .is_none_or(|it| stored.deployment() == Some(it))
             && (self.name.as_deref()).is_none_or(|name| has_name(stored, name))
+            && self.incident.is_none_or(|it| stored.incident() == Some(it))
     }
 }
 

@@ -171,6 +171,7 @@ mod tests {
             latest: latest.iter().copied().map(listed).collect(),
             forgotten: forgotten.map(listed),
             invoked: None,
+            troubles: None,
             complete: true,
         }
     }

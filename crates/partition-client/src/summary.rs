@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use abide_types::{InvocationId, Timestamp};
 
 use crate::api::{InvocationInfo, InvocationStatus};
+use crate::incidents::TroubleCounts;
 
 /// Which invocations a summary includes. Empty fields do not filter.
 #[derive(Debug, Clone, Default)]
@@ -21,6 +22,8 @@ pub struct SummaryFilter {
     pub oldest_first: bool,
     /// Requests [`PartitionSummary::invoked`].
     pub lists_invoked: bool,
+    /// Requests [`PartitionSummary::troubles`].
+    pub counts_troubles: bool,
 }
 
 impl SummaryFilter {
@@ -74,6 +77,8 @@ pub struct PartitionSummary {
     pub forgotten: Option<Listed>,
     /// All that are counted as running or backing off, in order. `None` if they are too many, or not all are counted.
     pub invoked: Option<Vec<InvocationId>>,
+    /// Those of all services that are stuck or have failed.
+    pub troubles: Option<TroubleCounts>,
     /// Whether the leader has counted all invocations.
     pub complete: bool,
 }

@@ -53,7 +53,7 @@ struct PartitionMetrics {
 }
 
 /// The names of [`Action`]s, at the places that [`place_of`] tells.
-const ACTIONS: [&str; 17] = [
+const ACTIONS: [&str; 18] = [
     "invocation-created",
     "invoke",
     "pause-queue",
@@ -71,6 +71,7 @@ const ACTIONS: [&str; 17] = [
     "state-expired",
     "deferred",
     "undeferred",
+    "trouble-changed",
 ];
 
 fn place_of(action: &Action) -> usize {
@@ -92,6 +93,7 @@ fn place_of(action: &Action) -> usize {
         Action::StateExpired => 14,
         Action::Deferred { .. } => 15,
         Action::Undeferred { .. } => 16,
+        Action::TroubleChanged { .. } => 17,
     }
 }
 

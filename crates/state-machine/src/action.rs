@@ -12,6 +12,7 @@ use bytes::Bytes;
 use crate::lane::LaneId;
 use crate::position::OutboxPosition;
 use crate::proto;
+use crate::trouble::Trouble;
 
 /// Identifies the queue in which an invocation waits for capacity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -132,6 +133,15 @@ pub enum Action {
         from: Option<proto::Status>,
         /// The new status; `None` if it is no longer listed.
         to: Option<proto::Status>,
+    },
+    /// The invocation has got into trouble, has another one, or has left it.
+    TroubleChanged {
+        /// The invocation.
+        id: InvocationId,
+        /// The former trouble.
+        from: Option<Box<Trouble>>,
+        /// The new trouble.
+        to: Option<Box<Trouble>>,
     },
     /// The state of an unused object was deleted.
     StateExpired,

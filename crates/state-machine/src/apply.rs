@@ -6,7 +6,8 @@
 //! committed. The effects of single commands are in [`crate::lifecycle`], [`crate::journal`],
 //! [`crate::journal_commands`] and [`crate::operations`].
 
-use std::collections::VecDeque;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
 
 use abide_types::{InvocationId, Lsn, PartitionId, Timestamp, partition_of};
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use crate::term::{
     BACKLOG_SINCE, EXPIRY_SINCE, RULES_SINCE, SAFEGUARDS_SINCE, SCHEDULES_SINCE,
     STATE_LIMITS_SINCE, TERMS_SINCE, Term, VERSION,
 };
+use crate::trouble::Trouble;
 use crate::waits::Waits;
 
 /// Why a record could not be applied. The partition stops at this record; other partitions
@@ -122,6 +124,7 @@ impl StateMachine {
             state_limits: proto::StateLimits::default(),
             state_excess: None,
             actions: Vec::with_capacity(batch.commands.len() * 2),
+            troubles: RefCell::default(),
             local: VecDeque::new(),
         };
         let mut replies = Vec::with_capacity(batch.commands.len());
@@ -166,6 +169,8 @@ pub(crate) struct Transaction<'a> {
     pub(crate) state_limits: proto::StateLimits,
     /// The size that the last command would have given to the state, if it is too large.
     pub(crate) state_excess: Option<u64>,
+    /// Those of the rows that were loaded or saved.
+    pub(crate) troubles: RefCell<BTreeMap<InvocationId, Trouble>>,
     pub(crate) actions: Vec<Action>,
     /// Messages to this partition. They are delivered after the command that sent them, so that no
     /// command sees the partial effects of another.

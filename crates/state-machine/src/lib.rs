@@ -18,6 +18,7 @@
 //! - `schedules`: when the leader starts invocations by itself
 //! - `instances`: which instances of services clients discover by name
 //! - `events`: failures, pauses and suspensions, stored beside the journal
+//! - `trouble`: which invocations are stuck or have failed
 //! - `trace`: the trace context of invocations
 //! - `term`: versions of the behaviour, and the term of the leader
 //! - `invariants`: what holds for the rows after every command
@@ -56,6 +57,7 @@ mod schedules;
 mod store;
 mod term;
 mod trace;
+mod trouble;
 mod waits;
 
 #[allow(missing_docs, reason = "generated; documented in the .proto file")]
@@ -90,3 +92,4 @@ pub use term::{
     SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
 };
 pub use trace::context_of;
+pub use trouble::{Trouble, TroubleKind};

@@ -30,7 +30,9 @@ impl Transaction<'_> {
         let Some(value) = self.store.get(&keys::invocation(id))? else {
             return Ok(None);
         };
-        decode_row("decode invocation", id, value).map(Some)
+        let invocation = decode_row("decode invocation", id, value)?;
+        self.note_trouble(id, &invocation);
+        Ok(Some(invocation))
     }
 
     /// Like [`Self::load`], but ignores rows that are only kept to detect retries.
@@ -49,6 +51,7 @@ impl Transaction<'_> {
 
     /// Saves a change that users do not see as one, so that `modified_at` stays.
     pub(crate) fn save_unmodified(&mut self, id: &InvocationId, invocation: &Invocation) {
+        self.report_trouble(id, Some(invocation));
         self.store
             .put(keys::invocation(id), invocation.encode_to_vec().into());
     }

@@ -89,6 +89,7 @@ impl Transaction<'_> {
             self.disarm_timer(&timer);
         }
         self.report_status(id, &invocation, listed_status(&invocation), None);
+        self.report_trouble(id, None);
         self.remove_names(id, &invocation);
         self.store.delete(keys::invocation(id));
         Ok(())

@@ -1,4 +1,4 @@
-//! Completions, failures and durations of a service, by handler and deployment.
+//! Completions, failures, durations and bytes of a service, by handler and deployment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,6 +95,17 @@ struct Counts {
     succeeded: u64,
     failed: u64,
     failed_attempts: u64,
+    /// Attempts that have reached the service. Each counts when it fails, suspends or completes.
+    attempts: u64,
+    /// Those of them whose journal had more than the input.
+    replays: u64,
+    /// All bytes that they have sent to the service.
+    sent_bytes: u64,
+    /// The state among these bytes that was sent with the start of an attempt.
+    state_bytes: u64,
+    /// The journals of the replays among these bytes.
+    replayed_bytes: u64,
+    largest_journal_bytes: u64,
     /// The median time from when an invocation was due until it completed, estimated from buckets.
     #[schema(required = true)]
     p50_ms: Option<f64>,
@@ -208,6 +219,12 @@ impl From<&Period> for Counts {
             succeeded: period.succeeded,
             failed: period.failed,
             failed_attempts: period.failed_attempts,
+            attempts: period.attempts,
+            replays: period.replays,
+            sent_bytes: period.sent_bytes,
+            state_bytes: period.state_bytes,
+            replayed_bytes: period.replayed_bytes,
+            largest_journal_bytes: period.largest_journal_bytes,
             p50_ms: quantile(0.5),
             p99_ms: quantile(0.99),
         }

@@ -11,6 +11,7 @@ mod deployment_batches;
 mod deployment_removal;
 pub(crate) mod deployments;
 pub(crate) mod figures;
+pub(crate) mod incidents;
 mod invocation_bodies;
 pub(crate) mod invocation_events;
 pub(crate) mod invocations;

@@ -14,9 +14,9 @@ use utoipa::OpenApi;
 
 use super::table::RouteTable;
 use super::{
-    cluster, deployments, figures, invocation_events, invocations, kafka_clusters, limits,
-    object_state, payloads, placement, query, repairs, replays, schedules, search, services,
-    subscriptions, summary, system, traffic, why,
+    cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters,
+    limits, object_state, payloads, placement, query, repairs, replays, schedules, search,
+    services, subscriptions, summary, system, traffic, why,
 };
 use crate::openapi::responses;
 
@@ -82,6 +82,7 @@ pub(crate) fn document() -> Value {
         figures::Api::openapi,
         search::Api::openapi,
         why::Api::openapi,
+        incidents::Api::openapi,
         repairs::Api::openapi,
         services::Api::openapi,
         object_state::Api::openapi,

@@ -9,7 +9,7 @@ use abide_partition_client::api::{
     DeploymentChoice, InvocationStatus, OperateOutcome, ResumeError,
 };
 use abide_partition_client::inspect::{Detail, Inspected};
-use abide_partition_client::{MOVES_SINCE, Stored};
+use abide_partition_client::{MOVES_SINCE, Stored, cause_of};
 use abide_schema::{Deployment, Schema};
 use abide_service_protocol::replay::{
     Difference, Recording, TESTED_SDKS, Verdict, failed, is_tested,
@@ -98,6 +98,9 @@ struct ResultBody {
     /// Why it is not compatible, or was not moved.
     #[schema(required = true)]
     reason: Option<String>,
+    /// The first line of the reason, with `*` for ids and numbers.
+    #[schema(required = true)]
+    cause: Option<String>,
     /// The error of the SDK.
     #[schema(required = true)]
     message: Option<String>,
@@ -249,9 +252,11 @@ async fn run(
     let results = stream::iter(ids)
         .map(|id| check.run(id))
         .buffered(REPLAYS_MAX);
-    Ok(Json(ResultsBody {
-        results: results.try_collect().await?,
-    }))
+    let mut results: Vec<_> = results.try_collect().await?;
+    for result in &mut results {
+        result.cause = result.reason.as_deref().map(cause_of);
+    }
+    Ok(Json(ResultsBody { results }))
 }
 
 /// The replays of one request.
@@ -274,6 +279,7 @@ impl Check<'_> {
             other_result: false,
             step: None,
             reason: None,
+            cause: None,
             message: None,
             moved: self.moves.map(|_| false),
         };

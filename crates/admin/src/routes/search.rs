@@ -1,13 +1,13 @@
 //! Finds and counts invocations by a name that users know, a status, a handler or a deployment.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use abide_partition_client::Stored;
 use abide_partition_client::api::InvocationInfo;
 use abide_partition_client::search::{Search, StatusFilter};
-use abide_types::IdError;
 use axum::extract::State;
 use axum::routing::get;
 use serde::{Deserialize, Serialize};
@@ -48,6 +48,8 @@ struct SearchQuery {
     status: Option<String>,
     /// Only those that are pinned to this deployment or, before their first step, had their last attempt there.
     deployment: Option<String>,
+    /// Only those that belong to the incident with this id.
+    incident: Option<String>,
     /// `newest` also counts all matches. `id` returns pages.
     #[serde(default)]
     #[param(inline)]
@@ -99,6 +101,9 @@ struct FoundBody {
     labels: BTreeMap<String, String>,
     /// 0 if the journal is no longer retained.
     journal_size: u32,
+    /// The incident to which it belongs, if it is stuck or has failed.
+    #[schema(required = true)]
+    incident: Option<String>,
 }
 
 /// Search invocations
@@ -122,6 +127,7 @@ async fn search(
         handler: query.handler,
         status: query.status.as_deref().map(status).transpose()?,
         deployment: id("deployment", query.deployment)?,
+        incident: id("incident", query.incident)?,
     };
     let (after, limit) = (
         id("after", query.after)?,
@@ -173,7 +179,7 @@ fn status(text: &str) -> Result<StatusFilter, AdminError> {
     }
 }
 
-fn id<T: FromStr<Err = IdError>>(
+fn id<T: FromStr<Err: Display>>(
     parameter: &'static str,
     text: Option<String>,
 ) -> Result<Option<T>, AdminError> {
@@ -194,6 +200,7 @@ impl From<Stored> for FoundBody {
             idempotency_key: stored.info.idempotency_key.clone(),
             invoked_by_id: stored.info.invoked_by.map(|id| id.to_string()),
             journal_size: stored.info.journal_length,
+            incident: stored.incident().map(|id| id.to_string()),
             invocation: stored.info.into(),
         }
     }

@@ -151,6 +151,7 @@ async fn summary(
         limit: query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX),
         oldest_first: query.order == Order::Oldest,
         lists_invoked: false,
+        counts_troubles: false,
     };
     let summary = match visible.is_limited() {
         true => summarize_visible(&context, &filter, &visible).await?,

@@ -41,6 +41,7 @@ mod access;
 mod cluster;
 mod compression;
 mod deployments;
+mod incidents;
 mod invocation_events;
 mod invocations;
 mod kafka;
@@ -391,6 +392,7 @@ fn with_defaults(options: AdminOptions, defaults: Defaults) -> Api {
 /// The parts of the node that a test replaces.
 #[derive(Default)]
 struct Ports {
+    partitions: Option<FakePartitions>,
     observer: Option<Arc<dyn Observer>>,
     operator: Option<Arc<dyn Operator>>,
     sql: Option<Arc<dyn Sql>>,
@@ -425,7 +427,7 @@ fn with_all(options: AdminOptions, defaults: Defaults, ports: Ports) -> Api {
         asked: asked.clone(),
         gate: gate.clone(),
         schedules: Mutex::default(),
-        partitions: FakePartitions::new(1).client(),
+        partitions: (ports.partitions.unwrap_or_else(|| FakePartitions::new(1))).client(),
         state_machine: state_machine.clone(),
     };
     let metrics: MetricsText = Arc::new(|| "up 1\n".to_owned());

@@ -15,7 +15,7 @@ use http::Response;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::api::{Attempt, Demand, Effect, Effects, Guard, ToAttempt};
+use crate::api::{Attempt, Demand, Effect, Effects, Guard, Sent, ToAttempt};
 use crate::attempt::head;
 use crate::attempt::idle_limits::IDLE_MIN;
 use crate::attempt::plan::Plan;
@@ -63,6 +63,7 @@ impl Reporter {
             attempt: self.attempt,
             effects,
             memory: None,
+            sent: Sent::default(),
         }
     }
 }
@@ -117,6 +118,8 @@ pub(super) struct Driver<'a> {
     /// Effects that are not delivered yet. Reading pauses until they are.
     effects: Vec<Effect>,
     effect_bytes: usize,
+    /// Since the last delivered effects.
+    sent: Sent,
     /// Whether the last effect is terminal.
     terminal: bool,
     /// How the stream ends after the last effect.
@@ -196,6 +199,7 @@ impl<'a> Driver<'a> {
             shared.options.secret_headers.clone(),
         );
         let mut outgoing = Outgoing::default();
+        let sent = Sent::starting(&attempt);
         let journal = std::mem::take(&mut attempt.journal);
         // Without a bidirectional stream, the response begins when the handler ends.
         let unanswered = attempt.unanswered.take().filter(|_| !plan.request_response);
@@ -227,6 +231,7 @@ impl<'a> Driver<'a> {
             has_frame: false,
             effects: Vec::new(),
             effect_bytes: 0,
+            sent,
             terminal: false,
             after_last_effect: StreamEnd::Drain,
             reserving: None,
@@ -571,6 +576,7 @@ impl<'a> Driver<'a> {
                 let taken = unsent.saturating_sub(self.outgoing.len());
                 if 0 < taken {
                     self.active_at = now();
+                    self.sent.bytes += taken as u64;
                     self.shared.metrics.sent_bytes.increment(taken as u64);
                 }
                 match sent {
@@ -597,6 +603,7 @@ impl<'a> Driver<'a> {
         let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
         let taken = unsent.saturating_sub(self.outgoing.len());
         if 0 < taken {
+            self.sent.bytes += taken as u64;
             self.shared.metrics.sent_bytes.increment(taken as u64);
         }
         if let Poll::Ready(Err(_)) = sent {
@@ -632,6 +639,7 @@ impl<'a> Driver<'a> {
             Err(mpsc::error::TrySendError::Full(effects)) => {
                 self.effects = effects.effects;
                 self.effect_bytes = bytes;
+                self.sent = effects.sent;
                 self.hold(effects.memory);
                 self.reserving = Some(Box::pin(self.reporter.sender.clone().reserve_owned()));
                 self.poll_deliver(cx)
@@ -651,6 +659,7 @@ impl<'a> Driver<'a> {
         };
         Effects {
             memory,
+            sent: std::mem::take(&mut self.sent),
             ..self.reporter.effects(effects)
         }
     }

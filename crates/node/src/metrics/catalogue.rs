@@ -143,6 +143,12 @@ pub const FAMILIES: &[Family] = &[
     // Invoker.
     counter("abide_handler_completions_total", &["service", "handler", "deployment", "outcome"], "Completed invocations by outcome: succeeded or failed.").when(INVOKED),
     counter("abide_handler_failed_attempts_total", &["service", "handler", "deployment"], "Failed attempts.").when(INVOKED),
+    counter("abide_handler_attempts_total", &["service", "handler", "deployment"], "Attempts that have reached their service.").when(INVOKED),
+    counter("abide_handler_replays_total", &["service", "handler", "deployment"], "Attempts whose journal had more than the input.").when(INVOKED),
+    counter("abide_handler_sent_bytes_total", &["service", "handler", "deployment"], "Bytes sent to the service.").when(INVOKED),
+    counter("abide_handler_state_bytes_total", &["service", "handler", "deployment"], "Bytes of state sent with the start of attempts.").when(INVOKED),
+    counter("abide_handler_replayed_bytes_total", &["service", "handler", "deployment"], "Bytes of journals sent in replays.").when(INVOKED),
+    gauge("abide_handler_largest_journal_bytes", &["service", "handler", "deployment"], "Size of the largest journal since the node has started.").when(INVOKED),
     histogram("abide_handler_duration_seconds", &["service", "handler", "deployment"], "Time from when an invocation was due until it completed.").when(INVOKED),
     counter("restate_invoker_invocation_tasks_total", &["partition_id", "status", "transient"], "Attempts by status: started, completed, suspended, failed. `transient` is true if the attempt is retried.").when(WORKER),
     summary("restate_invoker_task_duration_seconds", &[], "Duration of attempts."),

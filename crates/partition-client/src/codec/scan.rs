@@ -108,6 +108,7 @@ impl AttemptInfo {
             awaiting: self.awaiting,
             waits_for_rule: self.waits_for_rule,
             retries_limited: self.retries_limited,
+            is_retried: self.is_retried,
         }
     }
 
@@ -131,6 +132,7 @@ impl AttemptInfo {
             awaiting: Bytes::copy_from_slice(&attempt.awaiting),
             waits_for_rule: attempt.waits_for_rule,
             retries_limited: attempt.retries_limited,
+            is_retried: attempt.is_retried,
         })
     }
 }

@@ -2,10 +2,18 @@
 
 use abide_rpc::proto::partition as wire;
 use abide_types::{InvocationId, Timestamp};
+use bytes::Bytes;
 
-use super::{status_from_wire, status_to_wire};
+use super::{at_index, deployment_id, index_of, status_from_wire, status_to_wire};
+use crate::incidents::{Part, Signature, Tally, TroubleCounts, TroubleKind};
 use crate::protocol::Malformed;
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
+
+const KINDS: [TroubleKind; 3] = [
+    TroubleKind::Retrying,
+    TroubleKind::Paused,
+    TroubleKind::Failed,
+];
 
 impl SummaryFilter {
     pub(super) fn into_wire(self) -> wire::Summarize {
@@ -16,6 +24,7 @@ impl SummaryFilter {
             limit: u32::try_from(self.limit).unwrap_or(u32::MAX),
             oldest_first: self.oldest_first,
             lists_invoked: self.lists_invoked,
+            counts_troubles: self.counts_troubles,
         }
     }
 
@@ -28,6 +37,7 @@ impl SummaryFilter {
             limit: filter.limit as usize,
             oldest_first: filter.oldest_first,
             lists_invoked: filter.lists_invoked,
+            counts_troubles: filter.counts_troubles,
         })
     }
 }
@@ -62,6 +72,7 @@ impl PartitionSummary {
             invoked: self.invoked.map(|ids| wire::InvokedIds {
                 ids: ids.into_iter().map(Into::into).collect(),
             }),
+            troubles: self.troubles.map(TroubleCounts::into_wire),
             complete: self.complete,
         }
     }
@@ -84,7 +95,58 @@ impl PartitionSummary {
             latest: latest.collect::<Result<_, _>>()?,
             forgotten: summary.forgotten.map(Listed::from_wire).transpose()?,
             invoked: summary.invoked.map(invoked).transpose()?,
+            troubles: summary.troubles.map(TroubleCounts::from_wire).transpose()?,
             complete: summary.complete,
+        })
+    }
+}
+
+impl TroubleCounts {
+    fn into_wire(self) -> wire::TroubleCounts {
+        let count = |(part, tally): (Part, Tally)| wire::TroubleCount {
+            service: part.signature.service,
+            handler: part.signature.handler,
+            kind: index_of(&KINDS, part.kind),
+            cause: part.signature.cause,
+            documented_code: part.signature.documented_code,
+            deployment: (part.deployment)
+                .map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes())),
+            count: tally.count,
+            since: tally.since.0,
+            latest: tally.latest.0,
+            message: tally.message,
+        };
+        wire::TroubleCounts {
+            counts: self.counts.into_iter().map(count).collect(),
+            complete: self.complete,
+        }
+    }
+
+    fn from_wire(troubles: wire::TroubleCounts) -> Result<Self, Malformed> {
+        let count = |count: wire::TroubleCount| {
+            let kind = at_index(&KINDS, count.kind).ok_or(Malformed("trouble"))?;
+            let part = Part {
+                signature: Signature {
+                    has_failed: kind == TroubleKind::Failed,
+                    service: count.service,
+                    handler: count.handler,
+                    cause: count.cause,
+                    documented_code: count.documented_code,
+                },
+                kind,
+                deployment: deployment_id(&count.deployment).ok(),
+            };
+            let tally = Tally {
+                count: count.count,
+                since: Timestamp(count.since),
+                latest: Timestamp(count.latest),
+                message: count.message,
+            };
+            Ok((part, tally))
+        };
+        Ok(Self {
+            counts: (troubles.counts.into_iter().map(count)).collect::<Result<_, _>>()?,
+            complete: troubles.complete,
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use abide_invoker::api::Sent;
 use abide_partition_client::figures::ramps::{RampCount, Review};
 use abide_partition_client::figures::{self as wire, Period, Query, Report};
 use abide_partition_client::millis;
@@ -31,6 +32,28 @@ pub(crate) struct Subject<'a> {
     pub(crate) deployment: Option<DeploymentId>,
 }
 
+/// The bytes of an invocation's attempts. The leader collects them until it has something else to report.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    pub(crate) sent: Sent,
+    /// The size of the journal.
+    pub(crate) journal_bytes: u64,
+}
+
+impl Usage {
+    fn add_to(self, period: &mut Period) {
+        period.add(&Period {
+            attempts: self.sent.attempts.into(),
+            replays: self.sent.replays.into(),
+            sent_bytes: self.sent.bytes,
+            state_bytes: self.sent.state_bytes,
+            replayed_bytes: self.sent.replayed_bytes,
+            largest_journal_bytes: self.journal_bytes,
+            ..Period::default()
+        });
+    }
+}
+
 /// The figures that the leaders of a node have counted.
 #[derive(Debug, Default)]
 pub struct Figures(Mutex<Book>);
@@ -50,14 +73,25 @@ impl Figures {
         subject: Subject<'_>,
         has_failed: bool,
         took: Duration,
+        usage: Usage,
         now: Timestamp,
     ) {
-        let count = |period: &mut Period| period.add_completion(has_failed, millis(took));
-        self.0.lock().series_of(subject, now).count(now, count);
+        self.0.lock().series_of(subject, now).count(now, |period| {
+            period.add_completion(has_failed, millis(took));
+            usage.add_to(period);
+        });
     }
 
-    pub(crate) fn attempt_failed(&self, subject: Subject<'_>, now: Timestamp) {
-        let count = |period: &mut Period| period.failed_attempts += 1;
+    pub(crate) fn attempt_failed(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
+        self.0.lock().series_of(subject, now).count(now, |period| {
+            period.failed_attempts += 1;
+            usage.add_to(period);
+        });
+    }
+
+    /// An invocation is suspended or paused.
+    pub(crate) fn stopped(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
+        let count = |period: &mut Period| usage.add_to(period);
         self.0.lock().series_of(subject, now).count(now, count);
     }
 
@@ -241,7 +275,8 @@ mod tests {
             handler: "h",
             deployment: Some(DeploymentId(deployment)),
         };
-        figures.completed(subject, false, Duration::from_millis(3), now);
+        let took = Duration::from_millis(3);
+        figures.completed(subject, false, took, Usage::default(), now);
     }
 
     #[test]

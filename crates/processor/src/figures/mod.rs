@@ -7,4 +7,4 @@ mod prometheus;
 mod series;
 
 pub use book::Figures;
-pub(crate) use book::Subject;
+pub(crate) use book::{Subject, Usage};

@@ -5,8 +5,48 @@ use abide_partition_client::figures::{BUCKETS_MS, Period};
 use super::series::Names;
 
 const COMPLETIONS: &str = "abide_handler_completions_total";
-const FAILED_ATTEMPTS: &str = "abide_handler_failed_attempts_total";
 const DURATION: &str = "abide_handler_duration_seconds";
+
+/// A metric with one value for each series: its name, its help and the value.
+type Plain = (&'static str, &'static str, fn(&Period) -> u64);
+
+const PLAIN: [Plain; 7] = [
+    (
+        "abide_handler_failed_attempts_total",
+        "Failed attempts.",
+        |it| it.failed_attempts,
+    ),
+    (
+        "abide_handler_attempts_total",
+        "Attempts that have reached their service.",
+        |it| it.attempts,
+    ),
+    (
+        "abide_handler_replays_total",
+        "Attempts whose journal had more than the input.",
+        |it| it.replays,
+    ),
+    (
+        "abide_handler_sent_bytes_total",
+        "Bytes sent to the service.",
+        |it| it.sent_bytes,
+    ),
+    (
+        "abide_handler_state_bytes_total",
+        "Bytes of state sent with the start of attempts.",
+        |it| it.state_bytes,
+    ),
+    (
+        "abide_handler_replayed_bytes_total",
+        "Bytes of journals sent in replays.",
+        |it| it.replayed_bytes,
+    ),
+    (
+        "abide_handler_largest_journal_bytes",
+        "Size of the largest journal since the node has started.",
+        |it| it.largest_journal_bytes,
+    ),
+];
 
 /// The names of services and handlers have no character that needs an escape.
 pub(super) fn write(totals: &[(Names, Period)], of_node: &str) -> String {
@@ -21,7 +61,10 @@ pub(super) fn write(totals: &[(Names, Period)], of_node: &str) -> String {
         "counter",
         "Completed invocations by outcome: succeeded or failed.",
     );
-    let mut attempts = head(FAILED_ATTEMPTS, "counter", "Failed attempts.");
+    let mut plain = PLAIN.map(|(name, help, _)| match name.ends_with("_total") {
+        true => head(name, "counter", help),
+        false => head(name, "gauge", help),
+    });
     let mut durations = head(
         DURATION,
         "histogram",
@@ -35,7 +78,9 @@ pub(super) fn write(totals: &[(Names, Period)], of_node: &str) -> String {
         for (outcome, count) in [("succeeded", total.succeeded), ("failed", total.failed)] {
             completions += &format!("{COMPLETIONS}{{{labels},outcome=\"{outcome}\"}} {count}\n");
         }
-        attempts += &format!("{FAILED_ATTEMPTS}{{{labels}}} {}\n", total.failed_attempts);
+        for (text, (name, _, value)) in plain.iter_mut().zip(PLAIN) {
+            *text += &format!("{name}{{{labels}}} {}\n", value(total));
+        }
         let limits = BUCKETS_MS
             .iter()
             .map(|limit| (*limit as f64 / 1000.0).to_string());
@@ -50,5 +95,5 @@ pub(super) fn write(totals: &[(Names, Period)], of_node: &str) -> String {
         );
         durations += &format!("{DURATION}_count{{{labels}}} {count}\n");
     }
-    [completions, attempts, durations, String::new()].join("\n")
+    [completions, plain.join("\n"), durations, String::new()].join("\n")
 }

@@ -115,6 +115,9 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
             from,
             to,
         } => (state.index).change(service, Listed { created_at, id }, counted_until, from, to),
+        Action::TroubleChanged { id, from, to } => {
+            (state.index).change_trouble(&id, from.as_deref(), to.as_deref());
+        }
         Action::StateExpired => probe::reached(Probe::StateExpired),
         Action::ArmTimer { key, .. } => state.timers.arm(key),
         Action::DisarmTimer { key, .. } => state.timers.disarm(&key),
@@ -158,7 +161,10 @@ fn touched_by(action: &Action) -> Option<Deadline> {
         Action::InstancesChanged { .. } => Some(Deadline::Leases),
         // Each pass derives the deadline of the timers from the time of day.
         Action::ArmTimer { .. } | Action::DisarmTimer { .. } => None,
-        Action::Created { .. } | Action::StatusChanged { .. } | Action::StateExpired => None,
+        Action::Created { .. }
+        | Action::StatusChanged { .. }
+        | Action::TroubleChanged { .. }
+        | Action::StateExpired => None,
     }
 }
 
@@ -198,6 +204,9 @@ fn stop(state: &mut LeaderState<'_>, id: &InvocationId) {
             ..Default::default()
         };
         (state.proposals).propose(Kind::Operate(resume), Callback::None);
+    }
+    if let Some((subject, usage)) = state.attempts.usage(id) {
+        (state.context.figures).stopped(subject, usage, state.context.now());
     }
     state.attempts.pause(id);
 }

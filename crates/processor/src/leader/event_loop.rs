@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 
 use super::admission::budgets;
 use super::attempts::{effects, start};
+use super::clients::status_index::Known;
 use super::clients::{replies, requests};
 use super::deadlines::Deadline;
 use super::invariants::Invariants;
@@ -373,7 +374,8 @@ impl<'a> Leader<'a> {
             }
             Deadline::StatusIndex => {
                 state.index.step(state.store, now)?;
-                state.index.answer_waiting(&state.attempts, now);
+                let (attempts, store) = (&state.attempts, &*state.store);
+                state.index.answer_waiting(Known { attempts, store }, now);
             }
             Deadline::Retention => self.maintenance.purge(now, state)?,
             Deadline::StateExpiry => self.maintenance.expire_state(now, state)?,

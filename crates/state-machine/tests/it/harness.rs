@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 
 use abide_service_protocol::{MessageType, Notification, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_state_machine::{Action, Reply, StateMachine, Store, VERSION, keys};
+use abide_state_machine::{Action, Reply, StateMachine, Store, Trouble, VERSION, keys};
 use abide_types::{
     ConcurrencyScope, HandlerKind, InvocationId, InvocationTarget, Lsn, PartitionId, ServiceKind,
     partition_of,
@@ -36,6 +36,8 @@ pub struct World {
     starts: BTreeMap<InvocationId, (u64, u32)>,
     /// The status of each invocation, as the actions tell it.
     pub listed: BTreeMap<InvocationId, state::Status>,
+    /// The same for their troubles.
+    troubles: BTreeMap<InvocationId, Trouble>,
     undelivered: Vec<(PartitionId, state::Delivery)>,
     timers: BTreeMap<Bytes, PartitionId>,
     pub transcript: String,
@@ -98,6 +100,7 @@ impl World {
             names: BTreeMap::new(),
             starts: BTreeMap::new(),
             listed: BTreeMap::new(),
+            troubles: BTreeMap::new(),
             undelivered: Vec::new(),
             timers: BTreeMap::new(),
             transcript: String::new(),
@@ -224,6 +227,14 @@ impl World {
                 };
                 // A leader that adds up all changes has to come to the right counts.
                 assert_eq!(listed, from, "the former status of {id}");
+                return;
+            }
+            Action::TroubleChanged { id, from, to } => {
+                let known = match to {
+                    Some(trouble) => self.troubles.insert(id, *trouble),
+                    None => self.troubles.remove(&id),
+                };
+                assert_eq!(known.as_ref(), from.as_deref(), "the trouble of {id}");
                 return;
             }
             Action::InstancesChanged { service, .. } => format!("instances of {service}"),

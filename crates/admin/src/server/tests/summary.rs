@@ -28,6 +28,7 @@ async fn a_page_leads_to_the_next_one() {
         limit: 200,
         oldest_first: true,
         lists_invoked: false,
+        counts_troubles: false,
     };
     assert_eq!(asked, format!("{expected:?}"));
     for invalid in ["status=odd", "before=5", "before=x.y", "limit=x", "order=x"] {

@@ -39,13 +39,14 @@ pub(super) fn attempt_started(
 }
 
 /// Before the failure is noted in `running`.
-pub(super) fn attempt_failed(context: &Context, running: &Running, target: &state::Target) {
+pub(super) fn attempt_failed(context: &Context, running: &mut Running, target: &state::Target) {
     let subject = Subject {
         service: &target.service,
         handler: &target.handler,
         deployment: running.deployment,
     };
-    context.figures.attempt_failed(subject, context.now());
+    let usage = std::mem::take(&mut running.usage);
+    (context.figures).attempt_failed(subject, usage, context.now());
     if running.is_in_ramp && running.last_failure.is_none() {
         let at = running.last_start_at.unwrap_or_default();
         let tally = Tally {
@@ -69,7 +70,8 @@ pub(crate) fn completed(context: &Context, running: Option<&Running>, completion
     let subject = subject(completion.target, deployment);
     let has_failed = matches!(completion.outcome.outcome, Some(Outcome::Failure(_)));
     let now = context.now();
-    (context.figures).completed(subject, has_failed, completion.took, now);
+    let usage = running.map(|it| it.usage).unwrap_or_default();
+    (context.figures).completed(subject, has_failed, completion.took, usage, now);
     let attempted = running.filter(|it| 0 < it.started);
     if attempted.is_some_and(|it| !it.is_in_ramp) {
         return;

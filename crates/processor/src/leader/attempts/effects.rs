@@ -41,6 +41,7 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
     };
     state.deadlines.touch(Deadline::Attempts);
     (state.context.metrics).attempt_did(state.partition, &effects);
+    running.usage.sent.add(effects.sent);
     let start = running.start;
     let mut proposed = Vec::with_capacity(effects.effects.len());
     let mut stored = false;
@@ -51,8 +52,11 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
     for effect in effects.effects {
         ended |= effect.is_terminal();
         stored |= matches!(effect, Effect::Command { .. } | Effect::RunProposal { .. });
-        match effect {
-            Effect::Command { .. } => running.awaiting = Bytes::new(),
+        match &effect {
+            Effect::Command { entry, .. } => {
+                running.awaiting = Bytes::new();
+                running.usage.journal_bytes += entry.payload.len() as u64;
+            }
             Effect::Suspended { .. } => replayed = running.replayed,
             _ => {}
         }

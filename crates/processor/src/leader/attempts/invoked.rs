@@ -24,7 +24,7 @@ use abide_state_machine::proto as state;
 use abide_types::{InvocationId, QueueId, Timestamp};
 use bytes::Bytes;
 
-pub(crate) use self::describe::Waits;
+pub(crate) use self::describe::{Retried, Waits};
 use super::backlog::Backlog;
 use super::handlers::{Entry, Handler, Handlers, Line};
 use super::pacing::Pacer;
@@ -478,9 +478,13 @@ impl Attempts {
     /// Passes a message to the running attempt. Without one, the next attempt finds it in the journal. An attempt that does not
     /// keep up is asked to suspend: aborting it would repeat its step.
     pub(crate) fn notify(&mut self, id: &InvocationId, mut message: ToAttempt) {
-        if let Some(running) = self.running.get(id)
-            && let Phase::Running { handle, .. } = &running.phase
-        {
+        let Some(running) = self.running.get_mut(id) else {
+            return;
+        };
+        if let ToAttempt::Notification { entry, .. } = &message {
+            running.usage.journal_bytes += entry.payload.len() as u64;
+        }
+        if let Phase::Running { handle, .. } = &running.phase {
             if handle.sender.capacity() == 1 {
                 probe::reached(Probe::NotificationQueueFull);
                 message = ToAttempt::Overflow;

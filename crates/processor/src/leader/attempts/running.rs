@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::handlers::HandlerId;
 use super::pacing::Period;
+use crate::figures::Usage;
 use crate::leader::admission::concurrency::Queue;
 
 /// Identifies the start of an invocation. Each time it is resumed, it has another one.
@@ -90,6 +91,8 @@ pub(crate) struct Running {
     pub(super) last_awakeable: u32,
     /// The length of the journal when the last attempt started.
     pub(super) replayed: u32,
+    /// What is not yet in the figures of the node.
+    pub(super) usage: Usage,
     /// The span of the running attempt; 0 if it has none.
     pub(super) span: u64,
     /// The limits for the state of its object, as of the last attempt.
@@ -154,6 +157,7 @@ impl Running {
             awaiting: Bytes::new(),
             last_awakeable: 0,
             replayed: 0,
+            usage: Usage::default(),
             started: 0,
             last_start_at: None,
             deployment: None,

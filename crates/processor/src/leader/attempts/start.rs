@@ -146,6 +146,7 @@ fn start_next(
         trace,
         unanswered: unanswered.map(|place| Box::new(place) as Guard),
     };
+    running.usage.journal_bytes = attempt.journal_bytes();
     state.context.metrics.attempt_started(state.partition);
     let handle = (state.context.invoker).start(permit, attempt, effects.clone());
     running.started += 1;

@@ -17,6 +17,7 @@ use abide_types::{InvocationId, InvocationTarget};
 
 use super::queries::{self, Leadership};
 use super::redeploy;
+use super::status_index::Known;
 use crate::event::{Invoked, Question};
 use crate::handler_load::Wait;
 use crate::leader::attempts::start::state_limits;
@@ -83,7 +84,8 @@ pub(crate) fn on_request(
         }
         Request::Summarize(filter) => {
             let (time, now) = (state.context.expiry(), abide_clock::now());
-            (state.index).ask(filter, responder, &state.attempts, time, now);
+            let (attempts, store) = (&state.attempts, &*state.store);
+            (state.index).ask(filter, responder, Known { attempts, store }, time, now);
             // It can count earlier now, or have begun to count again.
             state.deadlines.touch(Deadline::StatusIndex);
             return Ok(());

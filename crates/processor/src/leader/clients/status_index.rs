@@ -16,10 +16,11 @@ use abide_partition_client::protocol::Response;
 use abide_partition_client::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status};
-use abide_state_machine::{STATUSES, Store, StoreError, counted_until, listed_status};
+use abide_state_machine::{STATUSES, Store, StoreError, Trouble, counted_until, listed_status};
 use abide_types::{InvocationId, PartitionKey, Timestamp};
 use prost::Message as _;
 
+use super::troubles::Troubles;
 use crate::leader::attempts::invoked::Attempts;
 
 /// The latest invocations of one service and status that are remembered.
@@ -49,11 +50,20 @@ const WALK_AFTER: Duration = Duration::from_secs(60);
 pub(crate) struct StatusIndex {
     /// `None` until the first walk ends.
     counted: Option<Services>,
+    /// Empty until then.
+    troubles: Troubles,
     walk: Option<Walk>,
     /// When the walk continues, or when the next one may start.
     next_step: Instant,
     /// Invariant: empty unless the first walk is in progress, whose steps answer them.
     waiting: Vec<Waiting>,
+}
+
+/// What a summary needs besides the index.
+#[derive(Clone, Copy)]
+pub(crate) struct Known<'a> {
+    pub(crate) attempts: &'a Attempts,
+    pub(crate) store: &'a dyn Store,
 }
 
 /// A request that waits for the first walk.
@@ -68,6 +78,7 @@ struct Waiting {
 struct Walk {
     /// The invocations below `next`, in the order of their rows.
     counted: Services,
+    troubles: Troubles,
     next: InvocationId,
 }
 
@@ -76,6 +87,7 @@ impl StatusIndex {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             counted: None,
+            troubles: Troubles::default(),
             walk: Some(Walk::new()),
             next_step: now + FIRST_STEP_AFTER,
             waiting: Vec::new(),
@@ -103,6 +115,21 @@ impl StatusIndex {
         }
     }
 
+    /// Moves an invocation from one trouble to another.
+    pub(crate) fn change_trouble(
+        &mut self,
+        id: &InvocationId,
+        from: Option<&Trouble>,
+        to: Option<&Trouble>,
+    ) {
+        if let Some(walk) = self.walk.as_mut().filter(|walk| *id < walk.next) {
+            walk.troubles.change(from, to);
+        }
+        if self.counted.is_some() {
+            self.troubles.change(from, to);
+        }
+    }
+
     /// When [`Self::step`] has something to do.
     pub(crate) fn next_step(&self) -> Option<Instant> {
         self.walk.as_ref().map(|_| self.next_step)
@@ -116,6 +143,7 @@ impl StatusIndex {
         if walk.step(store)? {
             self.next_step = now + STEP_AFTER;
         } else {
+            self.troubles = std::mem::take(&mut walk.troubles);
             self.counted = self.walk.take().map(|walk| walk.counted);
             self.next_step = now + WALK_AFTER;
         }
@@ -128,12 +156,12 @@ impl StatusIndex {
         &mut self,
         filter: SummaryFilter,
         responder: Responder,
-        attempts: &Attempts,
+        known: Known<'_>,
         time: Timestamp,
         now: Instant,
     ) {
         if self.counted.is_some() || self.waiting.len() == WAITING_MAX {
-            let summary = self.summarize(&filter, attempts, time, now);
+            let summary = self.summarize(&filter, known, time, now);
             return responder.answer(Response::Summary(summary));
         }
         self.next_step = self.next_step.min(now + STEP_AFTER);
@@ -146,10 +174,10 @@ impl StatusIndex {
     }
 
     /// Answers the requests whose wait has ended. Call it after each step.
-    pub(crate) fn answer_waiting(&mut self, attempts: &Attempts, now: Instant) {
+    pub(crate) fn answer_waiting(&mut self, known: Known<'_>, now: Instant) {
         for request in std::mem::take(&mut self.waiting) {
             if self.counted.is_some() || request.until <= now {
-                let summary = self.summarize(&request.filter, attempts, request.time, now);
+                let summary = self.summarize(&request.filter, known, request.time, now);
                 request.responder.answer(Response::Summary(summary));
             } else {
                 self.waiting.push(request);
@@ -161,7 +189,7 @@ impl StatusIndex {
     fn summarize(
         &mut self,
         filter: &SummaryFilter,
-        attempts: &Attempts,
+        Known { attempts, store }: Known<'_>,
         time: Timestamp,
         now: Instant,
     ) -> PartitionSummary {
@@ -171,8 +199,16 @@ impl StatusIndex {
         };
         let failing = Failing::of(attempts);
         let with_invoked = self.counted.as_ref().filter(|_| filter.lists_invoked);
+        let troubles = filter.counts_troubles.then(|| {
+            let first_walk = self.walk.as_ref().filter(|_| self.counted.is_none());
+            let troubles = first_walk.map_or(&self.troubles, |walk| &walk.troubles);
+            let mut counts = troubles.report(attempts.retried(), store, time);
+            counts.complete &= first_walk.is_none();
+            counts
+        });
         let summary = PartitionSummary {
             invoked: with_invoked.and_then(Services::invoked),
+            troubles,
             complete: self.counted.is_some(),
             ..counted.summarize(filter, &failing, time)
         };
@@ -189,6 +225,7 @@ impl Walk {
     fn new() -> Self {
         Self {
             counted: Services::default(),
+            troubles: Troubles::default(),
             next: InvocationId::new(PartitionKey(0), [0; 16]),
         }
     }
@@ -213,6 +250,7 @@ impl Walk {
                 bytes += value.len();
                 // A damaged row is skipped here. It stops the partition when it is used.
                 if let Ok(row) = state::Invocation::decode(value.clone()) {
+                    self.troubles.change(None, Trouble::of(&row).as_ref());
                     let created_at = Timestamp(row.created_at);
                     let (status, until) = (listed_status(&row), counted_until(&row));
                     let service = row.target.map(|target| target.service);

@@ -483,6 +483,7 @@ impl World {
             attempt: running.attempt,
             effects,
             memory: None,
+            sent: Default::default(),
         };
         let sent = running.effects.send(effects).await;
         sent.expect("the leader that started the attempt");

@@ -6,9 +6,10 @@ use abide_partition_client::concurrency::ConcurrencyState;
 use abide_partition_client::scan::AttemptInfo;
 use abide_partition_client::summary::Listed;
 use abide_state_machine::proto as state;
-use abide_types::{InvocationId, PartitionId, Timestamp};
+use abide_types::{DeploymentId, InvocationId, PartitionId, Timestamp};
 
 use super::Attempts;
+use crate::figures::{Subject, Usage};
 use crate::leader::attempts::running::{Phase, Running, last_deployment};
 
 /// Where an invocation waits for its first attempt.
@@ -17,6 +18,13 @@ pub(crate) enum Waits {
     InScope,
     /// Under another rule.
     ForRule,
+}
+
+/// An invocation whose last attempt has failed, and which has stored no entry since.
+pub(crate) struct Retried<'a> {
+    pub(crate) id: InvocationId,
+    pub(crate) failure: &'a state::AttemptFailure,
+    pub(crate) deployment: Option<DeploymentId>,
 }
 
 impl Attempts {
@@ -58,6 +66,7 @@ impl Attempts {
             retries_limited: running.backs_off()
                 && !self.handlers[running.handler].limited.is_empty(),
             awaiting: running.awaiting.clone(),
+            is_retried: running.is_retried(),
         }
     }
 
@@ -77,6 +86,7 @@ impl Attempts {
             failure: past.and_then(|past| past.last_failure.clone()),
             waits_for_rule: (lane.queue.as_ref()).and_then(|it| self.queues.blocking_rule(it)),
             retries_limited: retries && !self.handlers[lane.handler].limited.is_empty(),
+            is_retried: past.is_some_and(|past| 0 < past.streak),
             ..AttemptInfo::default()
         })
     }
@@ -121,6 +131,29 @@ impl Attempts {
             let service = &self.handlers[running.handler].service;
             (service.as_str(), Listed { created_at, id })
         })
+    }
+
+    /// The invocations in memory whose last attempts have failed.
+    pub(crate) fn retried(&self) -> impl Iterator<Item = Retried<'_>> {
+        self.running.iter().filter_map(|(id, running)| {
+            Some(Retried {
+                id: *id,
+                failure: (running.last_failure.as_deref()).filter(|_| running.is_retried())?,
+                deployment: running.deployment,
+            })
+        })
+    }
+
+    /// What the attempts of an invocation have used that is not yet in the figures of the node.
+    pub(crate) fn usage(&self, id: &InvocationId) -> Option<(Subject<'_>, Usage)> {
+        let running = self.running.get(id)?;
+        let handler = &self.handlers[running.handler];
+        let subject = Subject {
+            service: &handler.service,
+            handler: &handler.name,
+            deployment: running.deployment,
+        };
+        (running.usage != Usage::default()).then_some((subject, running.usage))
     }
 
     /// The number of further invocations of a service that back off.

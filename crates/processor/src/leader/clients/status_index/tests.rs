@@ -6,6 +6,7 @@ use crate::leader::tests::MemoryRows;
 /// The invocations whose ids and times are a number, in a store and in its index.
 struct World {
     rows: MemoryRows,
+    attempts: Attempts,
     index: StatusIndex,
     now: Instant,
     time: Timestamp,
@@ -16,6 +17,7 @@ impl World {
         let now = abide_clock::now();
         Self {
             rows: MemoryRows::default(),
+            attempts: Attempts::new(&Default::default(), 1, Default::default(), now),
             index: StatusIndex::new(now),
             now,
             time: Timestamp(0),
@@ -53,12 +55,10 @@ impl World {
         self.now = next;
         self.index.step(&self.rows, next).unwrap();
         self.index.answer_waiting(
-            &Attempts::new(
-                &crate::ProcessorOptions::default(),
-                1,
-                Default::default(),
-                next,
-            ),
+            Known {
+                attempts: &self.attempts,
+                store: &self.rows,
+            },
             next,
         );
         self.index.next_step().is_some()
@@ -71,12 +71,10 @@ impl World {
         self.index.ask(
             filter,
             Responder::Local(sender),
-            &Attempts::new(
-                &crate::ProcessorOptions::default(),
-                1,
-                Default::default(),
-                asked,
-            ),
+            Known {
+                attempts: &self.attempts,
+                store: &self.rows,
+            },
             self.time,
             asked,
         );
@@ -95,12 +93,10 @@ impl World {
     fn summarize(&mut self, filter: &SummaryFilter) -> PartitionSummary {
         (self.index).summarize(
             filter,
-            &Attempts::new(
-                &crate::ProcessorOptions::default(),
-                1,
-                Default::default(),
-                self.now,
-            ),
+            Known {
+                attempts: &self.attempts,
+                store: &self.rows,
+            },
             self.time,
             self.now,
         )

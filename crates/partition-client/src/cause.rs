@@ -1,0 +1,96 @@
+//! Reduces a message to its cause, which is the same for messages that differ only in ids and numbers. Start at [`cause_of`].
+
+/// The characters of a cause that are kept.
+pub(crate) const CAUSE_CHARS_MAX: usize = 200;
+
+/// The first line of a message, with `*` for each id, number or list of them.
+pub fn cause_of(message: &str) -> String {
+    let mut rest = message.trim().lines().next().unwrap_or_default();
+    let mut cause = String::new();
+    // The end of the last `*`, while only separators have followed it.
+    let mut after_value = None;
+    while let Some(first) = rest.chars().next() {
+        let word = word_length(rest);
+        let (piece, following) = rest.split_at(word.max(first.len_utf8()));
+        rest = following;
+        if 0 < word && is_value(piece) {
+            match after_value {
+                Some(end) => cause.truncate(end),
+                None => cause.push('*'),
+            }
+            after_value = Some(cause.len());
+        } else {
+            cause.push_str(piece);
+            after_value = after_value.filter(|_| " .,:/+=".contains(first));
+        }
+    }
+    cause.chars().take(CAUSE_CHARS_MAX).collect()
+}
+
+/// The length of the word at the start. Only ASCII counts, because other scripts have no spaces around a number.
+fn word_length(text: &str) -> usize {
+    let length = |more: &str| {
+        let is_end = |c: char| !c.is_ascii_alphanumeric() && !more.contains(c);
+        text.find(is_end).unwrap_or(text.len())
+    };
+    // The part of an email address before the `@` has at most 64 bytes.
+    let is_local = |byte: &&u8| byte.is_ascii_alphanumeric() || b"_-.+".contains(byte);
+    let local = text.as_bytes().iter().take(64).take_while(is_local).count();
+    match 0 < local && text[local..].starts_with('@') {
+        true => length("_-.+@"),
+        false => length("_-"),
+    }
+}
+
+/// Whether a word is a number or an id. Random ids can lack digits: they are hexadecimal, or mix the cases unlike a name.
+fn is_value(word: &str) -> bool {
+    let count = |is_kind: fn(&u8) -> bool| word.bytes().filter(is_kind).count();
+    let (upper, lower) = (count(u8::is_ascii_uppercase), count(u8::is_ascii_lowercase));
+    word.contains(|c: char| c.is_ascii_digit() || c == '@')
+        || 8 <= word.len() && count(u8::is_ascii_hexdigit) == word.len()
+        || 14 <= word.len() && word.len() <= 4 * upper.min(lower)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_and_numbers_are_left_out() {
+        for (message, cause) in [
+            ("order 12 not found", "order * not found"),
+            ("order ord-a7 not found\n at line", "order * not found"),
+            ("\n no 'cus_NffrFeUfNVqHib'", "no '*'"),
+            ("commit deadbeef", "commit *"),
+            ("0b0e6e0a-adea-4bfe-9c3d-abcdefabcdef is gone", "* is gone"),
+            ("balance -1,200.50 < 3", "balance * < *"),
+            ("at 2026-12-28T10:00:00.5+01:00: late", "at *: late"),
+            ("items [1, 2, 3] and [4]", "items [*] and [*]"),
+            ("refused by 10.0.0.1:5432", "refused by *"),
+            ("GET http://shop/orders/7", "GET http://shop/orders/*"),
+            ("cannot mail ann.lee+x@example.com", "cannot mail *"),
+            ("订单123失败", "订单*失败"),
+            ("", ""),
+        ] {
+            assert_eq!(cause_of(message), cause, "{message}");
+        }
+    }
+
+    #[test]
+    fn names_are_kept() {
+        for message in [
+            "Cannot read properties of undefined (reading 'total')",
+            "NullPointerException in PaymentGatewayClient",
+            "connect ECONNREFUSED: ERR_SOCKET_CONNECTION_TIMEOUT",
+        ] {
+            assert_eq!(cause_of(message), message);
+        }
+    }
+
+    #[test]
+    fn long_messages_are_cut_at_the_same_place() {
+        let cause = |id: u64| cause_of(&format!("{id} {}", "ü".repeat(500)));
+        assert_eq!(cause(1), cause(1_000_000));
+        assert_eq!(cause(1).chars().count(), CAUSE_CHARS_MAX);
+    }
+}

@@ -1,0 +1,306 @@
+//! Counts the invocations of the partition that are stuck or have failed, by handler and cause.
+//!
+//! The counts follow the rows. Invocations that retry in memory are added for each request. Start at [`Troubles::report`].
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use abide_partition_client::incidents::{Part, Signature, Tally, TroubleCounts};
+use abide_state_machine::proto as state;
+use abide_state_machine::{Store, Trouble, keys};
+use abide_types::Timestamp;
+use prost::Message as _;
+
+use crate::leader::attempts::invoked::Retried;
+
+/// The parts of stuck invocations, and those of failed ones. Further causes share a part for each handler.
+const PARTS_MAX: usize = 256;
+/// The same for one handler, so that its messages cannot displace those of the others.
+const HANDLER_PARTS_MAX: usize = 32;
+/// The most rows that a request reads. The windows of the backlog keep the number of retries in memory far lower.
+const RETRIED_MAX: usize = 5000;
+
+/// The troubles that the rows show.
+#[derive(Default)]
+pub(super) struct Troubles(BTreeMap<Part, Counted>);
+
+/// The invocations of one part.
+struct Counted {
+    /// See [`Tally::message`].
+    message: Option<String>,
+    /// By [`Trouble::until`], without their messages. Invariant: not empty.
+    tallies: BTreeMap<Timestamp, Tally>,
+}
+
+impl Troubles {
+    /// The counts at `time`. Reads the rows of the invocations that are `retried` in memory, and no others.
+    pub(super) fn report<'a>(
+        &self,
+        mut retried: impl Iterator<Item = Retried<'a>>,
+        store: &dyn Store,
+        time: Timestamp,
+    ) -> TroubleCounts {
+        let (mut all, mut complete) = (self.retained(time), true);
+        for retried in retried.by_ref().take(RETRIED_MAX) {
+            let value = store.get(&keys::invocation(&retried.id)).ok().flatten();
+            let Some(Ok(row)) = value.map(state::Invocation::decode) else {
+                complete = false;
+                continue;
+            };
+            // Its row can still be in the backlog, with an earlier failure.
+            let trouble = Trouble::retrying(&row, retried.failure, retried.deployment);
+            all.change(Trouble::of(&row).as_ref(), Some(&trouble));
+        }
+        let counts = all.0.into_iter().filter_map(|(part, counted)| {
+            let (tally, message) = (sum(counted.tallies.values())?, counted.message);
+            Some((part, Tally { message, ..tally }))
+        });
+        TroubleCounts {
+            counts: counts.collect(),
+            complete: complete && retried.next().is_none(),
+        }
+    }
+
+    /// Moves an invocation from one trouble to another.
+    pub(super) fn change(&mut self, from: Option<&Trouble>, to: Option<&Trouble>) {
+        // In this order, a part with one invocation keeps its beginning.
+        if let Some(trouble) = to {
+            self.add(trouble);
+        }
+        if let Some(trouble) = from {
+            let part = Part::of(trouble);
+            if !self.remove(part.clone(), trouble.until) {
+                self.remove(shared(part), trouble.until);
+            }
+        }
+    }
+
+    /// A copy without the invocations whose retention has ended, and with one tally for each part.
+    fn retained(&self, time: Timestamp) -> Self {
+        let parts = self.0.iter().filter_map(|(part, counted)| {
+            let tallies = counted.tallies.iter().filter(|(until, _)| time < **until);
+            let tally = sum(tallies.map(|(_, tally)| tally))?;
+            let counted = Counted {
+                message: counted.message.clone(),
+                tallies: [(Timestamp(u64::MAX), tally)].into(),
+            };
+            Some((part.clone(), counted))
+        });
+        Self(parts.collect())
+    }
+
+    fn add(&mut self, trouble: &Trouble) {
+        let (mut part, mut one) = (Part::of(trouble), Tally::of(trouble));
+        let mut message = one.message.take();
+        if !self.0.contains_key(&part) && !self.has_room(&part.signature) {
+            (part, message) = (shared(part), None);
+        }
+        let counted = self.0.entry(part).or_insert_with(|| Counted {
+            message: message.clone(),
+            tallies: BTreeMap::new(),
+        });
+        if counted.message != message {
+            counted.message = None;
+        }
+        let known = counted.tallies.entry(trouble.until);
+        known.and_modify(|tally| tally.add(&one)).or_insert(one);
+    }
+
+    fn has_room(&self, new: &Signature) -> bool {
+        let signatures = self.0.keys().map(|part| &part.signature);
+        let alike = signatures.filter(|it| it.has_failed == new.has_failed);
+        let is_of_handler =
+            |it: &&Signature| it.service == new.service && it.handler == new.handler;
+        alike.clone().count() < PARTS_MAX && alike.filter(is_of_handler).count() < HANDLER_PARTS_MAX
+    }
+
+    /// Returns whether the part had such an invocation.
+    fn remove(&mut self, part: Part, until: Timestamp) -> bool {
+        let Entry::Occupied(mut counted) = self.0.entry(part) else {
+            return false;
+        };
+        let Entry::Occupied(mut tally) = counted.get_mut().tallies.entry(until) else {
+            return false;
+        };
+        tally.get_mut().count -= 1;
+        if tally.get().count == 0 {
+            tally.remove();
+        }
+        if counted.get().tallies.is_empty() {
+            counted.remove();
+        }
+        true
+    }
+}
+
+/// The part for the causes of a handler that have no room.
+fn shared(part: Part) -> Part {
+    Part {
+        signature: Signature {
+            cause: None,
+            documented_code: String::new(),
+            ..part.signature
+        },
+        deployment: None,
+        ..part
+    }
+}
+
+fn sum<'a>(mut tallies: impl Iterator<Item = &'a Tally>) -> Option<Tally> {
+    let mut sum = tallies.next()?.clone();
+    tallies.for_each(|tally| sum.add(tally));
+    Some(sum)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use std::cell::Cell;
+    use std::ops::ControlFlow;
+
+    use abide_state_machine::{StoreError, TroubleKind};
+    use abide_types::{InvocationId, PartitionKey};
+    use bytes::Bytes;
+
+    use super::*;
+
+    /// A store in which each key has the same row, and which counts its reads.
+    struct CountingStore {
+        row: state::Invocation,
+        reads: Cell<usize>,
+    }
+
+    impl Store for CountingStore {
+        fn get(&self, _: &[u8]) -> Result<Option<Bytes>, StoreError> {
+            self.reads.set(self.reads.get() + 1);
+            Ok(Some(self.row.encode_to_vec().into()))
+        }
+
+        fn put(&mut self, _: Bytes, _: Bytes) {
+            panic!("a report changes nothing");
+        }
+
+        fn delete(&mut self, _: Bytes) {
+            panic!("a report changes nothing");
+        }
+
+        fn scan(
+            &self,
+            _: &[u8],
+            _: &[u8],
+            _: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
+        ) -> Result<(), StoreError> {
+            panic!("a report scans nothing");
+        }
+    }
+
+    fn failure(message: &str) -> state::AttemptFailure {
+        state::AttemptFailure {
+            failure: Some(state::Failure {
+                code: 500,
+                message: message.to_owned(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        }
+    }
+
+    /// A row in a lane of retries.
+    fn deferred(handler: &str, message: &str) -> state::Invocation {
+        let attempts = state::PastAttempts {
+            streak: 1,
+            last_failure: Some(failure(message)),
+            ..Default::default()
+        };
+        state::Invocation {
+            target: Some(state::Target {
+                handler: handler.to_owned(),
+                ..Default::default()
+            }),
+            status: state::Status::Invoked.into(),
+            deferred: Some(Box::new(state::Deferred {
+                attempts: Some(attempts),
+                ..Default::default()
+            })),
+            ..Default::default()
+        }
+    }
+
+    /// The causes with their counts, whether they are complete, and the rows that were read. `in_memory` of the invocations
+    /// with the failure "down" have failed again with "refused".
+    fn report(troubles: &Troubles, in_memory: usize, time: u64) -> (Vec<String>, bool, usize) {
+        let store = CountingStore {
+            row: deferred("h", "down"),
+            reads: Cell::new(0),
+        };
+        let refused = failure("refused");
+        let retried = (0..in_memory).map(|_| Retried {
+            id: InvocationId::new(PartitionKey(0), [0; 16]),
+            failure: &refused,
+            deployment: None,
+        });
+        let report = troubles.report(retried, &store, Timestamp(time));
+        let lines = report.counts.into_iter().map(|(part, tally)| {
+            let cause = tally.message.or(part.signature.cause);
+            let cause = cause.unwrap_or_else(|| "others".to_owned());
+            format!("{} {cause}: {}", part.signature.handler, tally.count)
+        });
+        (lines.collect(), report.complete, store.reads.get())
+    }
+
+    #[test]
+    fn a_report_on_200_000_retries_reads_only_those_in_memory() {
+        let mut troubles = Troubles::default();
+        let down = Trouble::of(&deferred("h", "down"));
+        (0..200_000).for_each(|_| troubles.change(None, down.as_ref()));
+        for message in ["order 7 is locked", "order 1234 is locked", "HTTP 503"] {
+            troubles.change(None, Trouble::of(&deferred("h", message)).as_ref());
+        }
+        let (lines, complete, reads) = report(&troubles, 64, 0);
+        let expected = [
+            "h [500] HTTP 503: 1",
+            "h [500] down: 199936",
+            "h [500] order * is locked: 2",
+            "h [500] refused: 64",
+        ];
+        assert_eq!(lines, expected);
+        assert_eq!((complete, reads), (true, 64));
+        let (_, complete, reads) = report(&troubles, RETRIED_MAX + 1, 0);
+        assert_eq!((complete, reads), (false, RETRIED_MAX));
+    }
+
+    #[test]
+    fn the_causes_of_one_handler_leave_room_for_those_of_others() {
+        let mut troubles = Troubles::default();
+        let noisy: Vec<_> = (1..=100)
+            .map(|length| Trouble::of(&deferred("noisy", &"x".repeat(length))))
+            .collect();
+        noisy
+            .iter()
+            .for_each(|it| troubles.change(None, it.as_ref()));
+        troubles.change(None, Trouble::of(&deferred("quiet", "down")).as_ref());
+        let (lines, ..) = report(&troubles, 0, 0);
+        assert_eq!(lines.len(), HANDLER_PARTS_MAX + 2);
+        assert_eq!(lines[0], "noisy others: 68");
+        noisy
+            .iter()
+            .for_each(|it| troubles.change(it.as_ref(), None));
+        assert_eq!(report(&troubles, 0, 0).0, ["quiet [500] down: 1"]);
+    }
+
+    #[test]
+    fn failed_invocations_count_until_their_retention_ends() {
+        let mut troubles = Troubles::default();
+        for until in [10, 20, 20] {
+            let failed = Trouble {
+                kind: TroubleKind::Failed,
+                until: Timestamp(until),
+                ..Trouble::of(&deferred("h", "declined")).unwrap()
+            };
+            troubles.change(None, Some(&failed));
+        }
+        assert_eq!(report(&troubles, 0, 9).0, ["h [500] declined: 3"]);
+        assert_eq!(report(&troubles, 0, 10).0, ["h [500] declined: 2"]);
+        assert!(report(&troubles, 0, 20).0.is_empty());
+    }
+}

@@ -1,0 +1,151 @@
+//! Tells the leader which invocations are stuck or have failed, so that it can count them without reading their rows.
+//!
+//! A [`Trouble`] is derived from a row and never stored. A transaction remembers it when it loads the row, and reports the
+//! difference when it saves or deletes the row. Start at [`Trouble::of`].
+
+use abide_types::{DeploymentId, InvocationId, Timestamp};
+
+use crate::action::Action;
+use crate::apply::Transaction;
+use crate::lifecycle::{counted_until, listed_status};
+use crate::proto::{AttemptFailure, Failure, Invocation, Status, outcome::Outcome};
+
+/// The part of a message that is kept.
+const MESSAGE_BYTES_MAX: usize = 1000;
+
+/// Why an invocation may need an operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Trouble {
+    /// Its service.
+    pub service: String,
+    /// Its handler.
+    pub handler: String,
+    /// What has happened to it.
+    pub kind: TroubleKind,
+    /// The code and the first line of its failure. `None` if an operator has paused it.
+    pub failure: Option<(u32, String)>,
+    /// Such as `RT0007`. Can be empty.
+    pub documented_code: String,
+    /// The deployment to which it is pinned, or else that of its last attempt.
+    pub deployment: Option<DeploymentId>,
+    /// When it last made progress, or else when it was paused or has ended.
+    pub since: Timestamp,
+    /// When it no longer counts, because its retention ends.
+    pub until: Timestamp,
+}
+
+/// What has happened to an invocation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TroubleKind {
+    /// Its last attempt has failed, and none has stored an entry since.
+    Retrying,
+    /// It waits until it is resumed.
+    Paused,
+    /// It has completed with a failure other than a cancellation or a kill.
+    Failed,
+}
+
+impl Trouble {
+    /// The trouble that a row shows. A retry counts only in the backlog: the leader knows the others better than their rows.
+    pub fn of(row: &Invocation) -> Option<Self> {
+        match listed_status(row)? {
+            Status::Invoked => {
+                let past = row.deferred.as_ref()?.attempts.as_ref()?;
+                let failure = past.last_failure.as_ref().filter(|_| 0 < past.streak)?;
+                Some(Self::retrying(row, failure, deployment(&past.deployment)))
+            }
+            Status::Paused => {
+                let last = row.last_failure.as_deref();
+                let failure = last.and_then(|last| last.failure.as_ref());
+                Some(Self {
+                    documented_code: last
+                        .map(|it| it.documented_code.clone())
+                        .unwrap_or_default(),
+                    ..Self::new(row, TroubleKind::Paused, failure)
+                })
+            }
+            Status::Completed => match row.outcome.as_ref()?.outcome.as_ref()? {
+                Outcome::Failure(failure) if !is_interruption(row, failure) => Some(Self {
+                    since: Timestamp(row.completed_at),
+                    until: counted_until(row),
+                    ..Self::new(row, TroubleKind::Failed, Some(failure))
+                }),
+                _ => None,
+            },
+            Status::Scheduled | Status::Inboxed | Status::Suspended => None,
+        }
+    }
+
+    /// The trouble of an invocation whose last attempt has failed at the deployment `attempted`.
+    pub fn retrying(
+        row: &Invocation,
+        failure: &AttemptFailure,
+        attempted: Option<DeploymentId>,
+    ) -> Self {
+        let trouble = Self::new(row, TroubleKind::Retrying, failure.failure.as_ref());
+        Self {
+            documented_code: failure.documented_code.clone(),
+            deployment: trouble.deployment.or(attempted),
+            ..trouble
+        }
+    }
+
+    fn new(row: &Invocation, kind: TroubleKind, failure: Option<&Failure>) -> Self {
+        let target = row.target.clone().unwrap_or_default();
+        Self {
+            service: target.service,
+            handler: target.handler,
+            kind,
+            failure: failure.map(|it| (it.code, first_line(&it.message).to_owned())),
+            documented_code: String::new(),
+            deployment: (row.pinned.as_ref()).and_then(|it| deployment(&it.deployment)),
+            since: Timestamp(row.modified_at),
+            until: Timestamp(u64::MAX),
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Remembers the trouble of a loaded row.
+    pub(crate) fn note_trouble(&self, id: &InvocationId, row: &Invocation) {
+        if let Some(trouble) = Trouble::of(row) {
+            self.troubles.borrow_mut().insert(*id, trouble);
+        }
+    }
+
+    /// Reports if the trouble of a row has changed since it was loaded or saved. `None` is a deleted row.
+    pub(crate) fn report_trouble(&mut self, id: &InvocationId, row: Option<&Invocation>) {
+        let (known, to) = (self.troubles.get_mut(), row.and_then(Trouble::of));
+        let from = match &to {
+            Some(trouble) => known.insert(*id, trouble.clone()),
+            None => known.remove(id),
+        };
+        if from != to {
+            self.actions.push(Action::TroubleChanged {
+                id: *id,
+                from: from.map(Box::new),
+                to: to.map(Box::new),
+            });
+        }
+    }
+}
+
+/// Whether an operator or a caller has ended the invocation. SDKs spell a cancellation in several ways.
+fn is_interruption(row: &Invocation, failure: &Failure) -> bool {
+    let is_message = |word: &str| failure.message.eq_ignore_ascii_case(word);
+    failure.code == 409
+        && (row.cancelled
+            || ["killed", "canceled", "cancelled"]
+                .into_iter()
+                .any(is_message))
+}
+
+fn first_line(message: &str) -> &str {
+    let message = message.trim_start();
+    let kept = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)];
+    kept.lines().next().unwrap_or_default().trim_end()
+}
+
+fn deployment(bytes: &[u8]) -> Option<DeploymentId> {
+    Some(DeploymentId(u128::from_be_bytes(bytes.try_into().ok()?)))
+}
