@@ -19,7 +19,7 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand};
 pub(crate) use self::deployments::{Check, Deployments, DeploymentsCommand, Move, Ramp};
 pub(crate) use self::dev::{Dev, Init, Language};
 pub(crate) use self::invocations::{
-    Complete, Filter, Invocations, InvocationsCommand, List, Replay, Restart, Selection,
+    Complete, Filter, Incidents, Invocations, InvocationsCommand, List, Replay, Restart, Selection,
 };
 pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit};
 pub(crate) use self::run::Run;
@@ -128,6 +128,9 @@ pub(crate) enum Command {
     /// List invocations, explain what they wait for, and control them
     #[command(after_help = examples::INVOCATIONS)]
     Invocations(Invocations),
+    /// Group stuck and failed invocations by cause, and show how to repair them
+    #[command(after_help = examples::INCIDENTS)]
+    Incidents(Incidents),
     /// Invoke handlers at given times
     #[command(after_help = examples::SCHEDULES)]
     Schedules(Schedules),

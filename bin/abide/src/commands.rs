@@ -3,7 +3,9 @@
 use crate::cli::{self, Cli, Command};
 use crate::failure::Failure;
 use crate::server::Server;
-use crate::{call, deployments, init, invocations, limits, schedules, services, sql, state};
+use crate::{
+    call, deployments, incidents, init, invocations, limits, schedules, services, sql, state,
+};
 
 /// Runs a command that ends by itself. Returns the text for stdout.
 pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure> {
@@ -18,6 +20,7 @@ pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure
         Command::Deployments(options) => deployments::run(server, options, cli).await,
         Command::Call(options) => call::run(server, options, cli.json).await,
         Command::Invocations(options) => invocations::run(server, options, cli).await,
+        Command::Incidents(options) => incidents::run(server, options, cli).await,
         Command::Schedules(options) => schedules::run(server, options, cli).await,
         Command::Limits(options) => limits::run(server, options, cli).await,
         Command::State(command) => state::run(server, command, cli).await,

@@ -8,6 +8,7 @@ mod traffic;
 use std::time::{Duration, Instant};
 
 use abide_terminal::{Answer, confirm, json_lines, note};
+use abide_types::DeploymentId;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -55,6 +56,25 @@ pub(crate) async fn run(
         }
     }
     Ok(Traffic::load(server).await?.show(cli.json))
+}
+
+/// The id for the id or the URL of a deployment. An id is not looked up, because invocations can outlive their deployment.
+pub(crate) async fn id_of(server: &Server, name: &str) -> Result<String, Failure> {
+    if name.trim().parse::<DeploymentId>().is_ok() {
+        return Ok(name.trim().to_owned());
+    }
+    Ok(Traffic::load(server).await?.find(name)?.id.clone())
+}
+
+/// The value of `--deployment` for the admin API: `keep`, `latest` or an id.
+pub(crate) async fn chosen(server: &Server, name: Option<&str>) -> Result<Option<String>, Failure> {
+    let Some(name) = name else {
+        return Ok(None);
+    };
+    Ok(Some(match name.trim().to_ascii_lowercase() {
+        word if word == "keep" || word == "latest" => word,
+        _ => id_of(server, name).await?,
+    }))
 }
 
 async fn change(server: &Server, id: &str, body: Value) -> Result<(), Failure> {

@@ -8,6 +8,7 @@ mod journal;
 mod latest;
 mod list;
 mod names;
+mod payload;
 mod repair;
 mod replay;
 mod restart;
@@ -21,11 +22,13 @@ use serde_json::{Value, json};
 
 pub(crate) use self::details::first_line;
 pub(crate) use self::latest::{Filter, Latest, by_ids, latest};
+pub(crate) use self::list::elapsed;
 use self::names::{Purpose, resolve};
-pub(crate) use self::search::Pages;
+pub(crate) use self::search::{Match, Pages};
 pub(crate) use self::sentence::{advice, sentence};
 pub(crate) use self::waiting::{Chain, explain};
 use crate::cli::{Cli, Invocations, InvocationsCommand as Command, List};
+use crate::deployments::chosen;
 use crate::failure::Failure;
 use crate::server::Server;
 
@@ -55,7 +58,7 @@ pub(crate) async fn run(
         Command::Replay(options) => return replay::replay(options, cli.json).await,
         Command::Wake { id } => return repair::wake(server, id, cli.json).await,
         Command::Complete(options) => return repair::complete(server, options, cli.json).await,
-        Command::Restart(options) => return restart::restart(server, options, cli.json).await,
+        Command::Restart(options) => return restart::restart(server, options, cli).await,
         Command::Cancel(selection) => (selection, Action::Cancel),
         Command::Kill(selection) => (selection, Action::Kill),
         Command::Pause(selection) => (selection, Action::Pause),
@@ -63,7 +66,10 @@ pub(crate) async fn run(
         Command::Resume {
             selection,
             deployment,
-        } => (selection, Action::Resume(deployment.deployment.as_deref())),
+        } => {
+            let chosen = chosen(server, deployment.deployment.as_deref()).await?;
+            return change(server, selection, Action::Resume(chosen.as_deref()), cli).await;
+        }
     };
     change(server, selection, action, cli).await
 }

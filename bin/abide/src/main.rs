@@ -12,6 +12,7 @@ mod commands;
 mod deployments;
 mod dev;
 mod failure;
+mod incidents;
 mod init;
 mod invocations;
 mod limits;

@@ -1,13 +1,18 @@
 //! `abide services`: lists, shows and registers services.
 
-use abide_terminal::{json_lines, note, or_dash, short_duration, table};
+use abide_input::names::closest;
+use abide_terminal::{inline, json_lines, note, or_dash, short_duration, size, table};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::cli::{Register, Services, ServicesCommand};
 use crate::failure::Failure;
 use crate::server::{Server, decode, parameters, route};
+
+/// From this much state in an attempt on average, `figures` suggests lazy state.
+const LARGE_STATE_BYTES: u64 = 100_000;
 
 /// Runs `abide services`.
 pub(crate) async fn run(
@@ -30,6 +35,58 @@ pub(crate) async fn run(
 struct Listed {
     #[serde(default)]
     services: Vec<Value>,
+}
+
+/// Fails if a service or a handler is not registered and resembles one that is. Other names can be those of removed
+/// services, or be hidden from the client.
+pub(crate) async fn check_names(
+    server: &Server,
+    service: Option<&str>,
+    handler: Option<&str>,
+) -> Result<(), Failure> {
+    if service.or(handler).is_none() {
+        return Ok(());
+    }
+    let Listed { services } = server.get("/services").await?;
+    let wanted = (services.iter()).filter(|it| service.is_none_or(|name| it["name"] == name));
+    let handlers = wanted.filter_map(|it| it["handlers"].as_array()).flatten();
+    let names = [
+        ("service", service, services.iter().collect::<Vec<_>>()),
+        ("handler", handler, handlers.collect()),
+    ];
+    for (kind, name, known) in names {
+        let known = known.iter().filter_map(|it| it["name"].as_str());
+        let Some(name) = name.filter(|name| known.clone().all(|it| it != *name)) else {
+            continue;
+        };
+        let what = format!("{kind} '{}'", inline(name));
+        if let Some(meant) = closest(name, known) {
+            let hint = format!("did you mean {meant}?");
+            return Err(Failure::NotFound { what, hint });
+        }
+        note!("{what} is not registered; run `abide services` to see all");
+        break;
+    }
+    Ok(())
+}
+
+/// Gets something of a service, and suggests another name if it does not exist.
+async fn get_of<T: DeserializeOwned>(
+    server: &Server,
+    service: &str,
+    path: &str,
+) -> Result<T, Failure> {
+    match server.get(path).await {
+        Err(failure) if failure.has_status(404) => {
+            let Listed { services } = server.get("/services").await?;
+            let known = services.iter().filter_map(|it| it["name"].as_str());
+            Err(failure.advise(404, || match closest(service, known) {
+                Some(meant) => format!("did you mean {meant}?"),
+                None => "run `abide services` to see all services".to_owned(),
+            }))
+        }
+        found => found,
+    }
 }
 
 async fn list(server: &Server, json: bool) -> Result<String, Failure> {
@@ -64,11 +121,7 @@ fn overview(services: &[Value]) -> String {
 
 async fn show(server: &Server, name: &str, json: bool) -> Result<String, Failure> {
     let path = route(&["services", name]);
-    let service: Value = server.get(&path).await.map_err(|failure| {
-        failure.advise(404, || {
-            "run `abide services` to see all services".to_owned()
-        })
-    })?;
+    let service: Value = get_of(server, name, &path).await?;
     if json {
         return Ok(json_lines([service]));
     }
@@ -162,7 +215,7 @@ async fn figures(
     }
     let path = route(&["api", "v1", "services", service, "figures"])
         + &parameters(&[("last", Some(last))]);
-    let Figures { complete, totals } = server.get(&path).await?;
+    let Figures { complete, totals } = get_of(server, service, &path).await?;
     if !complete {
         note!("the figures are incomplete: a node has not answered");
     }
@@ -182,7 +235,7 @@ async fn figures(
         });
         [&names[..], &counts, &times].concat()
     });
-    Ok(table(
+    let times = table(
         &[
             "HANDLER",
             "DEPLOYMENT",
@@ -193,7 +246,48 @@ async fn figures(
             "P99",
         ],
         rows,
-    ))
+    );
+    Ok(format!("{times}\n{}", bytes(&totals)))
+}
+
+/// What the attempts of each handler have sent to the service.
+fn bytes(totals: &[Value]) -> String {
+    let rows = totals.iter().map(|total| {
+        let number = |field: &str| total[field].as_u64();
+        let each = |field, per| number(field)?.checked_div(number(per)?);
+        let state = each("state_bytes", "attempts");
+        if let Some(state) = state.filter(|it| LARGE_STATE_BYTES <= *it) {
+            note!(
+                "hint: each attempt of {} receives {} of state; enable lazy state in the SDK to send only the entries that it reads",
+                text(&total["handler"]),
+                size(state)
+            );
+        }
+        let names = ["handler", "deployment"].map(|field| text(&total[field]));
+        let counts = ["attempts", "replays"].map(|field| or_dash(number(field)));
+        let sizes = [
+            number("sent_bytes"),
+            each("sent_bytes", "attempts"),
+            state,
+            each("replayed_bytes", "replays"),
+            number("largest_journal_bytes"),
+        ];
+        [&names[..], &counts, &sizes.map(|it| or_dash(it.map(size)))].concat()
+    });
+    table(
+        &[
+            "HANDLER",
+            "DEPLOYMENT",
+            "ATTEMPTS",
+            "REPLAYS",
+            "SENT",
+            "SENT/ATTEMPT",
+            "STATE/ATTEMPT",
+            "JOURNAL/REPLAY",
+            "LARGEST JOURNAL",
+        ],
+        rows,
+    )
 }
 
 /// The names of the handlers of a service, in one line.

@@ -82,7 +82,7 @@ pub struct AttemptInfo {
     pub waits_for_rule: Option<String>,
     /// Whether the next attempt can be late, because many invocations of the handler fail.
     pub retries_limited: bool,
-    /// Whether the last attempt has failed, and none has stored an entry since.
+    /// Whether the last attempt has failed, and the handler has neither stored an entry nor returned to a wait since.
     pub is_retried: bool,
 }
 

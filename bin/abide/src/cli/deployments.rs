@@ -81,7 +81,7 @@ pub(crate) struct Move {
     /// Move them to this deployment
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) to: String,
-    /// List the invocations that would move, and move none
+    /// Count the invocations that would move, and move none
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Also move invocations that wait for an awakeable; a check cannot detect inserted awakeables

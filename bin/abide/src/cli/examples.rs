@@ -71,6 +71,12 @@ Examples:
   abide invocations why inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz
   abide invocations restart inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz --from charge";
 
+pub(super) const INCIDENTS: &str = "\
+Examples:
+  abide incidents
+  abide invocations list --incident inc_3fa2c19b07de
+  abide invocations resume --incident inc_3fa2c19b07de --deployment latest";
+
 pub(super) const SCHEDULES: &str = "\
 Examples:
   abide schedules set report Greeter/greet '\"Ada\"' --cron '0 9 * * MON-FRI' --time-zone Europe/Berlin

@@ -1,4 +1,4 @@
-//! `abide invocations`.
+//! `abide invocations` and `abide incidents`.
 
 use std::path::PathBuf;
 
@@ -40,7 +40,7 @@ pub(crate) enum InvocationsCommand {
         #[command(flatten)]
         deployment: Deployment,
     },
-    /// Start a completed invocation again, from the beginning or from a step
+    /// Start completed invocations again, from the beginning or from a step
     Restart(Restart),
     /// Delete completed invocations
     Purge(Selection),
@@ -83,12 +83,15 @@ pub(crate) struct Filter {
     /// Select invocations with this status, such as `backing-off`, `paused`, `unfinished`, `succeeded` or `failed`
     #[arg(long)]
     pub(crate) status: Option<String>,
-    /// Select invocations on the deployment with this id
+    /// Select invocations on the deployment with this id or URL
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) on: Option<String>,
     /// Select invocations with this key, idempotency key or label
     #[arg(long, value_name = "NAME")]
     pub(crate) search: Option<String>,
+    /// Select the invocations of this incident from `abide incidents`
+    #[arg(long, value_name = "ID")]
+    pub(crate) incident: Option<String>,
 }
 
 /// Invocations by their ids, or by conditions.
@@ -101,7 +104,7 @@ pub(crate) struct Selection {
     pub(crate) filter: Filter,
 }
 
-const CONDITIONS: [&str; 5] = ["service", "handler", "status", "on", "search"];
+const CONDITIONS: [&str; 6] = ["service", "handler", "status", "on", "search", "incident"];
 
 #[derive(Debug, Args)]
 pub(crate) struct Complete {
@@ -126,9 +129,12 @@ pub(crate) struct Replay {
 #[derive(Debug, Args)]
 pub(crate) struct Restart {
     /// Id of the invocation
-    pub(crate) id: String,
+    #[arg(required_unless_present_any = CONDITIONS, conflicts_with_all = CONDITIONS)]
+    pub(crate) id: Option<String>,
+    #[command(flatten)]
+    pub(crate) filter: Filter,
     /// Repeat this step and the following ones: its number or name in `abide invocations show` [default: all steps]
-    #[arg(long, value_name = "STEP")]
+    #[arg(long, value_name = "STEP", conflicts_with_all = CONDITIONS)]
     pub(crate) from: Option<String>,
     #[command(flatten)]
     pub(crate) deployment: Deployment,
@@ -137,7 +143,18 @@ pub(crate) struct Restart {
 /// Where an invocation continues.
 #[derive(Debug, Args)]
 pub(crate) struct Deployment {
-    /// Continue on this deployment: `keep`, `latest` or an id
+    /// Continue on this deployment: `keep`, `latest`, an id or a URL
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) deployment: Option<String>,
+}
+
+/// Which incidents to show.
+#[derive(Debug, Args)]
+pub(crate) struct Incidents {
+    /// Show only those of this service
+    #[arg(long)]
+    pub(crate) service: Option<String>,
+    /// Show at most this number of incidents
+    #[arg(long, value_name = "COUNT", default_value_t = 10)]
+    pub(crate) limit: usize,
 }

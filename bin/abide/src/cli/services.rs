@@ -18,7 +18,7 @@ pub(crate) enum ServicesCommand {
         /// Name of the service
         service: String,
     },
-    /// Show completions, failures and latency by handler and deployment
+    /// Show completions, failures, latency and bytes by handler and deployment
     Figures {
         /// Name of the service
         service: String,

@@ -1,6 +1,9 @@
-//! `abide deployments check` and `move`. They page through the invocations, and print each result when it arrives.
+//! `abide deployments check` and `move`. They page through the invocations, and print one line for each cause.
 
-use abide_terminal::{Answer, confirm, count, json_lines, note};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use abide_terminal::{Answer, confirm, count, json_lines, note, piece};
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -8,12 +11,14 @@ use serde_json::{Value, json};
 use super::traffic::Traffic;
 use crate::cli::{Check, Cli, Filter, Move};
 use crate::failure::Failure;
-use crate::invocations::Pages;
+use crate::invocations::{Match, Pages, first_line};
 use crate::progress::Progress;
 use crate::server::{Server, route};
 
 /// The most invocations in one request.
 const BATCH: usize = 100;
+/// The most causes that are shown.
+const CAUSES_MAX: usize = 50;
 
 #[derive(Deserialize)]
 struct Results {
@@ -29,6 +34,8 @@ struct Replayed {
     other_result: bool,
     step: Option<u32>,
     reason: Option<String>,
+    /// The reason without ids and numbers. Older servers lack it.
+    cause: Option<String>,
     message: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     moved: Option<bool>,
@@ -44,6 +51,10 @@ struct Counts {
     incompatible: usize,
     others: usize,
 }
+
+/// The results that have not passed, by handler, verdict and cause: their number, and the line about the first one.
+#[derive(Default)]
+struct Causes(BTreeMap<[String; 3], (usize, String)>);
 
 pub(super) async fn check(
     server: &Server,
@@ -162,7 +173,7 @@ pub(super) async fn move_all(
     })
 }
 
-/// Prints all results as JSON, or those that have not passed as text.
+/// Prints all results as JSON, or the causes of those that have not passed as text.
 async fn replay(
     server: &Server,
     path: &str,
@@ -171,35 +182,69 @@ async fn replay(
     json: bool,
 ) -> Result<Counts, Failure> {
     let mut progress = Progress::of(all.iter().map(|pages| pages.count).sum());
-    let mut counts = Counts::default();
-    for mut pages in all {
-        while let Some(page) = pages.next(server).await? {
-            for batch in page.chunks(BATCH) {
-                // Completed invocations can have outlived their journals.
-                let ids = batch
-                    .iter()
-                    .filter(|it| 0 < it.journal_size)
-                    .map(|it| it.id.clone());
-                body["invocation_ids"] = ids.collect();
-                let Results { mut results } =
-                    server.persistently(Method::POST, path, Some(&body)).await?;
-                results.retain(|result| result.target.is_some());
-                let failed: String = results.iter().filter_map(|it| counts.add(it)).collect();
-                let output = if json {
-                    json_lines(results.iter().map(|it| json!(it)))
-                } else {
-                    failed
-                };
-                progress.add(batch.len(), &output)?;
+    let (mut counts, mut causes) = (Counts::default(), Causes::default());
+    let replayed = async {
+        for mut pages in all {
+            while let Some(page) = pages.next(server).await? {
+                for batch in page.chunks(BATCH) {
+                    // Completed invocations can have outlived their journals.
+                    let matches = batch.iter().filter(|it| 0 < it.journal_size);
+                    body["invocation_ids"] = matches.clone().map(|it| it.id.clone()).collect();
+                    let Results { results } =
+                        server.persistently(Method::POST, path, Some(&body)).await?;
+                    let results = matches.zip(&results).filter(|(_, it)| it.target.is_some());
+                    for (found, result) in results.clone() {
+                        if let Some(verdict) = counts.add(result) {
+                            causes.add(found, verdict, result);
+                        }
+                    }
+                    let lines = results.filter(|_| json).map(|(_, it)| json!(it));
+                    progress.add(batch.len(), &json_lines(lines))?;
+                }
             }
         }
+        Ok::<_, Failure>(())
+    };
+    // The causes up to an error are shown as well.
+    let replayed = replayed.await;
+    if !json {
+        piece(&causes.lines()).map_err(Failure::Output)?;
     }
-    Ok(counts)
+    replayed.map(|()| counts)
+}
+
+impl Causes {
+    fn add(&mut self, found: &Match, verdict: &str, result: &Replayed) {
+        let handler = format!("{}/{}", found.service, found.handler);
+        let reason = first_line(result.reason.as_deref().unwrap_or_default());
+        let line = format!(
+            "of {handler} {verdict}: {reason} (for example {})",
+            found.id
+        );
+        let cause = result.cause.as_deref().unwrap_or(reason);
+        let key = [handler, verdict.to_owned(), cause.to_owned()];
+        self.0.entry(key).or_insert((0, line)).0 += 1;
+    }
+
+    /// The most frequent first.
+    fn lines(self) -> String {
+        let mut causes: Vec<_> = self.0.into_values().collect();
+        causes.sort_by_key(|(number, _)| Reverse(*number));
+        let mut text = String::new();
+        for (number, line) in causes.iter().take(CAUSES_MAX) {
+            text += &format!("{} {line}\n", count(*number, "invocation"));
+        }
+        if CAUSES_MAX < causes.len() {
+            let more = count(causes.len() - CAUSES_MAX, "further cause");
+            text += &format!("{more}; use `--json` to see each invocation\n");
+        }
+        text
+    }
 }
 
 impl Counts {
-    /// Returns a line for a result that has not passed.
-    fn add(&mut self, result: &Replayed) -> Option<String> {
+    /// Returns the verdict of a result that has not passed.
+    fn add<'a>(&mut self, result: &'a Replayed) -> Option<&'a str> {
         let verdict = match (&*result.verdict, result.moved) {
             _ if result.other_result => {
                 self.other_results += 1;
@@ -217,12 +262,6 @@ impl Counts {
         } else {
             &mut self.others
         }) += 1;
-        let [target, reason] =
-            [&result.target, &result.reason].map(|it| it.as_deref().unwrap_or_default());
-        let reason = reason.lines().next().unwrap_or_default();
-        Some(format!(
-            "{} {target} {verdict}: {reason}\n",
-            result.invocation_id
-        ))
+        Some(verdict)
     }
 }

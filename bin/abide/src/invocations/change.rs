@@ -1,13 +1,15 @@
-//! Cancels, kills, pauses, resumes and deletes invocations. Start at [`change`].
+//! Cancels, kills, pauses, resumes, restarts and deletes invocations. Start at [`change`].
+
+use std::collections::BTreeMap;
 
 use abide_terminal::{Answer, confirm, count, json_lines, note, report};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::details::{Invocation, missing};
 use super::names::{Purpose, resolve};
-use super::search::Pages;
+use super::search::{self, Pages};
 use crate::cli::{Cli, Filter, Selection};
 use crate::failure::Failure;
 use crate::progress::Progress;
@@ -21,6 +23,8 @@ pub(super) enum Action<'a> {
     Pause,
     /// Continues on the deployment `keep`, `latest` or an id.
     Resume(Option<&'a str>),
+    /// From the beginning, on such a deployment. Only for [`change_matches`].
+    Restart(Option<&'a str>),
     Purge,
 }
 
@@ -32,6 +36,7 @@ impl Action<'_> {
             Self::Kill => "kill",
             Self::Pause => "pause",
             Self::Resume(_) => "resume",
+            Self::Restart(_) => "restart-as-new",
             Self::Purge => "purge",
         }
     }
@@ -45,15 +50,19 @@ impl Action<'_> {
             (Self::Pause, true) => "paused",
             (Self::Pause, false) => "pauses after its current step",
             (Self::Resume(_), _) => "resumed",
+            (Self::Restart(_), _) => "restarted",
             (Self::Purge, _) => "deleted",
         }
     }
 
     /// The status that a filter selects by default.
-    fn usual_status(self) -> &'static str {
+    fn usual_status(self, filter: &Filter) -> &'static str {
         match self {
+            // An incident includes those that retry.
+            Self::Resume(_) if filter.incident.is_some() => "unfinished",
             Self::Cancel | Self::Kill | Self::Pause => "unfinished",
             Self::Resume(_) => "paused",
+            Self::Restart(_) => "failed",
             Self::Purge => "completed",
         }
     }
@@ -64,7 +73,7 @@ impl Action<'_> {
             Self::Cancel => Some("will be cancelled"),
             Self::Kill => Some("will end at once with all invocations that it has called"),
             Self::Purge => Some("will be deleted with its result and journal"),
-            Self::Pause | Self::Resume(_) => None,
+            Self::Pause | Self::Resume(_) | Self::Restart(_) => None,
         }
     }
 
@@ -73,7 +82,7 @@ impl Action<'_> {
             Self::Purge => failure.advise(409, || {
                 format!("run `abide invocations cancel {id}` first, and wait until it has ended")
             }),
-            Self::Pause | Self::Resume(_) => failure.advise(409, || {
+            Self::Pause | Self::Resume(_) | Self::Restart(_) => failure.advise(409, || {
                 format!("run `abide invocations why {id}` to see what it does")
             }),
             Self::Cancel | Self::Kill => failure.advise(409, || {
@@ -113,69 +122,103 @@ pub(super) async fn change(
 
 /// The most invocations in one request.
 const BATCH: usize = 1000;
+/// The most errors of a batch that are shown.
+const ERRORS_MAX: usize = 10;
 
 /// The response to a batch.
 #[derive(Deserialize)]
 struct Batch {
-    succeeded: Vec<String>,
+    /// Ids, or for restarts objects with the old and the new id.
+    succeeded: Vec<Value>,
     failed: Vec<Refused>,
 }
 
 #[derive(Deserialize)]
 struct Refused {
+    invocation_id: String,
     error: String,
 }
 
 /// Shows the number of matches, asks, and then changes them.
-async fn change_matches(
+pub(super) async fn change_matches(
     server: &Server,
-    mut filter: Filter,
+    filter: Filter,
     action: Action<'_>,
     cli: &Cli,
 ) -> Result<String, Failure> {
-    let status = filter
-        .status
-        .get_or_insert_with(|| action.usual_status().to_owned())
-        .clone();
-    let pages = Pages::count(server, filter).await?;
+    let mut filter = search::with_ids(server, filter).await?;
+    let usual = action.usual_status(&filter).to_owned();
+    let status = filter.status.get_or_insert(usual).clone();
+    let pages = Pages::count(server, filter.clone()).await?;
     if pages.count == 0 {
+        search::check_spelling(server, &filter).await?;
         note!("no invocation with the status {status} matches");
         return Ok(String::new());
     }
     let matches = count(pages.count as usize, "invocation");
-    let plan = format!(
+    let mut plan = vec![format!(
         "{matches} with the status {status} will be {}",
         action.done(true)
-    );
-    if !confirm(&[plan], &Answer::Yes, cli.yes) {
+    )];
+    if let Action::Restart(_) = action {
+        plan.push("all steps run again, also for invocations that were restarted before; callers do not get the new results".to_owned());
+    }
+    if !confirm(&plan, &Answer::Yes, cli.yes) {
         return Err(Failure::NotConfirmed);
     }
-    let (mut progress, mut failed) = (Progress::of(pages.count), 0);
+    let (mut progress, mut refused) = (Progress::of(pages.count), BTreeMap::new());
     let path = route(&["internal", "invocations_batch_operations", action.name()]);
     for ids in pages.callers_first(server).await?.chunks(BATCH) {
         let mut body = json!({ "invocation_ids": ids });
-        if let Action::Resume(deployment) = action {
+        if let Action::Resume(deployment) | Action::Restart(deployment) = action {
             body["deployment"] = deployment.into();
         }
         let batch: Batch = decode(server.admin(Method::POST, &path, Some(&body)).await?).await?;
-        for refused in &batch.failed {
-            report(&refused.error, None);
-        }
-        failed += batch.failed.len();
+        refused.extend(
+            batch
+                .failed
+                .into_iter()
+                .map(|it| (it.invocation_id, it.error)),
+        );
         let lines = batch.succeeded.iter().filter(|_| cli.json);
-        let lines = lines.map(|id| json!({ "id": id, "action": action.name() }));
+        let lines = lines.map(|done| match done.get("old_invocation_id") {
+            Some(id) => json!({ "id": id, "action": action.name(), "new_invocation_id": done["new_invocation_id"] }),
+            None => json!({ "id": done, "action": action.name() }),
+        });
         progress.add(ids.len(), &json_lines(lines))?;
     }
-    let total = progress.done as usize;
+    let changed = progress.done as usize - refused.len();
+    let failed = report_refusals(server, filter, refused).await?;
     let done = match cli.json {
         true => String::new(),
-        false => format!(
-            "{} {}\n",
-            count(total - failed, "invocation"),
-            action.done(true)
-        ),
+        false => format!("{} {}\n", count(changed, "invocation"), action.done(true)),
     };
-    outcome(done, failed, total)
+    outcome(done, failed, changed + failed)
+}
+
+/// Reports the errors of the invocations that still match, and returns their number. The others have recovered or ended
+/// since they were found.
+async fn report_refusals(
+    server: &Server,
+    filter: Filter,
+    mut refused: BTreeMap<String, String>,
+) -> Result<usize, Failure> {
+    let (mut pages, mut failed) = (Pages::all(filter), 0);
+    while !refused.is_empty()
+        && let Some(page) = pages.next(server).await?
+    {
+        for error in page.iter().filter_map(|it| refused.remove(&it.id)) {
+            failed += 1;
+            if failed <= ERRORS_MAX {
+                report(&error, None);
+            }
+        }
+    }
+    if !refused.is_empty() {
+        let left = count(refused.len(), "invocation");
+        note!("skipped {left} that no longer matched");
+    }
+    Ok(failed)
 }
 
 async fn change_each(

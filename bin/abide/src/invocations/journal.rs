@@ -5,14 +5,24 @@
 
 use std::collections::HashMap;
 
+use abide_service_protocol::NotificationId;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::payload::Payload;
 use crate::failure::Failure;
 use crate::server::{Server, quote};
 
-/// An entry without its payload.
+/// The largest entry whose content is downloaded.
+const ENTRY_BYTES_MAX: u64 = 16 << 10;
+/// The same for the input and the output.
+const END_BYTES_MAX: u64 = 1 << 20;
+/// Further entries are downloaded only if they are small.
+const ENTRIES_MAX: u32 = 1000;
+const SMALL_BYTES_MAX: u64 = 256;
+
+/// A row of `sys_journal`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Entry {
     index: u32,
@@ -22,6 +32,19 @@ pub(super) struct Entry {
     invoked_target: Option<String>,
     appended_at: Option<Timestamp>,
     entry_lite_json: Option<String>,
+    /// In hexadecimal, unless it is large.
+    raw: Option<String>,
+    raw_length: u64,
+}
+
+/// What a handler has done and received.
+#[derive(Debug, Default)]
+pub(super) struct Journal {
+    pub(super) steps: Vec<Step>,
+    /// The completed awakeables and the named signals, which have no commands.
+    pub(super) signals: Vec<Step>,
+    /// The size of all entries.
+    pub(super) bytes: u64,
 }
 
 /// A command with its result.
@@ -37,6 +60,8 @@ pub(super) struct Step {
     pub(super) outcome: Outcome,
     /// The id under which the result arrives.
     pub(super) completion: Option<u64>,
+    /// Its result, or else the value that it passes on.
+    pub(super) payload: Option<Payload>,
 }
 
 /// The result of a step.
@@ -47,22 +72,24 @@ pub(super) enum Outcome {
     Failed(Option<Timestamp>),
 }
 
-/// Reads the whole journal and returns its steps.
-pub(super) async fn load(server: &Server, id: &str) -> Result<Vec<Step>, Failure> {
+/// Reads the whole journal.
+pub(super) async fn load(server: &Server, id: &str) -> Result<Journal, Failure> {
     let query = format!(
-        "select index, entry_type, name, invoked_target, appended_at, entry_lite_json from sys_journal \
-         where id = {}",
+        "select index, entry_type, name, invoked_target, appended_at, entry_lite_json, raw_length, \
+         case when raw_length <= {SMALL_BYTES_MAX} or index < {ENTRIES_MAX} and raw_length <= {ENTRY_BYTES_MAX} \
+         or entry_type in ('Command: Input', 'Command: Output') and raw_length <= {END_BYTES_MAX} then raw end as raw \
+         from sys_journal where id = {}",
         quote(id)
     );
     let mut entries: Vec<Entry> = server.rows(&query).await?;
     // The server would need memory for all entries to sort them.
     entries.sort_by_key(|entry| entry.index);
-    Ok(steps(&entries))
+    Ok(combine(&entries))
 }
 
 /// Combines commands and their notifications.
-fn steps(entries: &[Entry]) -> Vec<Step> {
-    let mut steps: Vec<Step> = Vec::new();
+fn combine(entries: &[Entry]) -> Journal {
+    let (mut steps, mut signals) = (Vec::<Step>::new(), Vec::new());
     // The positions of steps by the completion id that they wait for.
     let mut results: HashMap<u64, usize> = HashMap::new();
     for entry in entries {
@@ -79,17 +106,47 @@ fn steps(entries: &[Entry]) -> Vec<Step> {
             continue;
         }
         let notification = &lite["Notification"];
-        let Some(completion) = notification["id"]["CompletionId"].as_u64() else {
-            continue;
+        let outcome = match notification["result"].as_str() {
+            Some("Failure") => Outcome::Failed(entry.appended_at),
+            _ => Outcome::Succeeded(entry.appended_at),
         };
-        if let Some(position) = results.get(&completion) {
-            steps[*position].outcome = match notification["result"].as_str() {
-                Some("Failure") => Outcome::Failed(entry.appended_at),
-                _ => Outcome::Succeeded(entry.appended_at),
-            };
+        let completion = notification["id"]["CompletionId"].as_u64();
+        if let Some(position) = completion.and_then(|it| results.get(&it)) {
+            steps[*position].outcome = outcome;
+            steps[*position].payload = entry.payload();
+        } else if let Some((kind, name)) = signal(&notification["id"]) {
+            signals.push(Step {
+                index: entry.index,
+                kind: kind.to_owned(),
+                name,
+                begin: None,
+                outcome,
+                completion: None,
+                payload: entry.payload(),
+            });
         }
     }
-    steps
+    Journal {
+        steps,
+        signals,
+        bytes: entries.iter().map(|entry| entry.raw_length).sum(),
+    }
+}
+
+/// The kind and the name of a signal. Awakeables are numbered from 1 in the order of their creation.
+fn signal(id: &Value) -> Option<(&'static str, String)> {
+    if let Some(name) = id["SignalName"].as_str() {
+        return Some(("Signal", name.to_owned()));
+    }
+    let first = NotificationId::FIRST_AWAKEABLE.into();
+    let number = id["SignalIndex"].as_u64()?.checked_sub(first)? + 1;
+    Some(("Awakeable", format!("#{number}")))
+}
+
+impl Entry {
+    fn payload(&self) -> Option<Payload> {
+        Payload::read(&self.entry_type, self.raw.as_deref(), self.raw_length)
+    }
 }
 
 fn step(entry: &Entry, kind: &str, body: &Value) -> Step {
@@ -109,6 +166,7 @@ fn step(entry: &Entry, kind: &str, body: &Value) -> Step {
             (None, _) => Outcome::Succeeded(entry.appended_at),
         },
         completion,
+        payload: entry.payload(),
     }
 }
 
@@ -125,6 +183,8 @@ mod tests {
             invoked_target: None,
             appended_at: Timestamp::from_millisecond(i64::from(index)).ok(),
             entry_lite_json: Some(lite.to_owned()),
+            raw: None,
+            raw_length: 0,
         }
     }
 
@@ -140,9 +200,9 @@ mod tests {
             "Notification: Run",
             r#"{"Notification":{"id":{"CompletionId":3},"result":"Failure"}}"#,
         );
-        let open = steps(std::slice::from_ref(&run));
+        let open = combine(std::slice::from_ref(&run)).steps;
         assert_eq!(open[0].outcome, Outcome::Open);
-        let done = steps(&[run, result]);
+        let done = combine(&[run, result]).steps;
         let at = Timestamp::from_millisecond(2).unwrap();
         assert_eq!(done.len(), 1);
         assert_eq!(done[0].outcome, Outcome::Failed(Some(at)));
@@ -160,7 +220,7 @@ mod tests {
             "Notification: CallInvocationId",
             r#"{"Notification":{"id":{"CompletionId":1},"result":"Success"}}"#,
         );
-        let steps = steps(&[call, told]);
+        let steps = combine(&[call, told]).steps;
         assert_eq!(steps[0].outcome, Outcome::Open);
     }
 }

@@ -23,7 +23,7 @@ const COUNTED: [&str; 6] = [
 
 /// The latest invocations as a table or as JSON lines.
 pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<String, Failure> {
-    let mut filter = options.filter.clone();
+    let mut filter = search::with_ids(server, options.filter.clone()).await?;
     if options.name.is_some() && filter.search.is_some() {
         return Err(Failure::Usage {
             message: "cannot use both a name and `--search`".to_owned(),
@@ -32,6 +32,9 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
     }
     filter.search = filter.search.or(options.name.clone());
     let found = find(server, &filter, options.limit.unwrap_or(LIMIT)).await?;
+    if found.is_empty() {
+        search::check_spelling(server, &filter).await?;
+    }
     if json {
         let rows = found
             .iter()
@@ -86,7 +89,12 @@ async fn remembered(
     limit: usize,
 ) -> Result<Option<(Vec<Latest>, Option<u64>)>, Failure> {
     let (service, status) = (filter.service.as_deref(), filter.status.as_deref());
-    let conditions = [&filter.search, &filter.handler, &filter.on];
+    let conditions = [
+        &filter.search,
+        &filter.handler,
+        &filter.on,
+        &filter.incident,
+    ];
     if conditions.iter().any(|it| it.is_some()) || status.is_some_and(|it| !COUNTED.contains(&it)) {
         return Ok(None);
     }
@@ -114,7 +122,7 @@ fn details(row: &Latest) -> String {
 }
 
 /// Milliseconds since a time. Clocks can differ, so the time can be in the future.
-pub(super) fn elapsed(since: Timestamp) -> u64 {
+pub(crate) fn elapsed(since: Timestamp) -> u64 {
     let millis = Timestamp::now().as_millisecond() - since.as_millisecond();
     u64::try_from(millis).unwrap_or(0)
 }

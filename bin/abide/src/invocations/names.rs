@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use abide_terminal::note;
+use abide_types::InvocationId;
 use reqwest::Method;
 
 use super::search::{Match, Pages};
@@ -62,7 +63,8 @@ pub(super) async fn resolve(
     name: &str,
     purpose: Purpose,
 ) -> Result<String, Failure> {
-    if name.starts_with("inv_") {
+    // A well-formed id has no other meaning, even if its invocation is gone.
+    if name.parse::<InvocationId>().is_ok() {
         return Ok(name.to_owned());
     }
     let only_targets = purpose == Purpose::Change && begins_with_service(server, name).await?;
@@ -83,7 +85,7 @@ pub(super) async fn resolve(
     let Some((_, id)) = choice.best else {
         return Err(Failure::NotFound {
             what: format!("an invocation with the name '{name}'"),
-            hint: "use an id, a key, an idempotency key, the value of a label, `label=value` or `Service/key`".to_owned(),
+            hint: "use a complete id, a key, an idempotency key, the value of a label, `label=value` or `Service/key`".to_owned(),
         });
     };
     if choice.equals > 1 || choice.shared.is_some_and(|shared| shared.is_empty()) {

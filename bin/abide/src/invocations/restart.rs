@@ -1,13 +1,15 @@
-//! `abide invocations restart`: runs a completed invocation again, from the beginning or from a step.
+//! `abide invocations restart`: runs completed invocations again, from the beginning or from a step.
 
-use abide_terminal::json_lines;
+use abide_terminal::{json_lines, note};
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
+use super::change::{Action, change_matches};
 use super::details::Invocation;
 use super::journal::{self, Step};
 use super::names::{Purpose, resolve};
-use crate::cli::Restart;
+use crate::cli::{Cli, Restart};
+use crate::deployments::chosen;
 use crate::failure::Failure;
 use crate::server::{Server, decode, parameters, route};
 
@@ -16,24 +18,35 @@ struct Restarted {
     new_invocation_id: String,
 }
 
-/// Starts the new invocation and returns its id.
+/// Starts the new invocation and returns its id. With conditions, it restarts all matches.
 pub(super) async fn restart(
     server: &Server,
     options: &Restart,
-    json: bool,
+    cli: &Cli,
 ) -> Result<String, Failure> {
-    let id = &resolve(server, &options.id, Purpose::Change).await?;
+    let deployment = chosen(server, options.deployment.deployment.as_deref()).await?;
+    let Some(name) = &options.id else {
+        let action = Action::Restart(deployment.as_deref());
+        let done = change_matches(server, options.filter.clone(), action, cli).await?;
+        if let Some(incident) = &options.filter.incident {
+            note!(
+                "failed invocations stay in their incident until their retention ends; run `abide invocations purge --incident {incident}` to delete them"
+            );
+        }
+        return Ok(done);
+    };
+    let id = &resolve(server, name, Purpose::Change).await?;
     Invocation::load(server, id).await?;
     let from = match &options.from {
         Some(wanted) => {
-            let steps = journal::load(server, id).await?;
+            let steps = journal::load(server, id).await?.steps;
             Some(last_kept(id, &steps, wanted)?.to_string())
         }
         None => None,
     };
     let query = parameters(&[
         ("from", from.as_deref()),
-        ("deployment", options.deployment.deployment.as_deref()),
+        ("deployment", deployment.as_deref()),
     ]);
     let path = route(&["invocations", id, "restart-as-new"]) + &query;
     let response = server.admin(Method::PATCH, &path, None).await;
@@ -48,7 +61,7 @@ pub(super) async fn restart(
             .advise(422, || "start the workflow with another key".to_owned())
     })?;
     let restarted: Restarted = decode(response).await?;
-    Ok(match json {
+    Ok(match cli.json {
         true => json_lines(serde_json::to_value(&restarted)),
         false => format!("{}\n", restarted.new_invocation_id),
     })
@@ -92,6 +105,7 @@ mod tests {
             begin: None,
             outcome: Outcome::Succeeded(None),
             completion: None,
+            payload: None,
         }
     }
 

@@ -7,11 +7,14 @@ use jiff::Timestamp;
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::latest::Latest;
 use crate::cli::Filter;
+use crate::deployments::id_of;
 use crate::failure::Failure;
 use crate::server::{Server, parameters};
+use crate::services::check_names;
 
 /// The most invocations in one response.
 const PAGE: usize = 1000;
@@ -28,15 +31,28 @@ pub(super) struct Found<T> {
 #[derive(Deserialize)]
 pub(crate) struct Match {
     pub(crate) id: String,
-    pub(super) service: String,
+    pub(crate) service: String,
     pub(super) key: Option<String>,
-    pub(super) handler: String,
+    pub(crate) handler: String,
     pub(super) idempotency_key: Option<String>,
     pub(super) labels: BTreeMap<String, String>,
     pub(super) status: String,
     pub(crate) invoked_by_id: Option<String>,
     pub(crate) created_at: Timestamp,
     pub(crate) journal_size: u32,
+}
+
+/// The filter with the id of its deployment.
+pub(super) async fn with_ids(server: &Server, mut filter: Filter) -> Result<Filter, Failure> {
+    if let Some(name) = &filter.on {
+        filter.on = Some(id_of(server, name).await?);
+    }
+    Ok(filter)
+}
+
+/// Fails if nothing matches because of a mistyped name.
+pub(super) async fn check_spelling(server: &Server, filter: &Filter) -> Result<(), Failure> {
+    check_names(server, filter.service.as_deref(), filter.handler.as_deref()).await
 }
 
 async fn get<T: DeserializeOwned>(
@@ -50,6 +66,7 @@ async fn get<T: DeserializeOwned>(
         ("handler", filter.handler.as_deref()),
         ("status", filter.status.as_deref()),
         ("deployment", filter.on.as_deref()),
+        ("incident", filter.incident.as_deref()),
         // Servers of version 0.2 read only some invocations of a name without it.
         ("exact", Some("true")),
     ];
@@ -57,7 +74,19 @@ async fn get<T: DeserializeOwned>(
         "/api/v1/invocations{}",
         parameters(&[&conditions, more].concat())
     );
-    server.persistently(Method::GET, &path, None).await
+    let found: Value = server.persistently(Method::GET, &path, None).await?;
+    // Otherwise a change would reach all invocations.
+    let first = found["invocations"].get(0);
+    if filter.incident.is_some() && first.is_some_and(|it| it.get("incident").is_none()) {
+        return Err(Failure::Negative {
+            message: "cannot select an incident: the server is too old".to_owned(),
+            hint: Some("upgrade all nodes of the cluster".to_owned()),
+        });
+    }
+    serde_json::from_value(found).map_err(|error| Failure::Response {
+        url: path,
+        detail: error.to_string(),
+    })
 }
 
 /// The newest matches.

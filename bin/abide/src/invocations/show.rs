@@ -1,24 +1,31 @@
-//! `abide invocations show`: an invocation and its steps.
+//! `abide invocations show`: an invocation with its input, its steps and its awakeables.
 
 use std::collections::BTreeMap;
 
-use abide_terminal::{json_lines, or_dash, short_duration, since, table};
+use abide_terminal::{inline, json_lines, or_dash, short_duration, since, size, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::details::Invocation;
-use super::journal::{self, Outcome, Step};
+use super::journal::{self, Journal, Outcome, Step};
 use super::latest::shown_status;
 use super::list::elapsed;
+use super::payload::Payload;
+use super::waiting::explain;
 use crate::failure::Failure;
 use crate::server::Server;
 
-/// The invocation as text, or the steps as JSON lines after the invocation.
+/// The characters of a value in the summary, and in the table.
+const LINE_MAX: usize = 500;
+const CELL_MAX: usize = 80;
+
+/// The invocation as text, or as one line of JSON.
 pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     let invocation = Invocation::load(server, id).await?;
-    let steps = journal::load(server, id).await?;
+    let journal = journal::load(server, id).await?;
+    let awaited = awaited(server, &invocation).await?;
     if json {
-        let steps: Vec<Value> = steps.iter().map(to_json).collect();
+        let all = |steps: &[Step]| steps.iter().map(to_json).collect::<Vec<_>>();
         let shown = json!({
             "id": invocation.id,
             "target": invocation.target,
@@ -29,25 +36,60 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
             "attempts": invocation.retry_count,
             "failure": failure(&invocation),
             "labels": labels(&invocation),
-            "steps": steps,
+            "input": payload_of(&journal, "Input").and_then(Payload::text),
+            "journal_bytes": journal.bytes,
+            "steps": all(&journal.steps),
+            "signals": all(&journal.signals),
+            "awakeables": awaited,
         });
         return Ok(json_lines([shown]));
     }
-    let mut text = summary(&invocation);
+    let mut text = summary(&invocation, &journal);
+    let mut steps: Vec<&Step> = journal.steps.iter().chain(&journal.signals).collect();
+    steps.sort_by_key(|step| step.index);
+    let open = (awaited.iter()).map(|id| {
+        ["-", "Awakeable", id, "-", "open", "-"]
+            .map(str::to_owned)
+            .into()
+    });
     if !steps.is_empty() {
         text.push('\n');
         text.push_str(&table(
-            &["STEP", "KIND", "NAME", "TIME", "RESULT"],
-            steps.iter().map(row),
+            &["STEP", "KIND", "NAME", "TIME", "RESULT", "VALUE"],
+            steps.into_iter().map(row).chain(open),
         ));
     }
     Ok(text)
 }
 
-fn summary(invocation: &Invocation) -> String {
+/// The ids of the awakeables that it waits for. A journal has only those that are completed.
+async fn awaited(server: &Server, invocation: &Invocation) -> Result<Vec<String>, Failure> {
+    if invocation.status == "completed" {
+        return Ok(Vec::new());
+    }
+    match explain(server, &invocation.id).await {
+        Ok(chain) => Ok(chain
+            .links
+            .into_iter()
+            .take(1)
+            .flat_map(|it| it.awakeables)
+            .collect()),
+        // It has ended, or the server is too old.
+        Err(Failure::NotFound { .. }) => Ok(Vec::new()),
+        Err(failure) => Err(failure),
+    }
+}
+
+fn payload_of<'a>(journal: &'a Journal, kind: &str) -> Option<&'a Payload> {
+    let step = journal.steps.iter().find(|step| step.kind == kind)?;
+    step.payload.as_ref()
+}
+
+fn summary(invocation: &Invocation, journal: &Journal) -> String {
+    let value = |kind| payload_of(journal, kind).map(|payload| payload.line(LINE_MAX));
     let lines = [
         ("id", Some(invocation.id.clone())),
-        ("target", Some(invocation.target.clone())),
+        ("target", Some(inline(&invocation.target))),
         ("status", Some(status(invocation).to_owned())),
         ("age", Some(since(elapsed(invocation.created_at)))),
         (
@@ -60,7 +102,7 @@ fn summary(invocation: &Invocation) -> String {
             invocation.labels.is_some().then(|| {
                 let labels = labels(invocation)
                     .into_iter()
-                    .map(|(name, value)| format!("{name}={value}"));
+                    .map(|(name, value)| inline(&format!("{name}={value}")));
                 labels.collect::<Vec<_>>().join(", ")
             }),
         ),
@@ -69,6 +111,12 @@ fn summary(invocation: &Invocation) -> String {
         (
             "attempts",
             invocation.retry_count.map(|count| count.to_string()),
+        ),
+        ("journal", (0 < journal.bytes).then(|| size(journal.bytes))),
+        ("input", value("Input")),
+        (
+            "result",
+            value("Output").filter(|_| failure(invocation).is_none()),
         ),
         ("failure", failure(invocation).map(str::to_owned)),
     ];
@@ -115,6 +163,7 @@ fn row(step: &Step) -> Vec<String> {
         or_dash(Some(&step.name).filter(|name| !name.is_empty())),
         or_dash(time.map(|(begin, end)| took(begin, end))),
         result.to_owned(),
+        or_dash(step.payload.as_ref().map(|it| it.line(CELL_MAX))),
     ]
 }
 
@@ -131,6 +180,7 @@ fn to_json(step: &Step) -> Value {
         "begin": step.begin.map(|at| at.to_string()),
         "end": end.map(|at| at.to_string()),
         "result": result,
+        "value": step.payload.as_ref().and_then(Payload::text),
     })
 }
 

@@ -97,6 +97,17 @@ const TOOLS: [Tool; 14] = [
         ],
     },
     Tool {
+        name: "list_incidents",
+        description: "Groups stuck and failed invocations by handler and cause, with the command that repairs each group.",
+        command: &["incidents"],
+        effect: Effect::Read,
+        parameters: &[optional(
+            "service",
+            "Name of a service",
+            Kind::Option("--service"),
+        )],
+    },
+    Tool {
         name: "show_invocation",
         description: "Shows an invocation and the steps in its journal.",
         command: &["invocations", "show"],

@@ -111,7 +111,22 @@ function endpoint(greeting) {
       },
     },
   });
-  return restate.createEndpointHandler({ services: [Loan, Trip, Cart, Mail, Order], logger() {} });
+  const Bank = restate.object({
+    name: "Bank",
+    options: { retryPolicy: { initialInterval: HOUR, maxInterval: HOUR } },
+    handlers: {
+      // Only the changed version succeeds.
+      pay: async (ctx, message) => {
+        await ctx.run("reserve", () => "reserved");
+        if (greeting === "Hello") throw new Error(message);
+      },
+      refuse: async (ctx, message) => {
+        if (greeting === "Hello") throw new restate.TerminalError(message);
+      },
+      fill: async (ctx, length) => ctx.set("history", "x".repeat(length)),
+    },
+  });
+  return restate.createEndpointHandler({ services: [Loan, Trip, Cart, Mail, Order, Bank], logger() {} });
 }
 
 const [unchanged, changed] = ["Hello", "Hi"].map(endpoint);

@@ -141,12 +141,9 @@ fn the_incompatible_one_gets_nothing(shop: &Shop) {
     let check = abide.run(&["deployments", "check", &url]);
     assert_eq!(check.code, Some(1), "{}", check.stderr);
     let difference = "step 1 is Run 'reserve', but the handler has Run 'validate' here";
-    assert_eq!(
-        check.stdout.matches(difference).count(),
-        WAITING,
-        "{}",
-        check.stdout
-    );
+    let line = format!("{WAITING} invocations of Order/run incompatible: {difference}");
+    assert!(check.stdout.starts_with(&line), "{}", check.stdout);
+    assert_eq!(check.stdout.lines().count(), 1, "{}", check.stdout);
     let first = shop.url("first");
     abide.rejects(
         &["deployments", "move", &first, "--to", &url],

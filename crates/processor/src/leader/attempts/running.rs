@@ -1,6 +1,7 @@
 //! What the leader knows about one invoked invocation.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_invoker::api::{AttemptHandle, AttemptId, Demand};
@@ -13,6 +14,9 @@ use super::handlers::HandlerId;
 use super::pacing::Period;
 use crate::figures::Usage;
 use crate::leader::admission::concurrency::Queue;
+
+/// A handler that has waited for so long in an attempt has recovered from its last failure.
+const RECOVERED_AFTER: Duration = Duration::from_secs(5);
 
 /// Identifies the start of an invocation. Each time it is resumed, it has another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,6 +137,14 @@ impl Running {
     /// Whether an attempt has failed since the last entry was stored.
     pub(crate) fn is_retried(&self) -> bool {
         0 < self.streak
+    }
+
+    /// Whether it is retried and belongs to an incident. A handler that has returned to its wait after a broken connection
+    /// stores no entry, and needs no repair.
+    pub(super) fn is_stuck(&self, time: Timestamp) -> bool {
+        let waits = matches!(self.phase, Phase::Running { .. }) && !self.awaiting.is_empty();
+        let has_lasted = (self.last_start_at).is_some_and(|at| RECOVERED_AFTER <= time.since(at));
+        self.is_retried() && !(waits && has_lasted)
     }
 
     /// An invocation without attempts that is in no line yet.

@@ -202,7 +202,7 @@ impl StatusIndex {
         let troubles = filter.counts_troubles.then(|| {
             let first_walk = self.walk.as_ref().filter(|_| self.counted.is_none());
             let troubles = first_walk.map_or(&self.troubles, |walk| &walk.troubles);
-            let mut counts = troubles.report(attempts.retried(), store, time);
+            let mut counts = troubles.report(attempts.retried(time), store, time);
             counts.complete &= first_walk.is_none();
             counts
         });

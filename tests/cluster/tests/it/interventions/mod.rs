@@ -1,5 +1,6 @@
 //! What operators and failures do to invocations of the TypeScript SDK. `tests/differential` combines operations at random.
 
+mod incidents;
 mod once;
 mod waits;
 

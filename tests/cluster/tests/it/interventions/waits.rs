@@ -103,9 +103,9 @@ async fn only_force_moves_an_invocation_that_needs_an_awakeable() {
     let (first, same) = (node.url("first"), node.url("same"));
     node.abide.prints(&["services", "register", &same]);
     let command = ["deployments", "move", &first, "--to", &same, "--resume"];
-    let refused = node.abide.run(&command);
+    let refused = node.abide.run(&[&command[..], &["--json"]].concat());
     let is_refused = |id: &String| {
-        (refused.stdout.lines()).any(|line| line.starts_with(id) && line.contains("awakeable"))
+        (refused.stdout.lines()).any(|line| line.contains(id) && line.contains("awakeable"))
     };
     assert_eq!(
         ids.iter().map(is_refused).collect::<Vec<_>>(),

@@ -66,7 +66,7 @@ impl Attempts {
             retries_limited: running.backs_off()
                 && !self.handlers[running.handler].limited.is_empty(),
             awaiting: running.awaiting.clone(),
-            is_retried: running.is_retried(),
+            is_retried: running.is_stuck(time),
         }
     }
 
@@ -134,11 +134,11 @@ impl Attempts {
     }
 
     /// The invocations in memory whose last attempts have failed.
-    pub(crate) fn retried(&self) -> impl Iterator<Item = Retried<'_>> {
-        self.running.iter().filter_map(|(id, running)| {
+    pub(crate) fn retried(&self, time: Timestamp) -> impl Iterator<Item = Retried<'_>> {
+        self.running.iter().filter_map(move |(id, running)| {
             Some(Retried {
                 id: *id,
-                failure: (running.last_failure.as_deref()).filter(|_| running.is_retried())?,
+                failure: (running.last_failure.as_deref()).filter(|_| running.is_stuck(time))?,
                 deployment: running.deployment,
             })
         })
