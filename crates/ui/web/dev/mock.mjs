@@ -449,6 +449,7 @@ function answer(world, method, parts, search, body) {
         });
         return [200, { succeeded, failed }];
     }
+    if (third === "incidents") return [200, { incidents: [], more: 0, complete: true }];
     if (third === "invocations" && world.scenario !== "old") {
         if (fourth === "summary") return [200, summary(world, search)];
         if (fifth === "journal") return payload(world.journals.get(fourth), Number(sixth), seventh);
@@ -496,7 +497,7 @@ export function createMock(scenario, prefix = "") {
         const parts = url.pathname.split("/").filter(Boolean).map(decodeURIComponent);
         const body = /json/.test(request.headers["content-type"]) ? JSON.parse(text) : {};
         world.origin = `http://${request.headers.host}${prefix}`;
-        const [status, content] =
+        const [status, content, headers] =
             (await answerRegistry(world, request.method, parts, body, text, url.searchParams)) ??
             answerReleases(world, parts, url.searchParams, body) ??
             answer(world, request.method, parts, url.searchParams, body);
@@ -505,6 +506,7 @@ export function createMock(scenario, prefix = "") {
         response.writeHead(status, {
             "content-type": isBytes ? "application/octet-stream" : "application/json",
             "content-length": Buffer.byteLength(bytes),
+            ...headers,
         });
         response.end(bytes);
     };

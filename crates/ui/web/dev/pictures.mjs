@@ -11,7 +11,7 @@ import { launch, settled } from "../test/visit.mjs";
 import { serve } from "./server.mjs";
 
 const packages = new URL("../../../../tests/cluster/services/typescript/package.json", import.meta.url);
-const { createEndpointHandler, handlers, object, service, workflow } =
+const { TerminalError, createEndpointHandler, handlers, object, service, workflow } =
     createRequire(packages)("@restatedev/restate-sdk");
 const folder = fileURLToPath(new URL("../../../../docs/images/", import.meta.url));
 const minute = 60_000;
@@ -68,10 +68,24 @@ const shop = [
     }),
 ];
 
-async function startShop() {
-    const server = createServer(createEndpointHandler({ services: shop, logger: () => {} }));
+/** A release whose invoices fail until the attempts are used up. */
+const billing = (isBroken) =>
+    service({
+        name: "Billing",
+        handlers: {
+            invoice: handlers.handler({ retryPolicy: { maxAttempts: 1, onMaxAttempts: "pause" } }, async (_, order) => {
+                if (isBroken) throw new Error(`no tax rate for order ${order}`);
+            }),
+            refund: async (_, order) => {
+                throw new TerminalError(`order ${order} is already refunded`);
+            },
+        },
+    });
+
+async function register(services) {
+    const server = createServer(createEndpointHandler({ services, logger: () => {} }));
     await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
-    return `http://127.0.0.1:${server.address().port}`;
+    return cluster.admin("POST", "deployments", { uri: `http://127.0.0.1:${server.address().port}` });
 }
 
 const cluster = await Cluster.start(3, { partitions: 24, name: "shop" });
@@ -98,7 +112,7 @@ async function takeInvocation() {
     await open(`invocations/${paid}`);
     await page.locator(".step", { hasText: "Payments/charge" }).locator("button.toggle").click();
     await page.getByText("capture payment").waitFor();
-    await take("invocation", 1440, 780);
+    await take("invocation", 1440, 900);
 }
 
 async function takeStuck() {
@@ -123,7 +137,18 @@ async function takeStuck() {
     await cluster.reaches(order, "completed");
     await open(`invocations/${order}`);
     await page.getByText("create shipment").waitFor();
-    await take("stuck-completed", 1200, 600);
+    await take("stuck-completed", 1200, 720);
+}
+
+async function takeIncident() {
+    await register([billing(true)]);
+    for (let order = 1000; order < 1276; order++) await cluster.send("Billing/invoice", order);
+    for (const order of [871, 902, 955]) await cluster.send("Billing/refund", order);
+    await open("overview");
+    await page.getByText("276 paused").waitFor();
+    await register([billing(false)]);
+    await page.getByRole("button", { name: "Resume on latest" }).waitFor();
+    await take("incident", 1200, 620);
 }
 
 /** Kills a node while the shop is busy. */
@@ -142,10 +167,11 @@ async function takeFailover() {
     await calls;
 }
 
-await cluster.admin("POST", "deployments", { uri: await startShop() });
+await register(shop);
 if (process.argv[2] !== "cluster") {
     await takeInvocation();
     await takeStuck();
+    await takeIncident();
 }
 await takeFailover();
 await browser.close();

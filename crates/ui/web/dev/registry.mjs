@@ -68,33 +68,31 @@ export function fillRegistry(world) {
     put("signup/grace@example.com", { email: `"grace@example.com"` });
 }
 
-function versionOf(entries) {
-    const hash = createHash("sha256");
-    for (const [name, value] of [...entries].sort(([a], [b]) => (a < b ? -1 : 1))) hash.update(name).update(value);
-    return hash.digest("base64url");
+const versionOf = (value) => (value ? createHash("sha256").update(value).digest("base64url") : "none");
+
+function listState(world, [service, key], search) {
+    const entries = [...(world.state.get(`${service}/${key}`) ?? [])]
+        .filter(([name]) => name.startsWith(search.get("prefix")))
+        .map(([name, value]) => ({ name, size: value.length, version: versionOf(value) }));
+    return [200, { entries, next: null }];
 }
 
-function answerState(world, [service, key, name]) {
+function answerEntry(world, method, [service, key, name], text, search) {
     const entries = world.state.get(`${service}/${key}`) ?? new Map();
-    if (name !== undefined) return entries.has(name) ? [200, entries.get(name)] : [404, { message: "not found" }];
-    const sizes = [...entries].map(([name, value]) => ({ name, size: value.length }));
-    return [200, { version: versionOf(entries), entries: sizes }];
-}
-
-function changeState(world, service, { object_key: key, new_state: state, version }) {
-    const path = `${service}/${key}`;
-    if (path === "inventory/C-3315" && !world.raced) {
-        world.raced = true;
-        world.state.get(path).set("stock", Buffer.from("5"));
+    if (method !== "PUT") {
+        const value = entries.get(name);
+        return value ? [200, value, { etag: `"${versionOf(value)}"` }] : [404, { message: "not found" }];
     }
-    const apply = () => {
-        if (version && versionOf(world.state.get(path) ?? new Map()) !== version) return;
-        world.state.set(path, new Map(Object.entries(state).map(([name, bytes]) => [name, Buffer.from(bytes)])));
-    };
+    if (key === "C-3315" && !world.raced) {
+        world.raced = true;
+        entries.set("stock", Buffer.from("5"));
+    }
+    if (versionOf(entries.get(name)) !== search.get("version")) return [409, { message: "the entry has changed" }];
+    const apply = () => world.state.set(`${service}/${key}`, entries.set(name, Buffer.from(text)));
     // The change waits for the invocation that holds the key.
     if (key === "B-2207") setTimeout(apply, 2 * second);
     else apply();
-    return [202, ""];
+    return [200, { status: key === "B-2207" ? "queued" : "applied", version: versionOf(text) }];
 }
 
 function changeService(world, service, changes) {
@@ -216,8 +214,8 @@ export function answerRegistry(world, method, parts, body, text, search) {
         const rows = runQuery(world, body.query.replace(/\s+/g, " "));
         return rows && [200, { rows }];
     }
-    if (first === "api" && third === "state") return answerState(world, rest);
-    if (first === "services" && third === "state") return changeState(world, second, body);
+    if (first === "api" && third === "state") return answerEntry(world, method, rest, text, search);
+    if (first === "api" && third === "state-entries") return listState(world, rest, search);
     const service = first === "services" && world.services.find(({ name }) => name === second);
     if (service && method === "PATCH") return changeService(world, service, body);
     if (first === "deployments" && method === "POST") return register(world, body);

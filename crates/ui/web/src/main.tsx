@@ -1,3 +1,4 @@
+import { guardTexts } from "./lib/text";
 import "./styles/tokens.css";
 import "./styles/base.css";
 import "./styles/components.css";
@@ -9,6 +10,7 @@ import { prefix } from "./lib/router";
 
 declare const DEV: boolean;
 
+guardTexts();
 watchConnection();
 const root = document.getElementById("app");
 if (root) render(<Frame />, root);

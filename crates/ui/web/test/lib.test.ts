@@ -3,8 +3,10 @@ import { test } from "node:test";
 import { interpret, tokens } from "../src/components/payload-data";
 import { rowAt } from "../src/components/virtual-list";
 import { route, sql } from "../src/lib/api";
-import { formatDuration, formatRelative } from "../src/lib/format";
+import { formatDuration, formatRelative, translateDuration } from "../src/lib/format";
+import { language } from "../src/lib/preferences";
 import { externalUrl, to } from "../src/lib/router";
+import { toLine, toLines } from "../src/lib/text";
 import { ticks, timeScale } from "../src/lib/time-scale";
 
 const bytes = (text: string) => new TextEncoder().encode(text);
@@ -67,6 +69,21 @@ test("durations have at most two units", () => {
         "1h",
         "1d 3h",
     ]);
+});
+
+test("all units of Chinese durations are Chinese", (t) => {
+    language.value = "zh";
+    t.after(() => (language.value = "en"));
+    assert.deepEqual([223, 1600, 65_000].map(formatDuration), ["223毫秒", "1.6秒", "1分钟 5秒"]);
+    assert.deepEqual(["500ms", "1h 30m", "2days"].map(translateDuration), ["500毫秒", "1小时 30分钟", "2天"]);
+});
+
+test("invisible characters are escaped, and long texts lose their middle", () => {
+    assert.equal(toLine("a\nb\u202ec\u001b\u200b"), "a\\nb\\u202ec\\u001b\\u200b");
+    assert.equal(toLines("a\n\tb\u202e"), "a\n\tb\\u202e");
+    for (const text of ["Müller 张三 שלום", "👩\u200d💻", "C:\\new"]) assert.equal(toLine(text), text);
+    assert.equal(toLine(`ab${"x".repeat(60_000)}yz`, 8), "abxxx…yz");
+    assert.equal(toLine("😀".repeat(100), 12), "😀😀😀😀…😀");
 });
 
 test("a virtual list finds the row at a position", () => {

@@ -38,7 +38,7 @@ test("hostile texts are shown as they are", async (t) => {
     const page = await open(t, "invocations?status=paused");
     await row(page, "onerror").click();
     await step(page, "onerror").locator(".select").click();
-    await page.locator(".payload", { hasText: "dangerouslySetInnerHTML" }).waitFor();
+    await page.locator(".step-details .payload", { hasText: "dangerouslySetInnerHTML" }).waitFor();
     assert.equal(await page.locator("main img, main script, a[href^='javascript']").count(), 0);
 });
 
@@ -145,7 +145,7 @@ test("the keyboard is enough", async (t) => {
 
 test("a node that does not respond is named, with the others", async (t) => {
     const page = await open(t, "overview", { expected: /net::ERR_FAILED/ });
-    await page.getByText("All systems healthy").waitFor();
+    await page.getByText("Cluster healthy").waitFor();
     await page.route("**/*", (route) => route.abort());
     const bar = page.locator(".connection");
     await bar.getByText("node1 has not responded since").waitFor();

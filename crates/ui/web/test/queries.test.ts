@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { countInvocations, getInvocations, getRestarts, getSummary, searchInvocations } from "../src/data/invocations";
-import { calleeOf, loadJournal, loadPayload, toSteps } from "../src/data/journal";
+import { calleeOf, getJournalBytes, loadJournal, loadPayload, toSteps } from "../src/data/journal";
 import { countRemaining } from "../src/data/deployments";
 import { countInstances, listInstances } from "../src/data/instances";
 import { findKeys, queueOf } from "../src/data/state";
@@ -66,6 +66,7 @@ test("the queries of the UI are recorded", async () => {
     await searchInvocations({ since: 1 }, 50, 3);
     const [step] = toSteps(await loadJournal(id, signal));
     assert.ok(step);
+    await getJournalBytes(id, signal);
     await calleeOf(id, step);
     await loadPayload(id, step, "input", signal);
     await queueOf("Counter", "k1", signal);

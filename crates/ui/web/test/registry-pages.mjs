@@ -70,7 +70,7 @@ test("settings are changed, and a refusal is shown", async (t) => {
 });
 
 test("an entry that changed in the meantime is not overwritten", async (t) => {
-    const page = await open(t, "state/inventory/C-3315");
+    const page = await open(t, "state/inventory/C-3315", { expected: /409/ });
     await button(page, "Edit").click();
     await page.getByLabel("Value").fill("9");
     await button(page, "Save").click();
@@ -83,7 +83,7 @@ test("an entry that changed in the meantime is not overwritten", async (t) => {
 });
 
 test("a change waits for the invocation that holds the key", async (t) => {
-    const page = await open(t, "state/inventory/B-2207");
+    const page = await open(t, "state/inventory/B-2207", { expected: /404/ });
     await page.getByRole("region", { name: "Access to the key" }).getByText("3 waiting").waitFor();
     await button(page, "Add entry").click();
     await page.getByLabel("Name").fill("note");

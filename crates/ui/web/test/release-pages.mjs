@@ -132,7 +132,7 @@ test("the figures of a service are shown by handler and for two ranges", async (
     await page.route("**/figures?last=1h&handler=refund", async (route) =>
         route.fulfill({ json: { ...(await (await route.fetch()).json()), complete: false } }),
     );
-    await button(page, "Last hour").click();
+    await button(page, "1 hour").click();
     await page.getByLabel("Handler", { exact: true }).selectOption("refund");
     await page.getByText("its part of these figures is missing").waitFor();
     const totals = await page.getByRole("table", { name: "Totals by handler" }).innerText();
@@ -220,7 +220,8 @@ test("a scheduled call ends as cancelled, although the server deletes it", async
 
 test("all invocations of a filter are counted, then killed", async (t) => {
     const page = await open(t, "invocations?status=active&service=inventory");
-    await button(page, "Kill all").click();
+    await button(page, "More actions").click();
+    await page.getByRole("menuitem", { name: "Kill all" }).click();
     await page.getByRole("dialog", { name: "Kill 4 invocations?" }).getByLabel("Type 4 to confirm").fill("4");
     await button(dialog(page), "Kill").click();
     await page.getByText("Done for 4 of 4 invocations").waitFor();

@@ -1,11 +1,13 @@
 /** Ramps, charts, and work on all invocations of a search. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { splitAddress } from "../src/components/deployment-name";
 import { type History, linesOf } from "../src/data/figures";
+import { type Figures, fittingRange } from "../src/data/figures";
 import { type Filter, criteriaFor } from "../src/data/invocation-list";
 import { checkOf, maxProblems, moveFrom, startCheck, startMove } from "../src/data/jobs";
 import { countMatches, findNewest } from "../src/data/search";
-import { parseSteps } from "../src/data/traffic";
+import { type Share, parseSteps, rollbackTargets } from "../src/data/traffic";
 
 const { signal } = new AbortController();
 
@@ -37,7 +39,7 @@ function serve(count: number, post: (id: string) => object = () => ({})) {
 }
 
 test("a check pages through what it has counted, and keeps a limited number of problems", async () => {
-    const batches = serve(1250, () => ({ verdict: "incompatible", step: 1 }));
+    const batches = serve(1250, (id) => ({ verdict: "incompatible", step: Number(id.slice(4)) }));
     await startCheck("dp_1", ["a"]);
     const job = checkOf("dp_1").value;
     assert.deepEqual([job?.state, job?.total, job?.counts.incompatible, job?.counts.skipped], ["ended", 1250, 1249, 1]);
@@ -45,11 +47,68 @@ test("a check pages through what it has counted, and keeps a limited number of p
     assert.equal(Math.max(...batches), 100);
 });
 
+test("a check lists one problem for each handler and cause", async () => {
+    serve(501, (id) => {
+        const [target, cause] = id === "inv_7" ? ["a/k/c", "other"] : [`a/${id}/b`, "order * differs"];
+        return { verdict: "incompatible", target, step: 1, cause, reason: `order ${id} differs` };
+    });
+    await startCheck("dp_1", ["a"]);
+    const problems = checkOf("dp_1").value?.problems.map(({ count, examples }) => [count, examples.length]);
+    assert.deepEqual(problems, [
+        [499, 3],
+        [1, 1],
+    ]);
+});
+
+test("a rollback goes to the latest other revision of each service that is not on standby", () => {
+    const share = (id: string, state: Share["state"], revisions: Record<string, number>): Share => {
+        const services = Object.entries(revisions).map(([name, revision]) => ({ name, revision, percent: 0 }));
+        return { id, address: id, created_at: "", state, services, ramp: null };
+    };
+    const current = share("v5", "current", { a: 5, b: 2 });
+    const deployments = [
+        share("v1", "previous", { a: 1, b: 1 }),
+        share("v3", "previous", { a: 3 }),
+        share("v2", "previous", { a: 2 }),
+        share("v4", "standby", { a: 4 }),
+        current,
+    ];
+    assert.deepEqual(rollbackTargets(current, { deployments, releases: [] }), ["v3", "v1"]);
+});
+
+test("the part of an address that differs from the others is set apart", () => {
+    const others = ["http://orders.shop.svc:9080/v1", "http://mail:9080/"];
+    assert.deepEqual(splitAddress("http://orders.shop.svc:9081/v1", others), {
+        scheme: "http://",
+        shared: "orders.shop.svc:",
+        own: "9081/v1",
+    });
+    assert.deepEqual(splitAddress("arn:aws:lambda:f:12", []), { scheme: "", shared: "", own: "arn:aws:lambda:f:12" });
+});
+
+test("charts open on the shortest range that shows the last activity and a recent release", () => {
+    const ago = (minutes: number) => new Date(1e12 - minutes * 60_000).toISOString();
+    const rangeFor = (period: number, release?: number) =>
+        fittingRange({
+            to: ago(0),
+            period_ms: 600_000,
+            deployments: [{ periods: [{ at: ago(period) }] }],
+            releases: release === undefined ? [] : [{ at: ago(release) }],
+        } as Figures);
+    assert.deepEqual(
+        [rangeFor(9, 2), rangeFor(1, 20), rangeFor(1, 600), rangeFor(1), rangeFor(120, 2), rangeFor(900)],
+        ["15m", "1h", "1h", "1h", "6h", "1d"],
+    );
+});
+
 test("a compatible invocation that stays is not counted as moved", async () => {
     serve(3, (id) => ({ verdict: "compatible", moved: id !== "inv_1" }));
     await startMove("dp_1", "dp_2", { dryRun: false, force: false, resume: false });
     const job = moveFrom("dp_1").value;
-    assert.deepEqual([job?.counts.passed, job?.total, job?.problems.map(({ id }) => id)], [2, 3, ["inv_1"]]);
+    assert.deepEqual(
+        [job?.counts.passed, job?.total, job?.problems.map(({ examples }) => examples[0].id)],
+        [2, 3, ["inv_1"]],
+    );
 });
 
 test("a time limits the count and the list, although the server does not know it", async () => {

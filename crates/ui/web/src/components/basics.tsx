@@ -3,7 +3,7 @@ import type { ButtonHTMLAttributes, ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
-import { formatAge, formatDateTime, formatRelative } from "../lib/format";
+import { formatAge, formatCount, formatDateTime, formatRelative } from "../lib/format";
 import { Icon, type IconName } from "./icon";
 
 export type Tone = "grey" | "accent" | "green" | "red" | "amber";
@@ -95,7 +95,9 @@ async function copyText(text: string) {
 export function Command({ text }: { text: string }) {
     return (
         <div class="command">
-            <code tabIndex={0}>{text}</code>
+            <code class="lines" tabIndex={0}>
+                {text}
+            </code>
             <CopyButton text={text} />
         </div>
     );
@@ -161,7 +163,7 @@ export function Chips<Value extends string>({ label, value, choices, onChange }:
                     onClick={() => onChange(choice.value)}
                 >
                     {choice.label}
-                    {choice.count !== undefined && <span class="count">{choice.count}</span>}
+                    {choice.count !== undefined && <span class="count">{formatCount(choice.count)}</span>}
                 </button>
             ))}
         </div>

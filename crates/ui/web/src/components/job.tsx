@@ -1,5 +1,5 @@
-/** The progress of work on many invocations, its counts, and the invocations that did not pass. */
-import { type Job, type Outcome, type Result, isActive } from "../data/jobs";
+/** The progress of work on many invocations, its counts, and why some did not pass. */
+import { type Job, type Outcome, type Problem, handlerOf, isActive } from "../data/jobs";
 import { messages } from "../i18n";
 import { formatNumber } from "../lib/format";
 import { Link } from "../lib/router";
@@ -20,7 +20,7 @@ export function JobProgress({ job, onClose }: { job: Job; onClose?: () => void }
     const t = messages.value.jobs;
     const { kind, total, done, counts, problems, state, error } = job;
     const title = t.states[state](t.names[kind]);
-    const failed = done - counts.passed - counts.skipped;
+    const unlisted = problems.reduce((rest, { count }) => rest - count, done - counts.passed - counts.skipped);
     // The other jobs have the number of those that passed in their summary.
     const shown = (Object.keys(tones) as Outcome[]).filter(
         (outcome) => counts[outcome] > 0 && (outcome !== "passed" || kind === "check"),
@@ -61,11 +61,11 @@ export function JobProgress({ job, onClose }: { job: Job; onClose?: () => void }
             {problems.length > 0 && (
                 <ul class="failed-list" aria-label={t.problems}>
                     {problems.map((problem) => (
-                        <Problem key={problem.id} {...problem} />
+                        <ProblemItem key={problem.cause} problem={problem} />
                     ))}
                 </ul>
             )}
-            {failed > problems.length && <span class="muted">{t.firstOf(problems.length, failed)}</span>}
+            {unlisted > 0 && <span class="muted">{t.unlisted(unlisted)}</span>}
         </div>
     );
 }
@@ -78,18 +78,32 @@ function summary({ kind, total, done, counts, state }: Job): string {
     return kind === "dry-run" ? t.wouldMove(counts.passed, total) : t.changed(counts.passed, total);
 }
 
-function Problem({ id, target, outcome, step = null, reason, message }: Result) {
+function ProblemItem({ problem: { count, examples } }: { problem: Problem }) {
     const t = messages.value.jobs;
+    const [{ target, outcome, step = null, reason, message }] = examples;
     return (
         <li>
             <div class="row wrap">
-                <Link class="link truncate" to={["invocations", id]} query={{ step: step?.toString() }} title={id}>
-                    {target} <span class="mono">…{id.slice(-8)}</span>
-                </Link>
+                <strong class="truncate">{handlerOf(target ?? "")}</strong>
                 <Badge tone={tones[outcome]}>{t.outcomes[outcome]}</Badge>
+                <span>{messages.value.invocations.shown(count)}</span>
                 {step !== null && <span class="muted">{t.step(step)}</span>}
             </div>
             <div title={message ?? undefined}>{reason}</div>
+            <div class="row wrap">
+                {count > examples.length && <span class="muted">{t.examples}</span>}
+                {examples.map(({ id, target }) => (
+                    <Link
+                        key={id}
+                        class="link mono"
+                        to={["invocations", id]}
+                        query={{ step: step?.toString() }}
+                        title={target ?? id}
+                    >
+                        …{id.slice(-8)}
+                    </Link>
+                ))}
+            </div>
         </li>
     );
 }

@@ -15,10 +15,13 @@ interface MenuProps {
     icon: IconName;
     label: string;
     items: MenuItem[];
+    /** Whether one of its actions is in progress. */
+    busy?: boolean;
+    disabled?: boolean;
 }
 
 /** A button that opens a list of actions. */
-export function Menu({ icon, label, items }: MenuProps) {
+export function Menu({ icon, label, items, busy, disabled }: MenuProps) {
     const [open, setOpen] = useState(false);
     const root = useRef<HTMLDivElement>(null);
     useLayoutEffect(() => {
@@ -52,6 +55,8 @@ export function Menu({ icon, label, items }: MenuProps) {
                 look="quiet"
                 icon={icon}
                 label={label}
+                busy={busy}
+                disabled={disabled}
                 aria-haspopup="menu"
                 aria-expanded={open}
                 onClick={() => setOpen(!open)}

@@ -14,6 +14,8 @@ import { type Payload, interpret, tokens } from "./payload-data";
 
 interface PayloadViewProps {
     title: string;
+    /** Tells it from another one with the same title, for screen readers. */
+    label?: string;
     /** Identifies the bytes, so that they are loaded once. */
     id: string;
     load: (signal: AbortSignal) => Promise<Payload>;
@@ -22,7 +24,7 @@ interface PayloadViewProps {
 }
 
 /** Loads and shows a payload. */
-export function PayloadView({ title, id, load, version }: PayloadViewProps) {
+export function PayloadView({ title, label = title, id, load, version }: PayloadViewProps) {
     const { data, error, reload } = useResource(`payload:${id}`, load);
     const shown = useRef(version);
     useEffect(() => {
@@ -31,7 +33,7 @@ export function PayloadView({ title, id, load, version }: PayloadViewProps) {
     }, [version]);
     const t = messages.value;
     return (
-        <section class="payload" aria-label={title}>
+        <section class="payload" aria-label={label}>
             {data ? (
                 <Shown title={title} payload={data} />
             ) : (
@@ -94,7 +96,7 @@ function Shown({ title, payload }: { title: string; payload: Payload }) {
                 <pre tabIndex={0} style={{ whiteSpace: wrap && content.kind !== "binary" ? "pre-wrap" : "pre" }}>
                     {parts.map((part, index) =>
                         part.kind ? (
-                            <span key={index} class={part.kind}>
+                            <span key={index} class={`lines ${part.kind}`}>
                                 {part.text}
                             </span>
                         ) : (

@@ -5,7 +5,8 @@ import { messages } from "../i18n";
 import { now } from "../lib/clock";
 import { formatRelative, parseTime } from "../lib/format";
 import { useResource } from "../lib/resource";
-import { Link } from "../lib/router";
+import { shorten } from "../lib/text";
+import { DeploymentLink } from "./deployment-name";
 
 /** Continues a sentence whose subject is the invocation. With a `next` one, it ends before that name. */
 export function Reason({ link }: { link: WaitingLink }) {
@@ -15,9 +16,7 @@ export function Reason({ link }: { link: WaitingLink }) {
             {(link.waits_for === "retry" || link.waits_for === "paused") && link.deployment && (
                 <>
                     {" "}
-                    <Link class="link" to={["deployments", link.deployment]}>
-                        {messages.value.why.deployment} …{link.deployment.slice(-6)}
-                    </Link>
+                    {messages.value.why.deployment} <DeploymentLink id={link.deployment} />
                 </>
             )}
         </>
@@ -28,7 +27,8 @@ const failureOf = (link: WaitingLink) => splitFailure(link.failure ?? "").messag
 
 function textOf(link: WaitingLink): string {
     const t = messages.value.why;
-    const { waits_for: cause, key = "", name = "" } = link;
+    const cause = link.waits_for;
+    const [key, name] = [shorten(link.key ?? ""), shorten(link.name ?? "")];
     const when = formatRelative(Math.max(parseTime(link.until) ?? 0, now.value), now.value);
     switch (cause) {
         case "key":
@@ -69,7 +69,7 @@ export function RootCause({ id }: { id: string }) {
     if (!last) return error ? null : <span class="muted">{messages.value.common.loading}</span>;
     const reason = last.waits_for === "retry" ? messages.value.why.failing(failureOf(last)) : textOf(last);
     // Not a sentence here: it has no subject.
-    const text = `${last.id === id ? "" : `${last.target} `}${reason.replace(/[.。]$/, "")}`;
+    const text = `${last.id === id ? "" : `${shorten(last.target)} `}${reason.replace(/[.。]$/, "")}`;
     return (
         <span class="muted" title={text}>
             {text}

@@ -6,6 +6,7 @@ import { messages } from "../i18n";
 import { now } from "../lib/clock";
 import { formatDateTime, formatDuration, formatRelative, parseTime } from "../lib/format";
 import { isNarrow } from "../lib/preferences";
+import { shorten } from "../lib/text";
 import { Badge, Time, type Tone } from "./basics";
 import type { Column } from "./table";
 
@@ -33,16 +34,13 @@ export function StatusBadge({ invocation }: { invocation: Summary }) {
     );
 }
 
-/** Keys may be as long as a URL. Their ends tell them apart. */
-const shorten = (text: string) => (text.length > 120 ? `${text.slice(0, 80)}…${text.slice(-32)}` : text);
-
 /** `service/key/handler` with the handler emphasized, since it tells rows apart. */
 export function Target({ target }: { target: string }) {
     const at = target.lastIndexOf("/");
     return (
         <span class="target" title={target}>
             <span class="muted">{shorten(target.slice(0, at + 1))}</span>
-            <strong>{target.slice(at + 1)}</strong>
+            <strong>{shorten(target.slice(at + 1))}</strong>
         </span>
     );
 }

@@ -1,9 +1,18 @@
 /** The traffic of deployments: their shares, the buttons that change them, and the progress of ramps. */
 import { useState } from "preact/hooks";
-import { type Ramp, type RampHandler, type Share, type Traffic, changeTraffic, parseSteps } from "../data/traffic";
+import {
+    type Ramp,
+    type RampHandler,
+    type Share,
+    type Traffic,
+    changeTraffic,
+    parseSteps,
+    rollbackTargets,
+    useTraffic,
+} from "../data/traffic";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
-import { formatRelative, formatTime, parseTime } from "../lib/format";
+import { formatRelative, formatTime, parseTime, translateDuration } from "../lib/format";
 import { Link } from "../lib/router";
 import { Button, Note } from "./basics";
 import { confirm, toast } from "./dialog";
@@ -32,9 +41,14 @@ export function TrafficButton({
 }) {
     const t = messages.value.traffic;
     const [busy, setBusy] = useState(false);
+    const { data: traffic } = useTraffic();
     const onClick = async () => {
-        const title = t[`${action}Title`](share.address);
-        if (!(await confirm({ title, text: t[`${action}Text`], action: t[action] }))) return;
+        const targets = traffic ? rollbackTargets(share, traffic) : [];
+        const question =
+            action === "promote"
+                ? { title: t.promoteTitle(share.address), text: t.promoteText }
+                : { title: t.rollBackTitle(targets), text: t.rollBackText(share.address) };
+        if (!(await confirm({ ...question, action: t[action] }))) return;
         setBusy(true);
         try {
             await changeTraffic(share.id, { percent: action === "promote" ? 100 : 0 });
@@ -155,7 +169,7 @@ function RampCard({ share, ramp }: { share: Share; ramp: Ramp }) {
                     ))}
                     <div>
                         <dt>{t.every}</dt>
-                        <dd>{ramp.every}</dd>
+                        <dd>{translateDuration(ramp.every)}</dd>
                     </div>
                 </dl>
                 {ramp.held && (

@@ -11,7 +11,21 @@ export interface Counts {
     p99_ms: number | null;
 }
 
-export interface Total extends Counts {
+/** What was sent to a handler. */
+export interface Sent {
+    attempts: number;
+    /** Attempts that began with more of a journal than the input. */
+    replays: number;
+    sent_bytes: number;
+    /** The part of `sent_bytes` that was state. */
+    state_bytes: number;
+    /** The part of `sent_bytes` that was the journals of replays. */
+    replayed_bytes: number;
+    largest_journal_bytes: number;
+}
+
+/** Older servers do not count what they send. */
+export interface Total extends Counts, Partial<Sent> {
     handler: string;
     /** Null for invocations that ended before an attempt. */
     deployment: string | null;
@@ -34,7 +48,27 @@ export interface Figures {
     releases: Release[];
 }
 
-export type Range = "1d" | "1h";
+const minute = 60_000;
+const lengths = { "15m": 15 * minute, "1h": 60 * minute, "6h": 360 * minute, "1d": 1440 * minute };
+
+export type Range = keyof typeof lengths;
+
+/** The shortest first. */
+export const ranges = Object.keys(lengths) as Range[];
+
+const margin = 1.5;
+
+/** The shortest range that shows the last activity of a day and a recent release, with some time before them. */
+export function fittingRange({ to, period_ms: period, deployments, releases }: Figures): Range {
+    const ends = deployments.flatMap(({ periods }) => periods.slice(-1)).map(({ at }) => Date.parse(at) + period);
+    if (ends.length === 0) return "1h";
+    const release = releases.at(-1);
+    const now = Date.parse(to);
+    const idle = now - Math.max(...ends);
+    // An older release would hide what happens now.
+    const sinceRelease = Math.min(release ? now - Date.parse(release.at) : Infinity, lengths["1h"] / margin);
+    return ranges.find((range) => lengths[range] >= margin * Math.max(idle + period, sinceRelease)) ?? "1d";
+}
 
 /** Null if the server is too old to have them. An empty `handler` means all. */
 export function useFigures(service: string, last: Range, handler = "") {
@@ -49,6 +83,26 @@ export function useFigures(service: string, last: Range, handler = "") {
         }
     };
     return useResource(`figures:${url}`, load, { every: 10_000 });
+}
+
+/** The sums of all deployments for each handler that had an attempt, the most bytes first. */
+export function sentByHandler(totals: Total[]): (Sent & { handler: string })[] {
+    const handlers = new Set(totals.filter(({ attempts }) => attempts).map(({ handler }) => handler));
+    const rows = [...handlers].map((handler) => {
+        const values = (name: keyof Sent) =>
+            totals.flatMap((total) => (total.handler === handler ? (total[name] ?? 0) : []));
+        const sum = (name: keyof Sent) => values(name).reduce((sum, value) => sum + value, 0);
+        return {
+            handler,
+            attempts: sum("attempts"),
+            replays: sum("replays"),
+            sent_bytes: sum("sent_bytes"),
+            state_bytes: sum("state_bytes"),
+            replayed_bytes: sum("replayed_bytes"),
+            largest_journal_bytes: Math.max(...values("largest_journal_bytes")),
+        };
+    });
+    return rows.sort((a, b) => b.sent_bytes - a.sent_bytes);
 }
 
 export interface Point {

@@ -19,7 +19,8 @@ import {
     newestFirst,
     searchInvocations,
 } from "./invocations";
-import { type Criteria, findNewest } from "./search";
+import { type Criteria, countMatches, findNewest } from "./search";
+import { useCounts } from "./services";
 
 export type Filter = "all" | "active" | "attention" | "failing" | "paused" | "scheduled" | "succeeded" | "failed";
 
@@ -36,6 +37,7 @@ export interface Selection {
     /** A key, an idempotency key, the value of a label, or `name=value`. */
     name: string;
     deployment: string;
+    incident: string;
     service: string;
     key: string;
     /** Only invocations that were created since then. 0 for all. */
@@ -83,9 +85,9 @@ const maxLoaded = 10_000;
 const searchLimit = 500;
 
 async function load({ filter, ...rest }: Selection, seconds: number, signal: AbortSignal): Promise<Found> {
-    const { name, deployment, service, key, since } = rest;
+    const { name, deployment, incident, service, key, since } = rest;
     const listed = filter === "all" || isByResult(filter) ? undefined : statuses[filter];
-    if (isByResult(filter) || name || key || deployment) {
+    if (isByResult(filter) || name || key || deployment || incident) {
         const criteria = { ...rest, statuses: isByResult(filter) ? [filter] : listed };
         const { rows, count, isPartial } = await findNewest(criteria, searchLimit, { signal, timeout: seconds * 1000 });
         const parts = [{ status: undefined, rows, next: null }];
@@ -276,5 +278,32 @@ export function useInvocationList(selection: Selection): InvocationList {
         loadAll,
         timedOut: error instanceof TimedOut && error.isChosen ? seconds : null,
         keepLooking: () => setSeconds(seconds * 5),
+    };
+}
+
+/** Counting by result reads all invocations, which a timer may do only while they are few. */
+const maxCountedByResult = 5000;
+
+/**
+ * Returns a function that counts the invocations of each filter, or returns undefined.
+ *
+ * The server has counts by service and status in memory. Most others are known only for the list that is shown.
+ */
+export function useFilterCounts(selection: Selection, list: InvocationList): (filter: Filter) => number | undefined {
+    const { filter: shown, service, ...others } = selection;
+    const all = useCounts().data?.counts;
+    const counts = Object.values(others).some(Boolean) ? null : all;
+    const areFew = counts && countIn(counts, [undefined], "") <= maxCountedByResult;
+    const { data: failed } = useResource(
+        areFew ? `failed:${service}` : null,
+        async (signal) => (await countMatches({ service, statuses: ["failed"] }, signal)).count,
+        { every: 5000 },
+    );
+    return (filter) => {
+        if (counts && !isByResult(filter))
+            return countIn(counts, filter === "all" ? [undefined] : statuses[filter], service);
+        if (filter === shown) return list.resource.data?.total;
+        if (!counts || failed === undefined) return undefined;
+        return filter === "failed" ? failed : Math.max(countIn(counts, ["completed"], service) - failed, 0);
     };
 }

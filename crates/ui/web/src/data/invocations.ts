@@ -301,7 +301,10 @@ export async function actOnAll(ids: string[], action: Action, deployment: Deploy
             route("internal", "invocations_batch_operations", operation),
             {
                 method: "POST",
-                body: { invocation_ids: ids.slice(at, at + maxBatch), ...(action === "resume" && { deployment }) },
+                body: {
+                    invocation_ids: ids.slice(at, at + maxBatch),
+                    ...((action === "resume" || deployment === "latest") && { deployment }),
+                },
                 timeout: 60_000,
             },
         );

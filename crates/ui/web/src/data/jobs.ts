@@ -23,8 +23,19 @@ export interface Result {
     /** The index in the journal of the first step that differs. */
     step?: number | null;
     reason?: string | null;
+    /** The reason without IDs and numbers. */
+    cause?: string | null;
     /** The error of the SDK. */
     message?: string | null;
+}
+
+/** Invocations of one handler that did not pass for the same reason. */
+export interface Problem {
+    /** What they have in common. */
+    cause: string;
+    count: number;
+    /** The first [`maxExamples`]. */
+    examples: [Result, ...Result[]];
 }
 
 export interface Job {
@@ -33,14 +44,15 @@ export interface Job {
     total: number | null;
     done: number;
     counts: Record<Outcome, number>;
-    /** The first [`maxProblems`] that did not pass. */
-    problems: Result[];
+    /** The first [`maxProblems`], the most frequent first. */
+    problems: Problem[];
     state: "running" | "stopping" | "stopped" | "ended";
     error: Error | null;
     stop: () => void;
 }
 
-export const maxProblems = 200;
+export const maxProblems = 50;
+const maxExamples = 3;
 /** The most invocations in one request for replays or moves. */
 const replayBatch = 100;
 const changeBatch = 1000;
@@ -118,11 +130,31 @@ async function* callersFirst(pages: AsyncIterable<Match[]>): AsyncGenerator<Matc
 function added(job: Job, results: Result[]): Partial<Job> {
     const counts = { ...job.counts };
     for (const { outcome } of results) counts[outcome] += 1;
-    const problems = results.filter(({ outcome }) => outcome !== "passed" && outcome !== "skipped");
-    return { done: job.done + results.length, counts, problems: [...job.problems, ...problems].slice(0, maxProblems) };
+    const problems = new Map(job.problems.map((problem) => [problem.cause, problem]));
+    for (const result of results.filter(({ outcome }) => outcome !== "passed" && outcome !== "skipped")) {
+        const cause = causeOf(result);
+        const known = problems.get(cause);
+        if (known) {
+            const examples: Problem["examples"] =
+                known.count < maxExamples ? [...known.examples, result] : known.examples;
+            problems.set(cause, { cause, count: known.count + 1, examples });
+        } else if (problems.size < maxProblems) {
+            problems.set(cause, { cause, count: 1, examples: [result] });
+        }
+    }
+    const sorted = [...problems.values()].sort((a, b) => b.count - a.count);
+    return { done: job.done + results.length, counts, problems: sorted };
 }
 
-interface Replayed extends Pick<Result, "target" | "step" | "reason" | "message"> {
+/** `Service/handler`, without the key. */
+export const handlerOf = (target: string) => target.replace(/\/.*\//s, "/");
+
+/** Only replays have a `cause`. Other refusals differ in the ID that they name. */
+function causeOf({ id, target, outcome, step, cause, reason }: Result): string {
+    return JSON.stringify([handlerOf(target ?? ""), outcome, step, cause ?? reason?.replaceAll(id, "*")]);
+}
+
+interface Replayed extends Pick<Result, "target" | "step" | "reason" | "cause" | "message"> {
     invocation_id: string;
     verdict: "compatible" | "incompatible" | "unknown";
     other_result?: boolean;

@@ -71,6 +71,21 @@ export function useJournal(id: string) {
     return useResource(`journal:${id}`, (signal) => loadJournal(id, signal));
 }
 
+/** Reads the whole journal. */
+export async function getJournalBytes(id: string, signal: AbortSignal): Promise<number> {
+    const [row] = await rows<{ bytes?: number }>(
+        sql`select sum(raw_length) as bytes from sys_journal where id = ${id}`,
+        { signal },
+    );
+    return row?.bytes ?? 0;
+}
+
+/** The size of a journal. The server is asked only if a part of it is not loaded. */
+export function useJournalBytes(id: string, journal: Journal | undefined): number | undefined {
+    const { data } = useResource(journal?.more ? `journal-bytes:${id}` : null, (signal) => getJournalBytes(id, signal));
+    return journal?.more ? data : journal?.entries.reduce((sum, entry) => sum + (entry.raw_length ?? 0), 0);
+}
+
 export interface Failure {
     at: number;
     code: number | null;
@@ -229,7 +244,12 @@ export function partsOf(step: Step): Part[] {
 const maxFallbackBytes = 4_000_000;
 
 /** The beginning of a payload. A server without the route for bytes is asked by SQL. */
-export async function loadPayload(id: string, step: Step, part: Part, signal: AbortSignal): Promise<Payload> {
+export async function loadPayload(
+    id: string,
+    step: Pick<Step, "index" | "resultIndex">,
+    part: Part,
+    signal: AbortSignal,
+): Promise<Payload> {
     const href = route("api", "v1", "invocations", id, "journal", step.index, part);
     try {
         return await readHead(await send(href, { signal }), href);

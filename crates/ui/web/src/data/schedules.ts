@@ -84,6 +84,16 @@ function reload() {
     invalidate("schedule");
 }
 
+export type ScheduleDraft = Pick<Schedule, "service" | "handler" | "key" | "cron" | "time_zone" | "interval">;
+
+/** Fails if the name is taken. `payload` is valid JSON or empty, and is not parsed, which would round large numbers. */
+export async function create(name: string, draft: ScheduleDraft, payload: string) {
+    const fields = JSON.stringify({ ...draft, expected_version: 0 });
+    const text = payload ? `${fields.slice(0, -1)},"payload":${payload}}` : fields;
+    await send(route("schedules", name), { method: "PUT", text, contentType: "application/json" });
+    reload();
+}
+
 export async function pause(name: string, note: string) {
     await send(route("schedules", name, "pause"), { method: "POST", body: { note } });
     reload();

@@ -12,6 +12,7 @@ export interface Criteria {
     service?: string;
     key?: string;
     deployment?: string;
+    incident?: string;
     /** One of them. Several must all be statuses of unfinished invocations. */
     statuses?: SearchStatus[];
     /** Created since then, in milliseconds since 1970. */
@@ -20,6 +21,7 @@ export interface Criteria {
 
 export interface Match extends Summary {
     key: string | null;
+    incident?: string | null;
     invoked_by_id?: string | null;
     /** 0 if the journal is no longer retained. */
     journal_size: number;
@@ -33,16 +35,17 @@ interface Answer {
 }
 
 function ask(criteria: Criteria, more: Record<string, string | null | undefined>, options: RequestOptions) {
-    const { name, service, key, deployment } = criteria;
+    const { name, service, key, deployment, incident } = criteria;
     const search = new URLSearchParams();
-    for (const [parameter, value] of Object.entries({ q: name || key, key, service, deployment, ...more })) {
+    for (const [parameter, value] of Object.entries({ q: name || key, key, service, deployment, incident, ...more })) {
         if (value) search.set(parameter, value);
     }
     return getJson<Answer>(`${route("api", "v1", "invocations")}?${search}`, options);
 }
 
-/** The server has no parameter for the time, and in version 0.2 none for the key. */
-const fits = ({ key, since = 0 }: Criteria, row: Match) => (!key || row.key === key) && createdAt(row) >= since;
+/** The server has no parameter for the time, and older ones ignore those for the key and the incident. */
+const fits = ({ key, incident, since = 0 }: Criteria, row: Match) =>
+    (!key || row.key === key) && (!incident || row.incident === incident) && createdAt(row) >= since;
 
 export interface Newest {
     rows: Match[];

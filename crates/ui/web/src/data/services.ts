@@ -8,6 +8,8 @@ export interface Handler {
     ty?: "Exclusive" | "Shared" | "Workflow";
     documentation?: string;
     public: boolean;
+    /** Overrides that of the service. */
+    enable_lazy_state?: boolean | null;
     input_description: string;
     output_description: string;
     input_json_schema?: unknown;
@@ -38,6 +40,7 @@ export interface Service {
     /** For virtual objects; missing if unlimited. */
     state_retention?: string;
     state_size_limit?: number;
+    enable_lazy_state: boolean;
     retry_policy: RetryPolicy;
 }
 

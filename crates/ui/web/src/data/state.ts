@@ -1,38 +1,91 @@
 /**
  * The state of a virtual object or workflow.
  *
- * A change replaces all entries of a key at once, and applies only to the version that it was made for. The server
- * accepts it before it is applied, so [`change`] watches what becomes of it.
+ * It is read in pages and changed one entry at a time, so its size does not matter. A change applies only to the version
+ * of the entry that it was made for. Start at [`useEntries`] and [`change`].
  */
 import { type Payload, readHead } from "../components/payload-data";
 import { ApiError, getJson, route, rows, send, sql } from "../lib/api";
-import { useResource } from "../lib/resource";
+import { pause, useResource } from "../lib/resource";
 import { type Invocation, getInvocations } from "./invocations";
 
-export interface State {
-    version: string;
-    entries: { name: string; size: number }[];
+export interface Place {
+    service: string;
+    key: string;
 }
 
-export const stateKey = (service: string, key: string) => `state:${JSON.stringify([service, key])}`;
+export interface Entry {
+    name: string;
+    size: number;
+    version: string;
+}
 
-const getState = (service: string, key: string, signal?: AbortSignal) =>
-    getJson<State>(route("api", "v1", "state", service, key), { signal });
+export interface EntryPage {
+    entries: Entry[];
+    /** The cursor of the following page. */
+    next: string | null;
+}
 
-export const sizeOf = (state: State) => state.entries.reduce((sum, entry) => sum + entry.size, 0);
+/** Above this many bytes, sending the state with each attempt is worth a warning. */
+export const maxEagerState = 100_000;
 
-const largeState = 1_000_000;
+/** What the resources of a key begin with. */
+export const stateKey = ({ service, key }: Place) => `state:${JSON.stringify([service, key])}`;
 
-export function useObjectState(service: string, key: string) {
-    return useResource(stateKey(service, key), (signal) => getState(service, key, signal), {
-        // The server reads all values to compute the version.
-        every: (state) => (state && sizeOf(state) > largeState ? 15_000 : 2000),
+export const sizeOf = (entries: Entry[]) => entries.reduce((sum, entry) => sum + entry.size, 0);
+
+const pageSize = 100;
+/** The server ends its pages after about a megabyte of values, so one of ours can take several. */
+const maxRequests = 10;
+
+/** The server reads the values to compute their versions. */
+const intervalFor = (entries: Entry[]) => (sizeOf(entries) > 1_000_000 ? 15_000 : 2000);
+
+function getEntries(
+    { service, key }: Place,
+    prefix: string,
+    cursor: string | null,
+    limit: number,
+    signal: AbortSignal,
+) {
+    const search = new URLSearchParams({ limit: `${limit}`, value_bytes: "0", prefix, ...(cursor && { cursor }) });
+    return getJson<EntryPage>(`${route("api", "v1", "state-entries", service, key)}?${search}`, { signal });
+}
+
+/** One page of the entries whose names begin with `prefix`, without their values. */
+export function useEntries(place: Place, prefix: string, cursor: string | null) {
+    const load = async (signal: AbortSignal): Promise<EntryPage> => {
+        const entries: Entry[] = [];
+        let next = cursor;
+        for (let requests = 0; requests < maxRequests && entries.length < pageSize; requests++) {
+            const page = await getEntries(place, prefix, next, pageSize - entries.length, signal);
+            entries.push(...page.entries);
+            next = page.next;
+            if (next === null) break;
+        }
+        return { entries, next };
+    };
+    return useResource(`${stateKey(place)}:page:${JSON.stringify([prefix, cursor])}`, load, {
+        every: (page) => intervalFor(page?.entries ?? []),
     });
 }
 
+/** One entry, or null if it does not exist. Without a name, nothing is loaded. */
+export function useEntry(place: Place, name: string | null) {
+    const load = async (signal: AbortSignal) => {
+        const [first] = (await getEntries(place, name ?? "", null, 1, signal)).entries;
+        return first?.name === name ? first : null;
+    };
+    return useResource(name === null ? null : `${stateKey(place)}:entry:${name}`, load, {
+        every: (entry) => intervalFor(entry ? [entry] : []),
+    });
+}
+
+const valueUrl = ({ service, key }: Place, name: string) => route("api", "v1", "state", service, key, name);
+
 /** The beginning of a value, to show it. */
-export async function loadValue(service: string, key: string, name: string, signal: AbortSignal): Promise<Payload> {
-    const url = route("api", "v1", "state", service, key, name);
+export async function loadValue(place: Place, name: string, signal: AbortSignal): Promise<Payload> {
+    const url = valueUrl(place, name);
     return readHead(await send(url, { signal }), url);
 }
 
@@ -64,24 +117,30 @@ export function useQueue(service: string, key: string) {
 
 /** Keys with state that start with a text, up to a limit. Never call this on a timer. */
 export async function findKeys(service: string, start: string, signal?: AbortSignal): Promise<KeyList> {
-    const options = { signal, timeout: 30_000 };
     // Unlike a query with sums, this one ends when it has found enough keys.
     const found = await rows<{ service_key: string }>(
         sql`select distinct service_key from state where service_name = ${service} and starts_with(service_key, ${start}) limit ${maxKeys + 1}`,
-        options,
+        { signal, timeout },
     );
     const names = found.slice(0, maxKeys).map((row) => row.service_key);
     const longest = Math.max(1, ...names.map((name) => name.length));
     const batch = Math.min(250, Math.ceil(maxQueryLength / longest));
     const keys: KeySize[] = [];
-    for (let at = 0; at < names.length; at += batch) {
-        const query = sql`select service_key as key, count(*) as entries, sum(value_length) as size from state where service_name = ${service} and service_key in (${names.slice(at, at + batch)}) group by service_key`;
-        keys.push(...(await rows<KeySize>(query, options)));
-    }
+    for (let at = 0; at < names.length; at += batch)
+        keys.push(...(await getSizes(service, names.slice(at, at + batch), signal)));
     keys.sort((a, b) => a.key.localeCompare(b.key, "en", { numeric: true }));
     return { keys, isCut: found.length > maxKeys };
 }
 
+/** Reads all entries of the keys. Never call this on a timer. */
+export function getSizes(service: string, keys: string[], signal?: AbortSignal): Promise<KeySize[]> {
+    return rows<KeySize>(
+        sql`select service_key as key, count(*) as entries, sum(value_length) as size from state where service_name = ${service} and service_key in (${keys}) group by service_key`,
+        { signal, timeout },
+    );
+}
+
+const timeout = 30_000;
 const maxKeys = 1000;
 /** Characters of the keys in one query. The server limits its length. */
 const maxQueryLength = 50_000;
@@ -97,106 +156,74 @@ export interface KeyList {
     isCut: boolean;
 }
 
-/** A change sends the whole state, so larger ones need a program. */
-export const maxChangedBytes = 4_000_000;
-
-type Values = Map<string, Uint8Array>;
-
-/** The state changed faster than it could be read. */
-export class StateKeepsChanging extends Error {}
-
-const maxTries = 5;
-
-/** All values of one version. */
-async function readAll({ service, key }: Place): Promise<{ version: string; values: Values }> {
-    let state = await getState(service, key);
-    for (let tries = 0; tries < maxTries; tries++) {
-        const loaded = await Promise.all(state.entries.map(({ name }) => getValue({ service, key }, name)));
-        const after = await getState(service, key);
-        if (after.version === state.version) {
-            const values = state.entries.flatMap(({ name }, at) => {
-                const value = loaded[at];
-                return value ? [[name, value] as const] : [];
-            });
-            return { version: state.version, values: new Map(values) };
-        }
-        state = after;
-    }
-    throw new StateKeepsChanging();
+/** A whole value, as it was read. */
+export interface Stored {
+    /** Null if the entry does not exist. */
+    bytes: Uint8Array | null;
+    version: string;
 }
 
-/** A whole value. Null if there is none. */
-export async function getValue({ service, key }: Place, name: string): Promise<Uint8Array | null> {
+export const absent: Stored = { bytes: null, version: "none" };
+
+/** With `HEAD`, the bytes are empty. */
+export async function getValue(place: Place, name: string, method: "GET" | "HEAD" = "GET"): Promise<Stored> {
     try {
-        const response = await send(route("api", "v1", "state", service, key, name));
-        return new Uint8Array(await response.arrayBuffer());
+        const response = await send(valueUrl(place, name), { method, timeout });
+        // A proxy that compresses the response marks the tag as weak.
+        const version = response.headers.get("etag")?.replace(/^W\/|"/g, "") ?? "";
+        return { bytes: new Uint8Array(await response.arrayBuffer()), version };
     } catch (error) {
-        if (error instanceof ApiError && error.status === 404) return null;
+        if (error instanceof ApiError && error.status === 404) return absent;
         throw error;
     }
 }
 
-export interface Place {
-    service: string;
-    key: string;
-}
-
-/** A change of one entry. Null stands for an entry that does not exist. */
 export interface Change {
     name: string;
-    before: Uint8Array | null;
-    after: Uint8Array | null;
+    /** The version that the user has seen. */
+    version: string;
+    /** Null deletes the entry. */
+    bytes: Uint8Array | null;
 }
 
-export type Outcome = { kind: "saved" } | { kind: "conflict"; current: Uint8Array | null };
-
 /**
- * Changes an entry unless it has changed since it was read. Other entries keep their current values.
+ * Changes an entry. Resolves to false, and changes nothing, if the entry has another version by then.
  *
  * While an invocation holds the key, the change waits in its queue: `onWait` is called then.
  */
-export async function change(place: Place, change: Change, onWait: () => void, signal: AbortSignal): Promise<Outcome> {
-    for (let tries = 0; tries < maxTries; tries++) {
-        const { version, values } = await readAll(place);
-        const current = values.get(change.name) ?? null;
-        if (isSame(current, change.after)) return { kind: "saved" };
-        // If only other entries changed, the change is made again for their new version.
-        if (!isSame(current, change.before)) return { kind: "conflict", current };
-        if (change.after) values.set(change.name, change.after);
-        else values.delete(change.name);
-        await replace(place, version, values);
-        await untilChanged(place, version, onWait, signal);
+export async function change(
+    place: Place,
+    { name, version, bytes }: Change,
+    onWait: () => void,
+    signal: AbortSignal,
+): Promise<boolean> {
+    const url = `${valueUrl(place, name)}?${new URLSearchParams({ version })}`;
+    let answer: { status: "applied" | "queued"; version: string };
+    try {
+        answer = await getJson(url, bytes ? { method: "PUT", text: bytes, timeout } : { method: "DELETE", timeout });
+    } catch (error) {
+        if (error instanceof ApiError && error.status === 409) return false;
+        throw error;
     }
-    throw new StateKeepsChanging();
-}
-
-async function untilChanged({ service, key }: Place, version: string, onWait: () => void, signal: AbortSignal) {
-    for (let asked = 0; (await getState(service, key, signal)).version === version; asked++) {
-        if (asked === 1) onWait();
-        await pause(Math.min(200 * 2 ** asked, 2000), signal);
+    if (answer.status === "applied" || answer.version === version) return true;
+    onWait();
+    for (let asked = 0; ; asked++) {
+        await pause(Math.min(200 * 2 ** asked, 2000));
+        signal.throwIfAborted();
+        const current = await getValue(place, name, "HEAD");
+        if (current.version !== version) return current.version === answer.version;
     }
 }
 
-/** Deletes all entries of a version. */
-export const clear = (place: Place, version: string) => replace(place, version, new Map());
-
-async function replace({ service, key }: Place, version: string, values: Values) {
-    const entries = [...values].map(([name, bytes]) => [name, [...bytes]] as const);
-    const body = { object_key: key, version, new_state: Object.fromEntries(entries) };
-    await send(route("services", service, "state"), { method: "POST", body, timeout: 60_000 });
+/** The version of all entries together. */
+export async function getVersion({ service, key }: Place): Promise<string> {
+    return (await getJson<{ version: string }>(route("api", "v1", "state", service, key), { timeout })).version;
 }
 
-export const isSame = (a: Uint8Array | null, b: Uint8Array | null) =>
-    a === b || (a !== null && b !== null && a.length === b.length && a.every((byte, at) => byte === b[at]));
-
-function pause(ms: number, signal: AbortSignal): Promise<void> {
-    return new Promise((resolve, reject) => {
-        const timer = setTimeout(resolve, ms);
-        signal.addEventListener("abort", () => {
-            clearTimeout(timer);
-            reject(signal.reason);
-        });
-    });
+/** Deletes all entries, unless they have another version by then. */
+export async function clear({ service, key }: Place, version: string) {
+    const body = { object_key: key, version, new_state: {} };
+    await send(route("services", service, "state"), { method: "POST", body, timeout });
 }
 
 /** The invocation that holds a key, and the first 101 that wait for it, in their order. */

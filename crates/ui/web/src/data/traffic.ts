@@ -97,8 +97,18 @@ export function canRollBack(share: Share, traffic: Traffic): boolean {
     if (share.state === "candidate") return true;
     // During a ramp, the rollback belongs to the candidate.
     const isAlone = share.services.some(({ percent }) => percent === 100);
-    const hasEarlier = alternativesTo(share, traffic).some(({ state }) => state === "previous" || state === "current");
-    return share.state === "current" && isAlone && hasEarlier;
+    return share.state === "current" && isAlone && rollbackTargets(share, traffic).length > 0;
+}
+
+/** The addresses that receive new invocations after a rollback: for each service, its latest other revision in use. */
+export function rollbackTargets(share: Share, traffic: Traffic): string[] {
+    const others = alternativesTo(share, traffic).filter(({ state }) => state === "previous" || state === "current");
+    const addresses = share.services.flatMap(({ name }) => {
+        const revisionOf = (other: Share) => other.services.find((service) => service.name === name)?.revision ?? 0;
+        const [latest] = others.filter(revisionOf).sort((a, b) => revisionOf(b) - revisionOf(a));
+        return latest?.address ?? [];
+    });
+    return [...new Set(addresses)];
 }
 
 /** Reads `5, 25, 100`. Null unless the percentages ascend within 1 to 100. */

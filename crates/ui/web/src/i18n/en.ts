@@ -1,3 +1,4 @@
+import { enIncidents } from "./incidents";
 import { enInstances } from "./instances";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
 import { enSchedules } from "./schedules";
@@ -243,6 +244,7 @@ export const en = {
     },
     schedules: enSchedules,
     instances: enInstances,
+    incidents: enIncidents,
     traffic: enTraffic,
     jobs: enJobs,
     figures: enFigures,
@@ -296,7 +298,7 @@ export const en = {
     /** Message and advice of a problem. Null for those that the server describes. */
     problems: (_code: string, _subjects: string[], _message: string): [title: string, advice: string] | null => null,
     overview: {
-        well: "All systems healthy",
+        well: "Cluster healthy",
         wellText: (nodes: string, partitions: string) => `${nodes} nodes and ${partitions} partitions are active.`,
         of: (some: number, all: number) => `${some} of ${all}`,
         problems: (count: number) => plural(count, "more problem"),
@@ -304,8 +306,6 @@ export const en = {
         hidden: "Your token covers a part of the cluster.",
         hiddenText: (reason: string) => `For the rest, ${reason}.`,
         attention: "Needs attention",
-        sinceDeployment: (when: string) => `Since the deployment ${when}`,
-        attentionNone: "No failing or paused invocations",
         waiting: "Waiting longest",
         reason: "Reason",
         services: "Services",
@@ -398,7 +398,7 @@ export const en = {
         title: "Register deployment",
         http1: "Use HTTP/1.1, for endpoints without HTTP/2",
         replaces:
-            "This URL is already registered. Registering it again replaces its handlers, also for invocations that are in progress.",
+            "This URL is already registered. Registering it again replaces its handlers, also for unfinished invocations.",
         isNew: "New",
         same: "No changes",
         typeBefore: (type: string) => `Was: ${type}`,
@@ -414,6 +414,13 @@ export const en = {
         free: "No invocation holds this key.",
         waiting: (count: number) => (count > 100 ? "More than 100 waiting" : `${count} waiting`),
         entries: "Entries",
+        total: (count: number, size: string) => `${plural(count, "entry", "entries")}, ${size}`,
+        searchEntries: "Name starts with",
+        noEntries: "No entry matches",
+        firstPage: "First",
+        nextPage: "Next",
+        eager: (size: string) =>
+            `Each attempt receives ${size} of state. With lazy state, handlers fetch only the entries that they read: set \`enableLazyState\` in TypeScript, or \`enable_lazy_state\` in Python.`,
         entry: "Entry",
         size: "Size",
         empty: "No state",
@@ -431,7 +438,7 @@ export const en = {
         clearTitle: (target: string) => `Clear the state of ${target}?`,
         clearText: "All entries are deleted, unless a handler changes them first. This cannot be undone.",
         clearRequested: "The state is cleared as soon as no invocation holds the key",
-        queued: "An invocation holds the key. The change applies after it, unless the state changes first.",
+        queued: "An invocation holds the key. The change applies after it, unless the entry changes first.",
         conflict: "This entry has changed in the meantime. Nothing was overwritten.",
         current: "Current value",
         currentlyNone: "The entry does not exist any more.",
@@ -440,9 +447,7 @@ export const en = {
         overwrite: "Overwrite with your value",
         notJson: "This is not valid JSON. Handlers may fail to read it.",
         binary: "This value is binary and cannot be edited as text.",
-        tooLarge: (limit: string) => `The state of this key exceeds ${limit}. Change it from a handler.`,
-        valueTooLarge: (limit: string) => `Values over ${limit} cannot be edited here.`,
-        keepsChanging: "The state changes too fast to be edited. Try again later.",
+        valueTooLarge: (limit: string) => `Values over ${limit} cannot be edited here. Use \`abide state set\`.`,
         keys: "Keys",
         keysTitle: (service: string) => `State of ${service}`,
         searchKeys: "Key starts with",
@@ -455,9 +460,8 @@ export const en = {
         showAll: "Show all keys",
     },
     deployments: {
-        address: "URL",
         registered: "Registered",
-        inProgress: "In progress",
+        unfinished: "Unfinished",
         uses: {
             current: "Current",
             candidate: "Candidate",
@@ -483,15 +487,14 @@ export const en = {
         mode: "Connection",
         role: "Assumed role",
         modes: { BidiStream: "Streaming", RequestResponse: "Request and response" },
-        newCalls: "New invocations",
-        here: "Start here",
-        newer: "Start on",
+        newCalls: "New invocations start on",
+        here: "This deployment",
         revision: "Revision",
         oldest: "Oldest",
         nothingRuns: "Nothing runs here at present.",
         canBeRemoved: "Nothing runs here. The deployment can be removed.",
         remove: "Remove",
-        removeTitle: "Remove this deployment?",
+        removeTitle: (address: string) => `Remove ${address}?`,
         removeText:
             "It is removed only if it receives no new invocations and has no unfinished ones. The endpoint itself is not stopped.",
         removeUsedText:
@@ -500,6 +503,8 @@ export const en = {
     },
     invocations: {
         title: "Invocations",
+        start: "Start",
+        startTitle: "Start an invocation",
         filter: "Status",
         filters: {
             all: "All",
@@ -573,6 +578,7 @@ export const en = {
         ingress: "Ingress",
         subscription: "Kafka subscription",
         attempts: "Attempts",
+        journal: "Journal",
         idempotencyKey: "Idempotency key",
         restartedFrom: "Restarted from",
         restartedAs: "Restarted as",
@@ -670,6 +676,8 @@ export const en = {
         running: "In progress",
         open: "Open invocation",
         input: "Input",
+        ownInput: "The invocation's input",
+        ownResult: "The invocation's result",
         output: "Output",
         result: "Result",
         value: "Value",

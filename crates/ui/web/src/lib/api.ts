@@ -39,7 +39,9 @@ export interface RequestOptions {
     /** Sent as JSON. */
     body?: unknown;
     /** Sent as it is, in place of `body`. */
-    text?: string;
+    text?: string | Uint8Array;
+    /** The type of `text`, if it is not just bytes. */
+    contentType?: string;
     signal?: AbortSignal;
     /** Milliseconds. */
     timeout?: number;
@@ -53,17 +55,24 @@ export function route(...parts: (string | number)[]): string {
 const defaultTimeout = 10_000;
 
 export async function send(url: string, options: RequestOptions = {}): Promise<Response> {
-    const { method = "GET", body, text, signal, timeout = defaultTimeout } = options;
+    const {
+        method = "GET",
+        body,
+        text,
+        contentType = "application/octet-stream",
+        signal,
+        timeout = defaultTimeout,
+    } = options;
     const limit = AbortSignal.timeout(timeout);
     const headers: Record<string, string> = { accept: "application/json" };
     if (body !== undefined) headers["content-type"] = "application/json";
-    if (text !== undefined) headers["content-type"] = "application/octet-stream";
+    if (text !== undefined) headers["content-type"] = contentType;
     let response: Response;
     try {
         response = await fetch(url, {
             method,
             headers,
-            body: body === undefined ? text : JSON.stringify(body),
+            body: body === undefined ? (text as BodyInit | undefined) : JSON.stringify(body),
             signal: signal ? AbortSignal.any([signal, limit]) : limit,
         });
     } catch (error) {

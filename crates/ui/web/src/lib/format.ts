@@ -77,7 +77,9 @@ function inUnit(value: number, unit: Unit, digits = 0): string {
     const key = `${locale.value} ${unit} ${digits}`;
     let format = unitFormats.get(key);
     if (!format) {
-        const options = { style: "unit", unit, unitDisplay: "narrow", maximumFractionDigits: digits } as const;
+        // The narrow Chinese units are a mix: `223ms` and `1.6秒`.
+        const unitDisplay = language.value === "zh" ? "short" : "narrow";
+        const options = { style: "unit", unit, unitDisplay, maximumFractionDigits: digits } as const;
         format = new Intl.NumberFormat(locale.value, options);
         unitFormats.set(key, format);
     }
@@ -97,6 +99,16 @@ export function formatDuration(ms: number): string {
     const rest = Math.floor((length % size) / smaller[1]);
     const whole = inUnit(Math.floor(length / size), unit);
     return rest === 0 ? whole : `${whole} ${inUnit(rest, smaller[0])}`;
+}
+
+const symbols: Record<string, Unit> = { d: "day", h: "hour", m: "minute", s: "second", ms: "millisecond" };
+
+/** A duration that the server has written, such as `1h 30m`, with the units of the language. */
+export function translateDuration(text: string): string {
+    if (language.value === "en") return text;
+    return text.replace(/(\d+) ?(ms|[dhms])(?:ays?)?\b/g, (_, count: string, symbol: string) =>
+        inUnit(Number(count), symbols[symbol] ?? "second"),
+    );
 }
 
 /** A duration with one unit: `5m`. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import { element, hostile } from "./shop.mjs";
-import { button, cluster, open, scenario, status, step } from "./site.mjs";
+import { button, cluster, go, open, scenario, status, step } from "./site.mjs";
 
 /** Whether a text became part of the document. `visit` fails the test on dialogs, requests and policy violations. */
 const checkInert = async (page) =>
@@ -17,7 +17,7 @@ scenario("hostile payloads, keys, steps, errors and state are shown as text", as
     await page.locator(".failure-text", { hasText: hostile }).waitFor();
     for (const name of ["Input", hostile]) {
         await step(page, name).locator(".select").click();
-        await page.locator(".payload", { hasText: "dangerouslySetInnerHTML" }).first().waitFor();
+        await page.locator(".step-details .payload", { hasText: "dangerouslySetInnerHTML" }).first().waitFor();
         await checkInert(page);
     }
     await page.goto(page.url().replace(/invocations.*/, `state/attack/${key}?entry=${key}`));
@@ -26,6 +26,40 @@ scenario("hostile payloads, keys, steps, errors and state are shown as text", as
     await page.goto(page.url().replace(/state.*/, "invocations?service=attack"));
     await page.locator(".tbody .tr", { hasText: hostile }).first().waitFor();
     await checkInert(page);
+});
+
+scenario("keys with a line break, a change of direction or 60,000 characters are escaped and cut", async (t) => {
+    const page = await open(t, "overview");
+    for (const [key, shown] of [
+        ["line\nbreak", "line\\nbreak"],
+        ["bill\u202efdp.exe", "bill\\u202efdp.exe"],
+        [`long${"x".repeat(60_000)}end`, "xend"],
+    ]) {
+        const path = `inventory/${encodeURIComponent(key)}`;
+        await cluster.reaches(await cluster.send(`${path}/take`, 1), "completed");
+        const holder = await cluster.send(`${path}/recount`);
+        await cluster.reaches(holder, "suspended");
+        const waiting = await cluster.send(`${path}/take`, 1);
+        const check = async (place) => {
+            await place.getByText(shown).first().waitFor();
+            const text = `${await page.title()} ${await page.locator("#app").textContent()}`;
+            assert.ok(!text.includes(key), page.url().slice(0, 100));
+            assert.ok(text.length < 20_000, `${text.length} characters`);
+        };
+        for (const view of [
+            "invocations?service=inventory",
+            "state/inventory",
+            `state/${path}`,
+            `invocations/${waiting}`,
+        ]) {
+            await go(page, view);
+            await check(page.locator("main"));
+        }
+        await check(page.getByRole("region", { name: "Why is it waiting?" }));
+        await button(page, "Cancel").click();
+        await check(page.getByRole("dialog"));
+        await cluster.admin("PATCH", `invocations/${holder}/kill`);
+    }
 });
 
 /** An endpoint that offers one service with hostile texts. */

@@ -181,7 +181,7 @@ scenario("failures since a deployment continue together on the next one", async 
     });
 
     const page = await open(t, "overview");
-    await row(page, "no tax rate for 2027").waitFor();
+    await page.locator(".incident", { hasText: "no tax rate for 2027" }).getByText("3 retrying").waitFor();
     await page.locator("a[href$='status=attention']").click();
     const since = page.locator("option", { hasText: shop.uri });
     await page.getByLabel("Created").selectOption(await since.getAttribute("value"));

@@ -36,7 +36,7 @@ scenario("large payloads and state values show their beginning and are downloade
     const id = await cluster.send("attack/large/echo", text);
     await cluster.reaches(id, "completed");
     const page = await open(t, `invocations/${id}?step=0`);
-    const input = page.getByRole("region", { name: "Input" });
+    const input = page.getByRole("region", { name: "Input", exact: true });
     await input.getByText("20 MB").waitFor();
     await input.getByText("Showing the first 64 kB").waitFor();
     assert.ok((await input.locator("pre").innerText()).length < 70_000);
@@ -95,6 +95,7 @@ scenario("a query shows its first rows, errors in their line, and stops with Esc
     await page.getByText("More rows exist").waitFor();
     await run(page, "select id\nform sys_invocation");
     await page.getByText("Line 2:").waitFor();
+    assert.equal(await page.locator(".editor pre").textContent(), "select id\nform sys_invocation\n");
     await run(page, "select 1\nfrom nothing");
     await page.getByText("Line 2:").waitFor();
     await page.getByText("'restate.public.nothing' not found").waitFor();

@@ -3,24 +3,10 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { checkView } from "../visit.mjs";
 import { eventually } from "./cluster.mjs";
-import { Shop, parcels } from "./shop.mjs";
-import { act, button, cluster, open, row, scenario, status, step } from "./site.mjs";
+import { parcels } from "./shop.mjs";
+import { act, button, cluster, confirm, go, open, row, scenario, serve, status, step } from "./site.mjs";
 
 const expected = /40[49]/;
-
-const go = (page, view) => page.goto(page.url().replace(/\/ui\/.*/, `/ui/${view}`));
-const confirm = (page, name) => button(page.getByRole("dialog"), name).click();
-
-async function serve(t, version) {
-    const endpoint = await Shop.start([parcels(version)]);
-    t.after(async () => {
-        const { deployments } = await cluster.admin("GET", "deployments");
-        const own = deployments.find(({ uri }) => uri === `${endpoint.uri}/`);
-        if (own) await cluster.admin("DELETE", `deployments/${own.id}?force=true`);
-        await endpoint.close();
-    });
-    return endpoint;
-}
 
 /** Ends on the page of the deployment, and returns its ID. */
 async function registerStandby(page, { uri }) {
@@ -42,7 +28,7 @@ async function move(page, to, { force = false } = {}) {
 
 scenario("a bad release is seen, undone and repaired", async (t) => {
     const [first, incompatible, broken, good] = await Promise.all(
-        ["first", "incompatible", "broken", "good"].map((version) => serve(t, version)),
+        ["first", "incompatible", "broken", "good"].map((version) => serve(t, [parcels(version)])),
     );
     const { id: oldest } = await cluster.admin("POST", "deployments", { uri: first.uri });
     const send = (key, input, options) => cluster.send(`parcel/${key}/run`, input, options);
@@ -61,7 +47,7 @@ scenario("a bad release is seen, undone and repaired", async (t) => {
     const second = await registerStandby(page, incompatible);
     await button(page, "Check").click();
     await page.getByText("Incompatible 2").waitFor();
-    await page.getByText("Step 1", { exact: true }).first().waitFor();
+    await page.locator(".failed-list li", { hasText: "2 invocations" }).getByText("Step 1", { exact: true }).waitFor();
     await go(page, `deployments/${oldest}`);
     await move(page, second);
     await page.getByText("0 of 2 moved").waitFor();
@@ -109,7 +95,7 @@ scenario("a bad release is seen, undone and repaired", async (t) => {
         await status(page, state).waitFor();
     }
     await go(page, "services/parcel?last=1h");
-    await page.getByRole("table", { name: "Totals by handler" }).getByText(broken.uri).waitFor();
+    await page.getByRole("table", { name: "Totals by handler" }).getByTitle(broken.uri).waitFor();
     await checkView(page);
 
     await go(page, `deployments/${oldest}`);
@@ -144,7 +130,7 @@ scenario("a bad release is seen, undone and repaired", async (t) => {
     await page.getByRole("dialog").locator("[type=submit]").click();
     await status(page, "Succeeded").waitFor();
     await step(page, "Output").locator(".select").click();
-    await page.locator(".payload", { hasText: `"approved"` }).waitFor();
+    await page.locator(".step-details .payload", { hasText: `"approved"` }).waitFor();
 
     // A rule holds a call, and a scheduled one is cancelled.
     await go(page, `invocations/${await send("C-1", "none", { delay: "1h" })}`);

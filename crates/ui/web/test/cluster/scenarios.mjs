@@ -3,6 +3,8 @@
 // The files share the cluster, and the order matters: the first one finds it empty, and the last one fills it.
 import "./first-steps.mjs";
 import "./invocations.mjs";
+import "./incidents.mjs";
+import "./forms.mjs";
 import "./instances.mjs";
 import "./state.mjs";
 import "./hostile.mjs";

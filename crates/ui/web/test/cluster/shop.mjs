@@ -113,6 +113,20 @@ export function parcels(version) {
     return workflow({ name: "parcel", handlers: { run } });
 }
 
+/** A version of a service that bills customers. The broken one pauses each invocation with an error that names it. */
+export function billing(version) {
+    const retryPolicy = { maxAttempts: 1, onMaxAttempts: "pause" };
+    const bill = handlers.handler({ retryPolicy }, async (ctx, customer) => {
+        await ctx.run("look up", () => customer);
+        if (version === "broken") throw new Error(`no tax rate for customer ${customer}`);
+        return `billed ${customer}`;
+    });
+    const remind = async () => {
+        if (version === "broken") throw new TerminalError("the template is missing");
+    };
+    return service({ name: "billing", handlers: { bill, remind } });
+}
+
 /** An endpoint with the shop, or with other services. It can go down and come back at the same address. */
 export class Shop {
     static async start(services = [service(checkout), service(payments), object(inventory), object(attack)]) {

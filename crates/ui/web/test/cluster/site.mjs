@@ -50,6 +50,21 @@ export const row = (page, text) => page.locator(".tbody .tr", { hasText: text })
 export const button = (page, name) => page.getByRole("button", { name, exact: true });
 export const status = (page, text) => page.locator(".status-line .badge", { hasText: text });
 
+export const go = (page, view) => page.goto(page.url().replace(/\/ui\/.*/, `/ui/${view}`));
+export const confirm = (page, name) => button(page.getByRole("dialog"), name).click();
+
+/** Starts an endpoint, and removes its deployment after the test. */
+export async function serve(t, services) {
+    const endpoint = await Shop.start(services);
+    t.after(async () => {
+        const { deployments } = await cluster.admin("GET", "deployments");
+        const own = deployments.find(({ uri }) => uri === `${endpoint.uri}/`);
+        if (own) await cluster.admin("DELETE", `deployments/${own.id}?force=true`);
+        await endpoint.close();
+    });
+    return endpoint;
+}
+
 /** Chooses an action of an invocation and confirms it. */
 export async function act(page, name, { confirm = name } = {}) {
     const direct = page.locator(".page-header").getByRole("button", { name, exact: true });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { eventually } from "./cluster.mjs";
 import { gate } from "./shop.mjs";
-import { button, cluster, open, row, scenario } from "./site.mjs";
+import { button, cluster, confirm, open, row, scenario } from "./site.mjs";
 
 const stockOf = async (key) => {
     const [row] = await cluster.query(
@@ -48,4 +48,23 @@ scenario("the list of keys counts all entries of a large object", async (t) => {
     await row(page, "10,004").getByText("200.1 kB").waitFor();
     await row(page, "2,500").waitFor();
     assert.equal(await page.getByText("There are more").count(), 0);
+});
+
+scenario("one entry of an object with 10,000 entries and 10 MB is found, changed and deleted", async (t) => {
+    await cluster.reaches(await cluster.send("inventory/large/large", 10_000_000), "completed");
+    const page = await open(t, "state/inventory/large", { expected: /404/ });
+    await page.getByText("10,005 entries, 10.2 MB").waitFor();
+    await page.getByText("With lazy state").waitFor();
+    await page.getByRole("link", { name: "Next" }).click();
+    await page.getByRole("heading", { name: "e1084", exact: true }).waitFor();
+    await page.getByLabel("Name starts with").fill("e9999");
+    await page.getByRole("heading", { name: "e9999" }).waitFor();
+    await button(page, "Edit").click();
+    await page.getByRole("textbox", { name: "Value" }).fill(`"${"y".repeat(1_000_000)}"`);
+    await button(page, "Save").click();
+    await page.getByText("10,005 entries, 11.2 MB").waitFor();
+    await button(page, "Delete").click();
+    await confirm(page, "Delete");
+    await page.getByText("10,004 entries, 10.2 MB").waitFor();
+    await page.getByText("No entry matches").waitFor();
 });

@@ -1,6 +1,7 @@
 /** One deployment: its traffic, a check of its code, what still runs on it, and how to retire it. */
 import { useEffect } from "preact/hooks";
 import { Button, CopyButton, Empty, Note, Prose, Time } from "../../components/basics";
+import { DeploymentLink } from "../../components/deployment-name";
 import { confirm, toast } from "../../components/dialog";
 import { Loaded, describeError } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
@@ -21,6 +22,7 @@ import { messages } from "../../i18n";
 import { ApiError } from "../../lib/api";
 import { formatNumber, parseTime } from "../../lib/format";
 import { Link, navigate, to } from "../../lib/router";
+import { setTitle } from "../../lib/text";
 import { InstancesCard } from "../instances/instances-card";
 import { UseBadge, useOf } from "../deployments/status";
 import { CheckCard } from "./check";
@@ -31,7 +33,7 @@ export function DeploymentPage({ id }: { id: string }) {
     const t = messages.value;
     const uri = deployment.data?.uri;
     useEffect(() => {
-        if (uri) document.title = `${uri} · Abide`;
+        if (uri) setTitle(uri);
     }, [uri]);
     return (
         <Loaded resource={deployment} placeholder={<div class="card loading-block" aria-busy="true" />}>
@@ -125,7 +127,8 @@ function TrafficActions({ share, traffic }: { share: Share; traffic: Traffic }) 
 /** Resolves to whether the deployment was removed. If the server refuses, the user can force the removal. */
 async function askAndRemove({ id, uri }: Deployment): Promise<boolean> {
     const { deployments: t, traffic } = messages.value;
-    if (!(await confirm({ title: t.removeTitle, text: t.removeText, action: t.remove, danger: true }))) return false;
+    if (!(await confirm({ title: t.removeTitle(uri), text: t.removeText, action: t.remove, danger: true })))
+        return false;
     try {
         await remove(id, { force: false });
     } catch (error) {
@@ -223,11 +226,7 @@ function Services({ deployment, share, current }: ServicesProps) {
                 const service = latest(pair);
                 if (!service) return <span class="muted">–</span>;
                 if (service.deployment_id === deployment.id) return t.deployments.here;
-                return (
-                    <Link class="link" to={["deployments", service.deployment_id]}>
-                        {t.deployments.newer} …{service.deployment_id.slice(-6)}
-                    </Link>
-                );
+                return <DeploymentLink id={service.deployment_id} />;
             },
         },
         {

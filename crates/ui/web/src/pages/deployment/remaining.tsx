@@ -33,9 +33,9 @@ export function RemainingCard({ deployment, remaining, isDrained, targets }: Rem
         if (move && !isMoving) remaining.reload();
     }, [isMoving ? null : move]);
     return (
-        <section class="card" aria-label={t.inProgress}>
+        <section class="card" aria-label={t.unfinished}>
             <header class="wrap">
-                <h2>{t.inProgress}</h2>
+                <h2>{t.unfinished}</h2>
                 <span class="muted">{remaining.data && t.counted(formatTime(remaining.at))}</span>
                 <span class="push" />
                 <Button

@@ -1,6 +1,7 @@
 /** All deployments, the newest first, with what still runs on the old ones. */
 import { useEffect } from "preact/hooks";
 import { Button, Time } from "../../components/basics";
+import { DeploymentName } from "../../components/deployment-name";
 import { Loaded, describeError } from "../../components/loaded";
 import { FirstService, RegisterForm } from "../../components/register";
 import { type Column, Table } from "../../components/table";
@@ -69,10 +70,14 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
         remaining.data?.reduce((sum, row) => (row.deployment === id ? sum + row.count : sum), 0);
     const columns: Column<Deployment>[] = [
         {
-            title: t.deployments.address,
+            title: t.invocation.deployment,
             width: "minmax(0, 2fr)",
             narrow: "minmax(0, 1fr)",
-            cell: ({ uri }) => <strong title={uri}>{uri}</strong>,
+            cell: ({ id }) => (
+                <strong>
+                    <DeploymentName id={id} />
+                </strong>
+            ),
         },
         {
             title: t.invocations.status,
@@ -90,7 +95,7 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
             cell: ({ id }) => <Percent services={shareOf(traffic, id)?.services} />,
         },
         {
-            title: t.deployments.inProgress,
+            title: t.deployments.unfinished,
             width: "104px",
             align: "end",
             cell: (row) => {
@@ -104,12 +109,6 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
             width: "104px",
             align: "end",
             cell: (row) => <Time at={parseTime(row.created_at)} />,
-        },
-        {
-            title: t.invocations.id,
-            width: "88px",
-            align: "end",
-            cell: ({ id }) => <code class="muted">…{id.slice(-7)}</code>,
         },
     ];
     return (

@@ -4,6 +4,7 @@ import { useDeployments } from "../../data/deployments";
 import { addressOfName, registeredName } from "../../data/instances";
 import { messages } from "../../i18n";
 import { Link } from "../../lib/router";
+import { setTitle } from "../../lib/text";
 import { Tabs } from "../deployments/tabs";
 import { InstancesCard } from "./instances-card";
 
@@ -12,7 +13,7 @@ export function NamePage({ name }: { name: string }) {
     const { data } = useDeployments();
     const deployments = data?.filter(({ uri }) => registeredName(uri) === name);
     useEffect(() => {
-        document.title = `${name} · Abide`;
+        setTitle(name);
     }, [name]);
     return (
         <>

@@ -1,18 +1,21 @@
 /** One invocation: what it does now, what holds it up, and every step so far. */
 import { useEffect, useMemo, useRef } from "preact/hooks";
 import { Badge, CopyButton, Empty, Note, Time } from "../../components/basics";
+import { DeploymentLink } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
 import { StatusBadge, Target } from "../../components/status";
 import { type Invocation, getRestarts, isFinal, labelsOf, splitFailure, useInvocation } from "../../data/invocations";
-import { type Journal, type Step, toSteps, useJournal } from "../../data/journal";
+import { type Journal, type Step, toSteps, useJournal, useJournalBytes } from "../../data/journal";
 import { type Chain, useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { now } from "../../lib/clock";
-import { formatDuration, formatNumber, formatRelative, parseTime } from "../../lib/format";
+import { formatBytes, formatDuration, formatNumber, formatRelative, parseTime } from "../../lib/format";
 import { dropped, recent } from "../../lib/preferences";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
+import { setTitle, shorten } from "../../lib/text";
 import { Actions } from "./actions";
+import { InputAndResult } from "./input-and-result";
 import { Timeline } from "./timeline";
 import { Why } from "./why";
 import "./invocation.css";
@@ -25,7 +28,7 @@ export function InvocationPage({ id }: { id: string }) {
     useEffect(() => {
         if (!target) return;
         recent.value = [{ id, target }, ...recent.value.filter((other) => other.id !== id)].slice(0, 8);
-        document.title = `${target} · Abide`;
+        setTitle(target);
     }, [id, target]);
     return (
         <Loaded resource={invocation} placeholder={<div class="card loading-block" aria-busy="true" />}>
@@ -101,14 +104,15 @@ function Details({ invocation }: { invocation: Invocation }) {
                     </h1>
                     <div class="row wrap status-line">
                         <StatusBadge invocation={invocation} />
-                        <span>{sentence(invocation, chain.data, steps)}</span>
+                        <span>{shorten(sentence(invocation, chain.data, steps))}</span>
                     </div>
                 </div>
                 <Actions invocation={invocation} chain={chain.data} />
             </header>
             {!hasRecovered(invocation, journal.data) && <FailureNote invocation={invocation} />}
             {!isFinal(invocation) && (chain.error || isWaiting(invocation, chain.data)) && <Why chain={chain} />}
-            <Facts invocation={invocation} />
+            <Facts invocation={invocation} journal={journal.data} />
+            <InputAndResult invocation={invocation} steps={steps} />
             <Timeline invocation={invocation} journal={journal} awakeables={awakeables} />
         </div>
     );
@@ -210,8 +214,9 @@ function FailureNote({ invocation }: { invocation: Invocation }) {
     );
 }
 
-function Facts({ invocation }: { invocation: Invocation }) {
+function Facts({ invocation, journal }: { invocation: Invocation; journal: Journal | undefined }) {
     const t = messages.value.invocation;
+    const bytes = useJournalBytes(invocation.id, journal);
     const { data: restarts = [] } = useResource(isFinal(invocation) ? `restarts:${invocation.id}` : null, (signal) =>
         getRestarts(invocation.id, signal),
     );
@@ -240,17 +245,9 @@ function Facts({ invocation }: { invocation: Invocation }) {
         ]);
     }
     facts.push([t.calledBy, <Caller invocation={invocation} />]);
-    if (deployment) {
-        facts.push([
-            t.deployment,
-            <Link
-                class="link mono"
-                to={["deployments", deployment]}
-                title={deployment}
-            >{`${deployment.slice(0, 6)}…${deployment.slice(-6)}`}</Link>,
-        ]);
-    }
+    if (deployment) facts.push([t.deployment, <DeploymentLink id={deployment} />]);
     if ((invocation.retry_count ?? 0) > 1) facts.push([t.attempts, formatNumber(invocation.retry_count ?? 0)]);
+    if (bytes) facts.push([t.journal, formatBytes(bytes)]);
     if (invocation.idempotency_key && !isGenerated(invocation))
         facts.push([
             t.idempotencyKey,

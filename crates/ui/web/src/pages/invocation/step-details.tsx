@@ -83,7 +83,7 @@ function Failures({ step, failing }: { step: Step; failing: boolean }) {
                 {step.failures.slice(-20).map((failure) => (
                     <li key={failure.at}>
                         <Time at={failure.at} />
-                        <span>
+                        <span class="lines">
                             {failure.code !== null && <code>{failure.code}</code>} {failure.message}
                             {t.codes[failure.documented] && <div class="muted">{t.codes[failure.documented]}</div>}
                             {failure.stack && (

@@ -10,10 +10,9 @@ import { Button, Empty } from "../../components/basics";
 import { Icon, type IconName } from "../../components/icon";
 import { Loaded } from "../../components/loaded";
 import { moveFocus } from "../../components/menu";
-import { PayloadView } from "../../components/payload";
 import { VirtualList } from "../../components/virtual-list";
 import { type Invocation, type Status, isFinal, useInvocation } from "../../data/invocations";
-import { type Journal, type Step, calleeOf, loadPayload, useJournal } from "../../data/journal";
+import { type Journal, type Step, calleeOf, useJournal } from "../../data/journal";
 import { messages } from "../../i18n";
 import { now } from "../../lib/clock";
 import { formatDuration, formatShare, formatTime } from "../../lib/format";
@@ -65,7 +64,7 @@ export function Timeline({ invocation, journal, awakeables }: TimelineProps) {
         only.step.kind === "Input" &&
         unstarted.includes(invocation.status)
     )
-        return <Unstarted id={invocation.id} step={only.step} />;
+        return <Unstarted />;
 
     const time = isFinal(invocation) ? 0 : now.value;
     const whole = spanOf(invocation, rows, time);
@@ -141,22 +140,12 @@ export function Timeline({ invocation, journal, awakeables }: TimelineProps) {
 
 const unstarted: Status[] = ["scheduled", "pending", "ready"];
 
-/** A journal that has only the input tells more by its content than by a timeline. */
-function Unstarted({ id, step }: { id: string; step: Step }) {
+/** The page shows the input above, so a timeline with only that step would add nothing. */
+function Unstarted() {
     const t = messages.value.invocation;
     return (
         <section class="card" aria-label={t.timeline}>
-            <header>
-                <h2>{t.notStarted}</h2>
-                <span class="muted">{t.notStartedText}</span>
-            </header>
-            <div class="body">
-                <PayloadView
-                    id={`${id}/${step.index}/input`}
-                    title={t.input}
-                    load={(signal) => loadPayload(id, step, "input", signal)}
-                />
-            </div>
+            <Empty icon="clock" title={t.notStarted} text={t.notStartedText} />
         </section>
     );
 }

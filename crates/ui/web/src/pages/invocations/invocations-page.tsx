@@ -1,14 +1,18 @@
 /** All invocations, newest first, with filters that are part of the address. */
 import { useEffect, useState } from "preact/hooks";
 import { Button, Chips, Empty, Note } from "../../components/basics";
+import { ChangeProgress } from "../../components/bulk-change";
+import { useDeploymentNames } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
 import { invocationColumns } from "../../components/status";
 import { Table } from "../../components/table";
+import { useIncidents } from "../../data/incidents";
 import {
     type Filter,
     type InvocationList,
     type Selection,
     isByResult,
+    useFilterCounts,
     useInvocationList,
 } from "../../data/invocation-list";
 import { useDeployments } from "../../data/deployments";
@@ -17,8 +21,9 @@ import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatNumber, formatRelative, formatTime, parseTime } from "../../lib/format";
 import { Link, query, setQuery } from "../../lib/router";
-import { AllMatching, ChangeProgress } from "./all-matching";
+import { AllMatching } from "./all-matching";
 import { Refusals, SelectionBar } from "./selection-bar";
+import { StartCard } from "./start-card";
 import "./invocations.css";
 
 const filters: Filter[] = ["all", "active", "attention", "failing", "paused", "scheduled", "succeeded", "failed"];
@@ -29,6 +34,7 @@ function selectionOf(parameters: URLSearchParams): Selection {
         filter: filters.includes(filter) ? filter : "all",
         name: parameters.get("q")?.trim() ?? "",
         deployment: parameters.get("deployment") ?? "",
+        incident: parameters.get("incident") ?? "",
         service: parameters.get("service") ?? "",
         key: parameters.get("key") ?? "",
         since: parseTime(parameters.get("since")) || 0,
@@ -39,24 +45,33 @@ export function InvocationsPage() {
     const t = messages.value.invocations;
     const selection = selectionOf(query.value);
     const list = useInvocationList(selection);
+    const start = query.value.get("start");
+    const countOf = useFilterCounts(selection, list);
     return (
         <>
             <header class="page-header">
                 <div>
                     <h1>{t.title}</h1>
                 </div>
-                <AllMatching selection={selection} />
+                <div class="row wrap">
+                    <Button look="primary" icon="play" onClick={() => setQuery({ start: "1" })}>
+                        {t.start}
+                    </Button>
+                    <AllMatching selection={selection} />
+                </div>
             </header>
+            {start !== null && <StartCard target={start} service={selection.service} />}
             <div class="filters">
                 <Chips
                     label={t.filter}
                     value={selection.filter}
-                    choices={filters.map((value) => ({ value, label: t.filters[value] }))}
+                    choices={filters.map((value) => ({ value, label: t.filters[value], count: countOf(value) }))}
                     onChange={(status) => setQuery({ status: status === "all" ? null : status })}
                 />
                 <div class="row wrap push">
                     <NameFilter name={selection.name} />
                     {selection.deployment && <DeploymentFilter id={selection.deployment} />}
+                    {selection.incident && <IncidentFilter id={selection.incident} />}
                     <SinceFilter since={selection.since} />
                     <ServiceFilter selection={selection} />
                 </div>
@@ -86,9 +101,20 @@ function NameFilter({ name }: { name: string }) {
 
 /** The page of a deployment sets this filter. A click removes it. */
 function DeploymentFilter({ id }: { id: string }) {
+    return <RemovableFilter name={useDeploymentNames()(id)} parameter="deployment" />;
+}
+
+/** The overview sets this filter. A click removes it. */
+function IncidentFilter({ id }: { id: string }) {
+    const incident = useIncidents().data?.incidents.find((incident) => incident.id === id);
+    const name = incident ? `${incident.handler}: ${incident.cause ?? messages.value.incidents.pausedByHand}` : id;
+    return <RemovableFilter name={name} parameter="incident" />;
+}
+
+function RemovableFilter({ name, parameter }: { name: string; parameter: string }) {
     return (
-        <Button icon="close" title={id} onClick={() => setQuery({ deployment: null })}>
-            {messages.value.invocation.deployment} …{id.slice(-6)}
+        <Button icon="close" title={name} onClick={() => setQuery({ [parameter]: null })}>
+            <span class="truncate">{name}</span>
         </Button>
     );
 }
@@ -263,7 +289,15 @@ function NothingFound({ selection: { filter, ...others } }: { selection: Selecti
                 {isFiltered || filter !== "all" ? (
                     <Button
                         onClick={() =>
-                            setQuery({ status: null, q: null, deployment: null, service: null, key: null, since: null })
+                            setQuery({
+                                status: null,
+                                q: null,
+                                deployment: null,
+                                incident: null,
+                                service: null,
+                                key: null,
+                                since: null,
+                            })
                         }
                     >
                         {t.clear}

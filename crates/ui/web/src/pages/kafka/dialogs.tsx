@@ -2,6 +2,7 @@
 import { useState } from "preact/hooks";
 import { toast } from "../../components/dialog";
 import { Field, FormDialog } from "../../components/form-dialog";
+import { HandlerSelect, handlerChoices } from "../../components/handler-select";
 import { type KafkaCluster, createKafkaCluster, createSubscription, parseProperties } from "../../data/kafka";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
@@ -48,14 +49,12 @@ export function ClusterDialog({ onClose, onChange }: DialogProps) {
 export function SubscriptionDialog({ clusters, onClose, onChange }: DialogProps & { clusters: KafkaCluster[] }) {
     const t = messages.value.kafka;
     const services = useServices().data ?? [];
-    const handlers = services.flatMap((service) =>
-        service.handlers.map((handler) => `${service.name}/${handler.name}`),
-    );
+    const handlers = handlerChoices(services);
     const [cluster, setCluster] = useState(clusters[0]?.name ?? "");
     const [topic, setTopic] = useState("");
     const [chosen, setHandler] = useState("");
     const [options, setOptions] = useState("");
-    const target = chosen || (handlers[0] ?? "");
+    const target = chosen || (handlers[0]?.name ?? "");
     const create = async () => {
         const slash = target.lastIndexOf("/");
         const [service, handler] = [target.slice(0, slash), target.slice(slash + 1)];
@@ -77,9 +76,7 @@ export function SubscriptionDialog({ clusters, onClose, onChange }: DialogProps 
                     onInput={(event) => setTopic(event.currentTarget.value.trim())}
                 />
             </Field>
-            <Field label={t.handler} hint={handlers.length === 0 ? t.noHandlers : undefined}>
-                <Select value={target} choices={handlers} onChange={setHandler} />
-            </Field>
+            <HandlerSelect choices={handlers} value={target} onChange={setHandler} />
             <Properties text={options} onChange={setOptions} example="auto.offset.reset=earliest" />
         </FormDialog>
     );
@@ -95,7 +92,9 @@ function Select({ value, choices, onChange }: SelectProps) {
     return (
         <select class="field" required value={value} onChange={(event) => onChange(event.currentTarget.value)}>
             {choices.map((choice) => (
-                <option key={choice}>{choice}</option>
+                <option key={choice} value={choice}>
+                    {choice}
+                </option>
             ))}
         </select>
     );

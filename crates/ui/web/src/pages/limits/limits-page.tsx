@@ -7,6 +7,7 @@ import { type Column, Table } from "../../components/table";
 import { type Limits, type Rule, type Usage, deleteRule, isPaused, maxScopes, useLimits } from "../../data/limits";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
+import { isNarrow } from "../../lib/preferences";
 import { prefix } from "../../lib/router";
 import { Tabs } from "../cluster/tabs";
 import { RuleDialog } from "./rule-dialog";
@@ -164,22 +165,14 @@ function ruleColumns(usage: Usage[], onEdit: (rule: Rule) => void, onChange: () 
             title: t.pattern,
             width: "minmax(120px, 1fr)",
             narrow: "minmax(0, 1fr)",
-            cell: (rule) => (
-                <>
-                    <code title={rule.pattern}>{rule.pattern}</code> {rule.disabled && <Badge>{t.disabled}</Badge>}
-                    {isPaused(rule) && <Badge>{t.paused}</Badge>}
-                </>
-            ),
+            cell: ({ pattern }) => <code title={pattern}>{pattern}</code>,
         },
         {
             title: t.limit,
-            width: "minmax(72px, 0.5fr)",
-            narrow: "64px",
+            width: "minmax(160px, 1fr)",
+            narrow: "88px",
             align: "end",
-            cell: ({ concurrency, rate }) =>
-                [concurrency && formatNumber(concurrency), rate].filter(Boolean).join(", ") || (
-                    <span class="muted">{t.noLimit}</span>
-                ),
+            cell: (rule) => <Effect rule={rule} />,
         },
         {
             title: t.full,
@@ -218,6 +211,20 @@ function ruleColumns(usage: Usage[], onEdit: (rule: Rule) => void, onChange: () 
             cell: (rule) => <RuleActions rule={rule} onEdit={onEdit} onChange={onChange} />,
         },
     ];
+}
+
+/** What a rule does at present. Its numbers come last, because they do not apply while it is disabled or paused. */
+function Effect({ rule }: { rule: Rule }) {
+    const t = messages.value.limits;
+    const numbers = [rule.concurrency && formatNumber(rule.concurrency), rule.rate].filter(Boolean).join(", ");
+    if (!rule.disabled && !isPaused(rule))
+        return <span class={numbers ? undefined : "muted"}>{numbers || t.noLimit}</span>;
+    return (
+        <>
+            {rule.disabled ? <Badge>{t.disabled}</Badge> : <Badge tone="amber">{t.paused}</Badge>}
+            {numbers && !isNarrow.value && <span class="muted"> {numbers}</span>}
+        </>
+    );
 }
 
 interface ActionsProps {

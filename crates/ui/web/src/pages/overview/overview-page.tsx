@@ -1,5 +1,6 @@
 /** Whether all is well, what needs attention, and what runs. */
 import { Empty, Note, Prose } from "../../components/basics";
+import { ChangeProgress } from "../../components/bulk-change";
 import { Icon } from "../../components/icon";
 import { Loaded, isDenied } from "../../components/loaded";
 import { RootCause } from "../../components/reason";
@@ -17,16 +18,15 @@ import {
     newestFirst,
     searchInvocations,
 } from "../../data/invocations";
-import { useDeployments } from "../../data/deployments";
 import { describeProblem, sortProblems } from "../../data/problems";
 import { type Service, useServices } from "../../data/services";
 import { healthOf, healthTones } from "../../frame/cluster-state";
 import { messages } from "../../i18n";
 import { ApiError } from "../../lib/api";
-import { now } from "../../lib/clock";
-import { formatNumber, formatRelative, parseTime } from "../../lib/format";
+import { formatNumber, parseTime } from "../../lib/format";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
+import { IncidentsCard } from "./incidents";
 import "./overview.css";
 
 export function OverviewPage() {
@@ -36,7 +36,15 @@ export function OverviewPage() {
         <>
             <h1 class="hidden-visually">{messages.value.frame.pages.overview}</h1>
             <Health />
-            {isEmpty ? <FirstService /> : <Activity services={services.data} />}
+            {isEmpty ? (
+                <FirstService />
+            ) : (
+                <>
+                    <ChangeProgress />
+                    <IncidentsCard />
+                    <Activity services={services.data} />
+                </>
+            )}
         </>
     );
 }
@@ -106,7 +114,6 @@ function Sentence({
 interface ActivityData {
     counts: Count[] | null;
     latest: Summary[];
-    attention: Summary[];
     /** What waits for something else since long ago, the oldest first. */
     waiting: Summary[];
     complete: boolean;
@@ -119,7 +126,7 @@ const shownWaiting = 4;
 /** Shorter waits are part of the normal course. */
 const minWait = 60_000;
 
-type Listed = "backing-off" | "paused" | "suspended" | "pending";
+type Listed = "suspended" | "pending";
 
 async function loadActivity(signal: AbortSignal): Promise<ActivityData> {
     const all = await getSummary({ limit: shownRows }, signal);
@@ -129,9 +136,7 @@ async function loadActivity(signal: AbortSignal): Promise<ActivityData> {
             const exist = all.counts.some((row) => row.status === status && row.count > 0);
             return (exist && (await getSummary({ status, ...query }, signal))?.latest) || [];
         };
-        const [failing, paused, suspended, pending] = await Promise.all([
-            list("backing-off", { limit: shownRows }),
-            list("paused", { limit: shownRows }),
+        const [suspended, pending] = await Promise.all([
             list("suspended", { limit: shownWaiting, order: "oldest" }),
             list("pending", { limit: shownWaiting, order: "oldest" }),
         ]);
@@ -140,22 +145,19 @@ async function loadActivity(signal: AbortSignal): Promise<ActivityData> {
         return {
             counts: all.counts,
             latest: all.latest,
-            attention: [...failing, ...paused].sort(newestFirst).slice(0, shownRows),
             waiting: waiting.sort((a, b) => newestFirst(b, a)).slice(0, shownWaiting),
             complete: all.complete,
             isLive: true,
         };
     }
     // An older server: read rows, once.
-    const [latest, attention, counts] = await Promise.all([
+    const [latest, counts] = await Promise.all([
         searchInvocations({}, 200, 3, signal),
-        searchInvocations({ statuses: ["backing-off", "paused"] }, 51, 3, signal),
         countInvocations(signal).catch(() => null),
     ]);
     return {
         counts,
         latest: latest.slice(0, shownRows),
-        attention: attention.slice(0, shownRows),
         waiting: [],
         complete: true,
         isLive: false,
@@ -171,28 +173,9 @@ function Activity({ services }: { services: Service[] | undefined }) {
         <Table label={label} columns={columns} rows={rows} keyOf={(row) => row.id} linkTo={linkTo} />
     );
     return (
-        <Loaded resource={activity} placeholder={<section class="card">{table(t.attention, undefined)}</section>}>
-            {({ counts, latest, attention, waiting, complete }) => (
+        <Loaded resource={activity} placeholder={<section class="card">{table(t.recent, undefined)}</section>}>
+            {({ counts, latest, waiting, complete }) => (
                 <div class="stack">
-                    <section class="card">
-                        <header>
-                            <h2>{t.attention}</h2>
-                            {attention.length > 0 && (
-                                <div class="row push links">
-                                    <SinceDeployment newest={attention[0]} />
-                                    <ViewAll status="attention" />
-                                </div>
-                            )}
-                        </header>
-                        {attention.length > 0 ? (
-                            table(t.attention, attention)
-                        ) : (
-                            <div class="calm">
-                                <Icon name="check" />
-                                {t.attentionNone}
-                            </div>
-                        )}
-                    </section>
                     {waiting.length > 0 && (
                         <section class="card">
                             <header>
@@ -231,25 +214,6 @@ function Activity({ services }: { services: Service[] | undefined }) {
                 </div>
             )}
         </Loaded>
-    );
-}
-
-/** Links to what began to fail after a deployment was registered: the last one before the newest failure. */
-function SinceDeployment({ newest }: { newest: Summary | undefined }) {
-    const { data: deployments = [] } = useDeployments();
-    const times = deployments.map((deployment) => parseTime(deployment.created_at) ?? 0);
-    const failed = parseTime(newest?.created_at) ?? 0;
-    const at = times.find((time) => time <= failed);
-    // Everything is since the first one.
-    if (at === undefined || at === times.at(-1)) return null;
-    return (
-        <Link
-            class="link truncate"
-            to={["invocations"]}
-            query={{ status: "attention", since: new Date(at).toISOString() }}
-        >
-            {messages.value.overview.sinceDeployment(formatRelative(at, now.value))}
-        </Link>
     );
 }
 

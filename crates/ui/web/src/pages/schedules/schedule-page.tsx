@@ -5,8 +5,9 @@ import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { type Run, type Schedule, type ScheduleDetails, targetOf, useSchedule } from "../../data/schedules";
 import { messages } from "../../i18n";
-import { formatDateTime, formatInZone, formatNumber, parseTime } from "../../lib/format";
+import { formatDateTime, formatInZone, formatNumber, parseTime, translateDuration } from "../../lib/format";
 import { Link } from "../../lib/router";
+import { setTitle } from "../../lib/text";
 import { Actions } from "./actions";
 import { RunBadge, timesOf } from "./texts";
 import "./schedules.css";
@@ -15,7 +16,7 @@ export function SchedulePage({ name }: { name: string }) {
     const t = messages.value.schedules;
     const details = useSchedule(name);
     useEffect(() => {
-        document.title = `${name} · Abide`;
+        setTitle(name);
     }, [name]);
     return (
         <Loaded resource={details} placeholder={<div class="card loading-block" aria-busy="true" />}>
@@ -123,12 +124,12 @@ function Facts({ schedule }: { schedule: Schedule }) {
             </Link>,
         ],
         [t.times, timesOf(schedule)],
-        [t.offset, schedule.offset],
-        [t.jitter, schedule.jitter],
+        [t.offset, schedule.offset && translateDuration(schedule.offset)],
+        [t.jitter, schedule.jitter && translateDuration(schedule.jitter)],
         [t.start, time(schedule.start)],
         [t.end, time(schedule.end)],
         [t.overlap, t.policies[schedule.overlap]],
-        [t.catchUp, schedule.catch_up_window],
+        [t.catchUp, translateDuration(schedule.catch_up_window)],
         [t.count, most ? t.of(formatNumber(runs), formatNumber(most)) : formatNumber(runs)],
         [t.modified, <Time at={parseTime(schedule.modified_at)} />],
     ];

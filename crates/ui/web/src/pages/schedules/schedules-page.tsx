@@ -1,5 +1,6 @@
 /** All schedules, with their next and last run. */
-import { Badge, Empty, Time } from "../../components/basics";
+import { useState } from "preact/hooks";
+import { Badge, Button, Empty, Time } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { Target } from "../../components/status";
 import { type Column, Table } from "../../components/table";
@@ -7,11 +8,13 @@ import { type Schedule, targetOf, useSchedules } from "../../data/schedules";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { parseTime } from "../../lib/format";
+import { NewDialog } from "./new-dialog";
 import { RunBadge, timesOf } from "./texts";
 
 export function SchedulesPage() {
     const t = messages.value.schedules;
     const schedules = useSchedules();
+    const [isAdding, setAdding] = useState(false);
     return (
         <>
             <header class="page-header">
@@ -19,7 +22,11 @@ export function SchedulesPage() {
                     <h1>{t.title}</h1>
                     <p class="muted">{t.text}</p>
                 </div>
+                <Button look="primary" onClick={() => setAdding(true)}>
+                    {t.add}
+                </Button>
             </header>
+            {isAdding && <NewDialog onClose={() => setAdding(false)} />}
             <Loaded resource={schedules} placeholder={<List schedules={undefined} />}>
                 {(data) => (data.length > 0 ? <List schedules={data} /> : <None />)}
             </Loaded>

@@ -2,6 +2,7 @@
 import { Badge, type Tone } from "../../components/basics";
 import type { Run, RunStatus, Schedule } from "../../data/schedules";
 import { messages } from "../../i18n";
+import { translateDuration } from "../../lib/format";
 
 const tones: Record<RunStatus, Tone> = { running: "accent", succeeded: "green", failed: "red", skipped: "amber" };
 
@@ -16,5 +17,5 @@ export function RunBadge({ run: { status } }: { run: Run }) {
 /** Such as `0 9 * * MON-FRI (Europe/Berlin)` or `every 1h`. */
 export function timesOf({ cron, time_zone, interval }: Schedule): string {
     const t = messages.value.schedules;
-    return interval ? t.every(interval) : `${(cron ?? []).join(", ")} (${time_zone ?? "UTC"})`;
+    return interval ? t.every(translateDuration(interval)) : `${(cron ?? []).join(", ")} (${time_zone ?? "UTC"})`;
 }

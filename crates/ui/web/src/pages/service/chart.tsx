@@ -1,5 +1,6 @@
-/** Measures of a service over time: one colour for each deployment, and a vertical line for each release. */
+/** Measures of a service over time: one colour for each deployment, and a mark below the axis for each release. */
 import { type Counts, type Figures, type Point, linesOf } from "../../data/figures";
+import type { Release } from "../../data/traffic";
 import { messages } from "../../i18n";
 import { formatTime } from "../../lib/format";
 
@@ -65,13 +66,8 @@ export function Chart({ title, subtitle, figures, measures, format, nameOf }: Ch
                 <path class="rule" d={`M0 0H${width}M0 ${height / 2}H${width}M0 ${height}H${width}`} />
                 {[...periods].map(([at, text]) => (
                     <rect key={at} x={x(at) - periodWidth / 2} width={periodWidth} height={height}>
-                        <title>{text}</title>
+                        <title class="lines">{text}</title>
                     </rect>
-                ))}
-                {figures.releases.map(({ at, kind, deployment }, index) => (
-                    <path key={index} class={`release ${kind}`} d={`M${x(Date.parse(at)).toFixed(1)} 0V${height}`}>
-                        <title>{`${formatTime(Date.parse(at))} ${t.traffic.releases[kind]}: ${nameOf(deployment)}`}</title>
-                    </path>
                 ))}
                 {series.map(({ look, lines }, index) => (
                     <g key={index} class={look}>
@@ -80,10 +76,26 @@ export function Chart({ title, subtitle, figures, measures, format, nameOf }: Ch
                     </g>
                 ))}
             </svg>
+            <div class="marks" aria-hidden="true">
+                {figures.releases.map(({ at, kind, deployment }, index) => (
+                    <span
+                        key={index}
+                        style={{ left: `${(100 * x(Date.parse(at))) / width}%` }}
+                        title={`${formatTime(Date.parse(at))} ${t.traffic.releases[kind]}: ${nameOf(deployment)}`}
+                    >
+                        <ReleaseMark kind={kind} />
+                    </span>
+                ))}
+            </div>
             <div class="times" aria-hidden="true">
                 <span>{formatTime(from)}</span>
                 <span>{formatTime(to)}</span>
             </div>
         </figure>
     );
+}
+
+/** Stays outside of the plot, where a line would look like a measurement. */
+export function ReleaseMark({ kind }: { kind: Release["kind"] }) {
+    return <i class={`release ${kind}`} />;
 }

@@ -1,23 +1,29 @@
 /** Results and latency of a service by handler and deployment, with its releases. */
 import { Chips, Note, Time } from "../../components/basics";
+import { DeploymentName, useDeploymentNames } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
-import { type Figures, type Range, type Total, useFigures } from "../../data/figures";
+import { type Figures, type Range, type Total, fittingRange, ranges, useFigures } from "../../data/figures";
 import type { Service } from "../../data/services";
-import { shareOf, useTraffic } from "../../data/traffic";
 import { messages } from "../../i18n";
 import { formatCount, formatDuration, parseTime } from "../../lib/format";
 import { query, setQuery } from "../../lib/router";
-import { Chart, seriesClass } from "./chart";
+import { Chart, ReleaseMark, seriesClass } from "./chart";
+import { SentCard } from "./sent";
 import "./figures.css";
 
-const ranges: Range[] = ["1d", "1h"];
 const counted = ["succeeded", "failed", "failed_attempts"] as const;
 const shownReleases = 10;
 
 export function FiguresCard({ service }: { service: Service }) {
+    const day = useFigures(service.name, "1d");
+    const chosen = ranges.find((range) => range === query.value.get("last"));
+    if (!chosen && day.data === undefined && !day.error) return <div class="card loading-block" aria-busy="true" />;
+    return <RangeCard service={service} range={chosen ?? (day.data ? fittingRange(day.data) : "1d")} />;
+}
+
+function RangeCard({ service, range }: { service: Service; range: Range }) {
     const t = messages.value.figures;
-    const range = query.value.get("last") === "1h" ? "1h" : "1d";
     // `handler` opens the form for a call.
     const handler = query.value.get("of") ?? "";
     const figures = useFigures(service.name, range, handler);
@@ -28,48 +34,49 @@ export function FiguresCard({ service }: { service: Service }) {
     ];
     const handlers = [...new Set([...known, handler])].filter(Boolean);
     return (
-        <section class="card figures" aria-label={t.title}>
-            <header class="wrap">
-                <h2>{t.title}</h2>
-                <div class="row wrap push">
-                    <Chips
-                        label={t.range}
-                        value={range}
-                        choices={ranges.map((value) => ({ value, label: t.ranges[value] }))}
-                        onChange={(last) => setQuery({ last: last === "1d" ? null : last })}
-                    />
-                    <select
-                        class="field"
-                        aria-label={t.handler}
-                        value={handler}
-                        onChange={(event) => setQuery({ of: event.currentTarget.value })}
-                    >
-                        <option value="">{t.allHandlers}</option>
-                        {handlers.map((name) => (
-                            <option key={name} value={name}>
-                                {name}
-                            </option>
-                        ))}
-                    </select>
-                </div>
-            </header>
-            <Loaded resource={figures} placeholder={<div class="loading-block" aria-busy="true" />}>
-                {(data) => data && <Content figures={data} />}
-            </Loaded>
-        </section>
+        <>
+            <section class="card figures" aria-label={t.title}>
+                <header class="wrap">
+                    <h2>{t.title}</h2>
+                    <div class="row wrap push">
+                        <Chips
+                            label={t.range}
+                            value={range}
+                            choices={ranges.map((value) => ({ value, label: t.ranges[value] }))}
+                            onChange={(last) => setQuery({ last })}
+                        />
+                        <select
+                            class="field"
+                            aria-label={t.handler}
+                            value={handler}
+                            onChange={(event) => setQuery({ of: event.currentTarget.value })}
+                        >
+                            <option value="">{t.allHandlers}</option>
+                            {handlers.map((name) => (
+                                <option key={name} value={name}>
+                                    {name}
+                                </option>
+                            ))}
+                        </select>
+                    </div>
+                </header>
+                <Loaded resource={figures} placeholder={<div class="loading-block" aria-busy="true" />}>
+                    {(data) => data && <Content figures={data} />}
+                </Loaded>
+            </section>
+            {figures.data && <SentCard totals={figures.data.totals} />}
+        </>
     );
 }
 
 function Content({ figures }: { figures: Figures }) {
     const t = messages.value.figures;
-    const { data: traffic } = useTraffic();
-    // A removed deployment has no address any more.
-    const nameOf = (id: string | null) =>
-        id === null ? t.noDeployment : (shareOf(traffic, id)?.address ?? `…${id.slice(-7)}`);
+    const addressOf = useDeploymentNames();
+    const nameOf = (id: string | null) => (id === null ? t.noDeployment : addressOf(id));
     const named = (id: string | null) => (
-        <span title={id ?? undefined}>
+        <span class="named">
             <i class={`swatch ${seriesClass(figures.deployments.findIndex((it) => it.deployment === id))}`} />
-            {nameOf(id)}
+            {id === null ? t.noDeployment : <DeploymentName id={id} />}
         </span>
     );
     const isEmpty = figures.totals.length === 0;
@@ -114,8 +121,8 @@ function Content({ figures }: { figures: Figures }) {
                     <ol class="releases muted" aria-label={t.releases}>
                         {figures.releases.slice(-shownReleases).map(({ at, kind, deployment, reason }, index) => (
                             <li key={index}>
-                                <Time at={parseTime(at)} /> · {messages.value.traffic.releases[kind]} ·{" "}
-                                {nameOf(deployment)}
+                                <ReleaseMark kind={kind} /> <Time at={parseTime(at)} /> ·{" "}
+                                {messages.value.traffic.releases[kind]} · {nameOf(deployment)}
                                 {reason && ` · ${reason}`}
                             </li>
                         ))}

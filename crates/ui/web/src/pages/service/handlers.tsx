@@ -44,7 +44,7 @@ function Row({ service, handler, isOpen }: { service: Service; handler: Handler;
             </button>
             {isOpen && (
                 <div class="handler-details">
-                    {handler.documentation && <p class="documentation">{handler.documentation}</p>}
+                    {handler.documentation && <p class="documentation lines">{handler.documentation}</p>}
                     <CallForm service={service} handler={handler} />
                 </div>
             )}

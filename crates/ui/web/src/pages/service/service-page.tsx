@@ -1,6 +1,7 @@
 /** One service: what runs of it, its traffic, its figures, its handlers, and its settings. */
 import { useEffect } from "preact/hooks";
 import { Badge, Empty } from "../../components/basics";
+import { DeploymentLink } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
 import { CountFacts } from "../../components/service-counts";
 import { useFigures } from "../../data/figures";
@@ -8,6 +9,7 @@ import { type Service, useCounts, useService } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatCount, formatNumber } from "../../lib/format";
 import { Link } from "../../lib/router";
+import { setTitle } from "../../lib/text";
 import { FiguresCard } from "./figures";
 import { Handlers } from "./handlers";
 import { SettingsCard } from "./settings";
@@ -18,7 +20,7 @@ export function ServicePage({ service: name }: { service: string }) {
     const service = useService(name);
     const t = messages.value.service;
     useEffect(() => {
-        document.title = `${name} · Abide`;
+        setTitle(name);
     }, [name]);
     return (
         <Loaded resource={service} placeholder={<div class="card loading-block" aria-busy="true" />}>
@@ -51,12 +53,10 @@ function Details({ service }: { service: Service }) {
                         <span class="muted">
                             {t.service.types[service.ty]} · {t.service.revision(formatNumber(service.revision))}
                         </span>
-                        <Link class="link" to={["deployments", service.deployment_id]}>
-                            {t.invocation.deployment} …{service.deployment_id.slice(-6)}
-                        </Link>
+                        <DeploymentLink id={service.deployment_id} />
                         {!service.public && <Badge>{t.service.private}</Badge>}
                     </div>
-                    {service.documentation && <p class="documentation">{service.documentation}</p>}
+                    {service.documentation && <p class="documentation lines">{service.documentation}</p>}
                 </div>
                 <div class="row">
                     {service.ty !== "Service" && (

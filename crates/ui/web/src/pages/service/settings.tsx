@@ -5,6 +5,7 @@ import { toast } from "../../components/dialog";
 import { describeError } from "../../components/loaded";
 import { type RetryPolicy, type Service, type Settings, changeSettings } from "../../data/services";
 import { messages } from "../../i18n";
+import { translateDuration } from "../../lib/format";
 
 type Duration = Exclude<keyof Settings, "public" | "state_size_limit">;
 
@@ -109,7 +110,8 @@ export function SettingsCard({ service }: { service: Service }) {
 
 function describeRetries(policy: RetryPolicy): string {
     const t = messages.value.service;
-    const intervals = t.retryIntervals(policy.initial_interval, policy.exponentiation_factor, policy.max_interval);
+    const [first, max] = [translateDuration(policy.initial_interval), translateDuration(policy.max_interval)];
+    const intervals = t.retryIntervals(first, policy.exponentiation_factor, max);
     if (policy.max_attempts === null) return `${intervals} ${t.retryForever}`;
     return `${intervals} ${t.retryEnd[policy.on_max_attempts](policy.max_attempts)}`;
 }

@@ -1,5 +1,6 @@
 /** The deployments of a service, and the share of its new invocations that each receives. */
 import { Time } from "../../components/basics";
+import { DeploymentName } from "../../components/deployment-name";
 import { type Column, Table } from "../../components/table";
 import { Percent, Ramps, TrafficButton } from "../../components/traffic";
 import { type Share, canRollBack, useTraffic } from "../../data/traffic";
@@ -32,10 +33,14 @@ export function TrafficCard({ service }: { service: string }) {
               : share.state;
     const columns: Column<Share>[] = [
         {
-            title: t.deployments.address,
+            title: t.invocation.deployment,
             width: "minmax(0, 2fr)",
             narrow: "minmax(0, 1fr)",
-            cell: ({ address }) => <strong title={address}>{address}</strong>,
+            cell: ({ id }) => (
+                <strong>
+                    <DeploymentName id={id} />
+                </strong>
+            ),
         },
         { title: t.invocations.status, width: "112px", narrow: "96px", cell: (row) => <UseBadge use={stateOf(row)} /> },
         {

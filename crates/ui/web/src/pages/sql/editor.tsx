@@ -31,10 +31,10 @@ export function Editor({ text, input, error, onInput, onRun }: EditorProps) {
             </div>
             <div class="text">
                 {error?.line && <div class="wrong-line" style={{ "--line": error.line - 1 }} />}
-                <pre aria-hidden="true">
+                <pre class="verbatim" aria-hidden="true">
                     {tokens.map(({ text, kind }, index) =>
                         kind ? (
-                            <span key={index} class={kind}>
+                            <span key={index} class={`verbatim ${kind}`}>
                                 {text}
                             </span>
                         ) : (

@@ -161,7 +161,7 @@ function RowDialog({ title, row, columns, onClose }: RowDialogProps) {
                     .map((column) => (
                         <div key={column}>
                             <dt>{column}</dt>
-                            <dd>
+                            <dd class="lines">
                                 <Linked text={textOf(row[column])} />
                             </dd>
                         </div>

@@ -179,7 +179,7 @@ function Failure({ error, onShow }: { error: SqlError; onShow: (error: SqlError)
                 )
             }
         >
-            <div id="sql-error" class="sql-error">
+            <div id="sql-error" class="sql-error lines">
                 {error.line !== null && <strong>{t.line(error.line)} </strong>}
                 {error.message}
             </div>

@@ -5,25 +5,19 @@ import { toast } from "../../components/dialog";
 import { describeError } from "../../components/loaded";
 import { PayloadView } from "../../components/payload";
 import { compact, fromBytes, interpret } from "../../components/payload-data";
-import { type Place, StateKeepsChanging, change } from "../../data/state";
+import { type Place, type Stored, change, getValue } from "../../data/state";
 import { messages } from "../../i18n";
 
 type Phase =
-    | { kind: "editing"; error?: Error }
-    | { kind: "saving"; waits: boolean }
-    | { kind: "conflict"; current: Uint8Array | null };
+    { kind: "editing"; error?: Error } | { kind: "saving"; waits: boolean } | { kind: "conflict"; current: Stored };
 
 interface EditorProps {
     place: Place;
     /** Null for a new entry. */
     name: string | null;
-    before: Uint8Array | null;
+    before: Stored;
     /** Called with the name of the entry that was saved, if one was. */
     onClose: (saved: string | null) => void;
-}
-
-export function describeChange(error: Error): string {
-    return error instanceof StateKeepsChanging ? messages.value.state.keepsChanging : describeError(error);
 }
 
 const decode = (bytes: Uint8Array | null) => new TextDecoder().decode(bytes ?? new Uint8Array());
@@ -51,7 +45,7 @@ function isJson(text: string): boolean {
 
 export function Editor({ place, name: given, before, onClose }: EditorProps) {
     const t = messages.value.state;
-    const [original] = useState(() => toText(before));
+    const [original] = useState(() => toText(before.bytes));
     const [name, setName] = useState(given ?? "");
     const [text, setText] = useState(original.text);
     const [phase, setPhase] = useState<Phase>({ kind: "editing" });
@@ -59,12 +53,12 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
     useEffect(() => () => leaving.abort(), []);
     const valid = isJson(text);
     const after = () => new TextEncoder().encode(valid && original.isCompact ? compact(text) : text);
-    const save = async (before: Uint8Array | null) => {
+    const save = async ({ version }: Stored) => {
         setPhase({ kind: "saving", waits: false });
         try {
             const onWait = () => setPhase({ kind: "saving", waits: true });
-            const outcome = await change(place, { name, before, after: after() }, onWait, leaving.signal);
-            if (outcome.kind === "conflict") return setPhase(outcome);
+            const isSaved = await change(place, { name, version, bytes: after() }, onWait, leaving.signal);
+            if (!isSaved) return setPhase({ kind: "conflict", current: await getValue(place, name) });
             toast(t.saved(name));
             onClose(name);
         } catch (error) {
@@ -74,7 +68,7 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
     if (phase.kind === "conflict") {
         return (
             <Conflict
-                current={phase.current}
+                current={phase.current.bytes}
                 own={after()}
                 onKeep={() => onClose(null)}
                 onOverwrite={() => save(phase.current)}
@@ -105,7 +99,7 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
                 {messages.value.invocation.value}
                 <textarea
                     class="field mono"
-                    rows={Math.min(Math.max(text.split("\n").length + 1, 6), 24)}
+                    rows={Math.max(text.split("\n", 23).length + 1, 6)}
                     spellcheck={false}
                     autofocus={given !== null}
                     disabled={phase.kind === "saving"}
@@ -114,7 +108,7 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
                 />
             </label>
             {original.isJson && text !== "" && !valid && <Note tone="amber">{t.notJson}</Note>}
-            {phase.kind === "editing" && phase.error && <Note tone="red">{describeChange(phase.error)}</Note>}
+            {phase.kind === "editing" && phase.error && <Note tone="red">{describeError(phase.error)}</Note>}
             {phase.kind === "saving" && phase.waits && <Note>{t.queued}</Note>}
             <div class="row">
                 <Button type="submit" look="primary" disabled={phase.kind === "saving"}>

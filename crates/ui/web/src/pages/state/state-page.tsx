@@ -1,27 +1,27 @@
 /** The state of one key: its entries, which invocation holds the key, and which ones wait for it. */
-import { useEffect, useState } from "preact/hooks";
-import { Button, Empty } from "../../components/basics";
+import { useEffect } from "preact/hooks";
 import { confirm, toast } from "../../components/dialog";
 import { Icon } from "../../components/icon";
 import { Loaded, describeError } from "../../components/loaded";
 import { Menu } from "../../components/menu";
 import { StatusBadge, Target } from "../../components/status";
-import { type Column, Table } from "../../components/table";
 import type { Invocation } from "../../data/invocations";
-import { type Place, type State, clear, useObjectState, useQueue } from "../../data/state";
+import { type Place, clear, getVersion, stateKey, useEntries, useQueue } from "../../data/state";
 import { messages } from "../../i18n";
-import { formatBytes } from "../../lib/format";
-import { Link, query, setQuery } from "../../lib/router";
-import { Editor } from "./editor";
-import { Value } from "./value";
+import { invalidate } from "../../lib/resource";
+import { Link, query } from "../../lib/router";
+import { setTitle, shorten, toLine } from "../../lib/text";
+import { Entries } from "./entries";
 import "./state.css";
 
 /** `object` is the key: components cannot have a property `key`. */
 export function StatePage({ service, object: key }: { service: string; object: string }) {
-    const state = useObjectState(service, key);
+    const place = { service, key };
+    const page = useEntries(place, query.value.get("prefix") ?? "", query.value.get("cursor"));
+    const reload = () => invalidate(stateKey(place));
     const t = messages.value;
     useEffect(() => {
-        document.title = `${service}/${key} · Abide`;
+        setTitle(`${service}/${key}`);
     }, [service, key]);
     return (
         <>
@@ -44,31 +44,29 @@ export function StatePage({ service, object: key }: { service: string; object: s
                     <Link class="button" to={["invocations"]} query={{ service, key }}>
                         {t.invocations.title}
                     </Link>
-                    {state.data && state.data.entries.length > 0 && (
-                        <Clear place={{ service, key }} version={state.data.version} onChange={state.reload} />
-                    )}
+                    {!!page.data?.entries.length && <Clear place={place} onChange={reload} />}
                 </div>
             </header>
             <QueueCard service={service} object={key} />
-            <Loaded resource={state} placeholder={<div class="card loading-block" aria-busy="true" />}>
-                {(data) => <Entries place={{ service, key }} state={data} onChange={state.reload} />}
-            </Loaded>
+            <Entries place={place} page={page} onChange={reload} />
         </>
     );
 }
 
-function Clear({ place, version, onChange }: { place: Place; version: string; onChange: () => void }) {
+function Clear({ place, onChange }: { place: Place; onChange: () => void }) {
     const t = messages.value.state;
+    const question = {
+        title: t.clearTitle(`${place.service}/${shorten(place.key)}`),
+        text: t.clearText,
+        action: t.clear,
+        danger: true,
+        // Some keys cannot be typed.
+        typed: toLine(place.key) === place.key ? place.key : place.service,
+    };
     const onSelect = async () => {
-        const yes = await confirm({
-            title: t.clearTitle(`${place.service}/${place.key}`),
-            text: t.clearText,
-            action: t.clear,
-            danger: true,
-            typed: place.key,
-        });
-        if (!yes) return;
         try {
+            const version = await getVersion(place);
+            if (!(await confirm(question))) return;
             await clear(place, version);
             toast(t.clearRequested);
             onChange();
@@ -125,77 +123,5 @@ function InvocationLink({ invocation }: { invocation: Invocation }) {
             </Link>
             <StatusBadge invocation={invocation} />
         </>
-    );
-}
-
-type Entry = State["entries"][number];
-
-function Entries({ place, state, onChange }: { place: Place; state: State; onChange: () => void }) {
-    const t = messages.value.state;
-    const [isAdding, setAdding] = useState(false);
-    const selected = query.value.get("entry") ?? state.entries[0]?.name;
-    const entry = state.entries.find(({ name }) => name === selected);
-    const close = () => {
-        setAdding(false);
-        onChange();
-    };
-    const add = (
-        <Button look="small" onClick={() => setAdding(true)}>
-            {t.add}
-        </Button>
-    );
-    if (state.entries.length === 0 && !isAdding) {
-        return (
-            <section class="card">
-                <Empty icon="state" title={t.empty} text={t.emptyText}>
-                    {add}
-                </Empty>
-            </section>
-        );
-    }
-    const columns: Column<Entry>[] = [
-        {
-            title: t.entry,
-            width: "minmax(0, 1fr)",
-            narrow: "minmax(0, 1fr)",
-            cell: ({ name }) => <span class={name === entry?.name && !isAdding ? "current" : ""}>{name}</span>,
-        },
-        { title: t.size, width: "88px", narrow: "80px", align: "end", cell: ({ size }) => formatBytes(size) },
-    ];
-    return (
-        <div class="entries">
-            <section class="card">
-                <header>
-                    <h2>{t.entries}</h2>
-                    <span class="push" />
-                    {add}
-                </header>
-                <Table
-                    label={t.entries}
-                    columns={columns}
-                    rows={state.entries}
-                    keyOf={({ name }) => name}
-                    linkTo={({ name }) => ({ to: ["state", place.service, place.key], query: { entry: name } })}
-                />
-            </section>
-            {isAdding ? (
-                <section class="card">
-                    <header>
-                        <h2>{t.add}</h2>
-                    </header>
-                    <Editor
-                        place={place}
-                        name={null}
-                        before={null}
-                        onClose={(name) => {
-                            close();
-                            if (name) setQuery({ entry: name });
-                        }}
-                    />
-                </section>
-            ) : (
-                entry && <Value key={entry.name} place={place} state={state} entry={entry} onChange={onChange} />
-            )}
-        </div>
     );
 }

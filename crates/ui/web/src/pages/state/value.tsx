@@ -1,66 +1,52 @@
 /** The value of one entry, to read, edit or delete. */
 import { useEffect, useState } from "preact/hooks";
-import { Button } from "../../components/basics";
+import { Button, Prose } from "../../components/basics";
 import { confirm, toast } from "../../components/dialog";
+import { describeError } from "../../components/loaded";
 import { PayloadView } from "../../components/payload";
-import { shownBytes } from "../../components/payload-data";
-import {
-    type Place,
-    type State,
-    change,
-    getValue,
-    loadValue,
-    maxChangedBytes,
-    sizeOf,
-    stateKey,
-} from "../../data/state";
+import { type Entry, type Place, type Stored, change, getValue, loadValue, stateKey } from "../../data/state";
 import { messages } from "../../i18n";
 import { formatBytes } from "../../lib/format";
-import { Editor, describeChange } from "./editor";
+import { Editor } from "./editor";
+
+/** A text field with more is too slow to type in. */
+const maxEditedBytes = 2_000_000;
 
 interface ValueProps {
     place: Place;
-    state: State;
-    entry: State["entries"][number];
+    entry: Entry;
     onChange: () => void;
 }
 
-export function Value({ place, state, entry: { name, size }, onChange }: ValueProps) {
+export function Value({ place, entry: { name, size, version }, onChange }: ValueProps) {
     const t = messages.value;
-    const [edited, setEdited] = useState<Uint8Array | null>(null);
+    const [edited, setEdited] = useState<Stored | null>(null);
     const [busy, setBusy] = useState(false);
     const [leaving] = useState(() => new AbortController());
     useEffect(() => () => leaving.abort(), []);
-    const total = sizeOf(state);
-    const refusal =
-        total > maxChangedBytes
-            ? t.state.tooLarge(formatBytes(maxChangedBytes))
-            : size > shownBytes
-              ? t.state.valueTooLarge(formatBytes(shownBytes))
-              : null;
+    const isTooLarge = size > maxEditedBytes;
     const perform = async (action: () => Promise<void>) => {
         setBusy(true);
         try {
             await action();
         } catch (error) {
-            if (!leaving.signal.aborted) toast(describeChange(error as Error), "red");
+            if (!leaving.signal.aborted) toast(describeError(error as Error), "red");
         }
         setBusy(false);
     };
     const edit = () =>
         perform(async () => {
             const value = await getValue(place, name);
-            if (value && !isText(value)) toast(t.state.binary, "red");
+            if (value.bytes && !isText(value.bytes)) toast(t.state.binary, "red");
             else setEdited(value);
         });
     const remove = async () => {
         const question = { title: t.state.removeTitle(name), text: t.state.removeText, action: t.state.remove };
         if (!(await confirm({ ...question, danger: true }))) return;
         await perform(async () => {
-            const before = await getValue(place, name);
             const onWait = () => toast(t.state.queued);
-            const outcome = await change(place, { name, before, after: null }, onWait, leaving.signal);
-            if (outcome.kind === "saved") toast(t.state.removed);
+            const isDeleted = await change(place, { name, version, bytes: null }, onWait, leaving.signal);
+            if (isDeleted) toast(t.state.removed);
             else toast(t.state.conflict, "red");
             onChange();
         });
@@ -74,14 +60,14 @@ export function Value({ place, state, entry: { name, size }, onChange }: ValuePr
                 <span class="push" />
                 {!edited && (
                     <>
-                        <Button look="small" busy={busy} disabled={refusal !== null} onClick={edit}>
+                        <Button look="small" busy={busy} disabled={isTooLarge} onClick={edit}>
                             {t.state.edit}
                         </Button>
                         <Button
                             look="small quiet"
                             icon="trash"
                             label={t.state.remove}
-                            disabled={busy || total > maxChangedBytes}
+                            disabled={busy}
                             onClick={remove}
                         />
                     </>
@@ -101,11 +87,15 @@ export function Value({ place, state, entry: { name, size }, onChange }: ValuePr
                 <div class="body stack">
                     <PayloadView
                         title={t.invocation.value}
-                        id={`${stateKey(place.service, place.key)}:${name}`}
-                        version={state.version}
-                        load={(signal) => loadValue(place.service, place.key, name, signal)}
+                        id={`${stateKey(place)}:${name}`}
+                        version={version}
+                        load={(signal) => loadValue(place, name, signal)}
                     />
-                    {refusal && <p class="muted">{refusal}</p>}
+                    {isTooLarge && (
+                        <p class="muted">
+                            <Prose text={t.state.valueTooLarge(formatBytes(maxEditedBytes))} />
+                        </p>
+                    )}
                 </div>
             )}
         </section>

@@ -1,0 +1,50 @@
+/** Texts about groups of stuck and failed invocations. */
+const n = (count: number) => count.toLocaleString("en");
+const groups = (count: number) => `${n(count)} more ${count === 1 ? "group" : "groups"}`;
+
+export const enIncidents = {
+    none: "No stuck or failed invocations",
+    noneFound: "None of the counted invocations is stuck or failed",
+    incomplete: "Some invocations are not counted.",
+    paused: (count: number) => `${n(count)} paused`,
+    retrying: (count: number) => `${n(count)} retrying`,
+    failed: (count: number) => `${n(count)} failed`,
+    since: "first",
+    pausedByHand: "Paused on request",
+    furtherCauses: "Further causes",
+    showMore: (count: number) => `Show ${groups(count)}`,
+    leftOut: (count: number) => `Not listed: ${groups(count)}`,
+    of: (invocations: string, handler: string) => `${invocations} of ${handler}`,
+    advice: {
+        release: "Remove the cause first, or register a fix or roll back.",
+        "start-service": "Check that the deployment runs.",
+        "resume-on-latest": "Another deployment has become current.",
+    },
+    moveText: (address: string) =>
+        `They continue on ${address} without a check. Their earlier steps must be the same in that code.`,
+    restartText:
+        "Each starts again as a new invocation with the same input, and repeats all steps. The failed ones stay in this group until they expire, so a second restart runs them once more.",
+};
+
+export const zhIncidents: typeof enIncidents = {
+    none: "没有卡住或失败的调用",
+    noneFound: "已统计的调用中没有卡住或失败的",
+    incomplete: "部分调用未被统计。",
+    paused: (count) => `${n(count)} 个已暂停`,
+    retrying: (count) => `${n(count)} 个重试中`,
+    failed: (count) => `${n(count)} 个失败`,
+    since: "始于",
+    pausedByHand: "被手动暂停",
+    furtherCauses: "其他原因",
+    showMore: (count) => `显示其余 ${n(count)} 组`,
+    leftOut: (count) => `另有 ${n(count)} 组未列出`,
+    of: (invocations, handler) => `${handler} 的 ${invocations}`,
+    advice: {
+        release: "请先排除原因，或注册修复版本、回滚。",
+        "start-service": "请确认该部署正在运行。",
+        "resume-on-latest": "当前部署已换成另一个。",
+    },
+    moveText: (address) => `这些调用不经检查直接在 ${address} 上继续。新代码中此前的步骤必须与原来一致。`,
+    restartText:
+        "每个调用都会以相同的输入作为新调用重新运行，并重复所有步骤。失败的调用在过期之前仍留在这一组，再次重新运行会让它们再执行一遍。",
+};

@@ -1,0 +1,136 @@
+/** Stuck and failed invocations by handler and cause, each group with the action that repairs it. */
+import { useState } from "preact/hooks";
+import { Badge, Button, Time } from "../../components/basics";
+import { useBulkChange } from "../../components/bulk-change";
+import { DeploymentLink, useDeploymentNames } from "../../components/deployment-name";
+import { confirm } from "../../components/dialog";
+import { Icon } from "../../components/icon";
+import { Loaded } from "../../components/loaded";
+import { type Incident, type Incidents, useIncidents } from "../../data/incidents";
+import { useServices } from "../../data/services";
+import { messages } from "../../i18n";
+import { parseTime } from "../../lib/format";
+import { Link } from "../../lib/router";
+
+/** They fit on one screen with the state of the cluster. */
+const shownAtFirst = 6;
+const shownDeployments = 2;
+
+export function IncidentsCard() {
+    const t = messages.value.overview;
+    const incidents = useIncidents();
+    return (
+        <section class="card" aria-label={t.attention}>
+            <header>
+                <h2>{t.attention}</h2>
+                {incidents.data?.complete === false && <span class="muted">{messages.value.incidents.incomplete}</span>}
+                <Link class="link push" to={["invocations"]} query={{ status: "attention" }}>
+                    {t.viewAll}
+                </Link>
+            </header>
+            <Loaded resource={incidents} placeholder={<div class="calm" aria-busy="true" />}>
+                {(data) => data && <List {...data} />}
+            </Loaded>
+        </section>
+    );
+}
+
+function List({ incidents, more, complete }: Incidents) {
+    const t = messages.value.incidents;
+    const [showsAll, setShowsAll] = useState(false);
+    const shown = showsAll ? incidents : incidents.slice(0, shownAtFirst);
+    if (incidents.length === 0) {
+        return (
+            <div class="calm">
+                {complete && <Icon name="check" />}
+                {complete ? t.none : t.noneFound}
+            </div>
+        );
+    }
+    return (
+        <ul class="incidents">
+            {shown.map((incident) => (
+                <Group key={incident.id ?? `${incident.kind} ${nameOf(incident)}`} incident={incident} />
+            ))}
+            {shown.length < incidents.length && (
+                <li class="calm">
+                    <Button look="small" onClick={() => setShowsAll(true)}>
+                        {t.showMore(incidents.length - shown.length)}
+                    </Button>
+                </li>
+            )}
+            {showsAll && more > 0 && <li class="calm">{t.leftOut(more)}</li>}
+        </ul>
+    );
+}
+
+const nameOf = ({ service, handler }: Incident) => `${service}/${handler}`;
+
+function Group({ incident }: { incident: Incident }) {
+    const t = messages.value.incidents;
+    const { id, kind, service, cause, count, retrying, paused, deployments, advice } = incident;
+    const text = cause ?? (id === null ? t.furtherCauses : t.pausedByHand);
+    const query = { service, incident: id, status: kind === "stuck" ? "attention" : "failed" };
+    return (
+        <li class="incident">
+            <div>
+                <div class="row wrap">
+                    <Link class="link" to={["invocations"]} query={query}>
+                        <strong>{nameOf(incident)}</strong>
+                    </Link>
+                    {paused > 0 && <Badge tone="amber">{t.paused(paused)}</Badge>}
+                    {retrying > 0 && <Badge tone="amber">{t.retrying(retrying)}</Badge>}
+                    {kind === "failed" && <Badge tone="red">{t.failed(count)}</Badge>}
+                    <span class="muted">
+                        {t.since} <Time at={parseTime(incident.since)} />
+                    </span>
+                    {deployments.slice(0, shownDeployments).map(({ id }) => (
+                        <DeploymentLink key={id} id={id} />
+                    ))}
+                    {deployments.length > shownDeployments && (
+                        <span class="muted">+{deployments.length - shownDeployments}</span>
+                    )}
+                </div>
+                <p class="cause" title={text}>
+                    {text}
+                </p>
+                {advice && advice !== "resume" && advice !== "restart" && <p class="muted">{t.advice[advice]}</p>}
+            </div>
+            {id && incident.action && <RepairButton id={id} incident={incident} action={incident.action} />}
+        </li>
+    );
+}
+
+interface RepairProps {
+    id: string;
+    incident: Incident;
+    action: NonNullable<Incident["action"]>;
+}
+
+function RepairButton({ id, incident, action: { operation, deployment } }: RepairProps) {
+    const { incidents: t, invocation, invocations, repair } = messages.value;
+    const { counting, isBlocked, perform } = useBulkChange(id);
+    const { service, kind } = incident;
+    const current = useServices().data?.find(({ name }) => name === service)?.deployment_id;
+    const address = useDeploymentNames()(current ?? "");
+    const action = operation === "resume" ? "resume" : "restart";
+    const isMoving = action === "resume" && deployment === "latest";
+    const label = isMoving ? repair.actions["resume-on-latest"] : invocation.actions[action];
+    const text = action === "restart" ? t.restartText : isMoving ? t.moveText(address) : invocation.explain.resume;
+    const ask = async (count: number) => {
+        const title = invocation.ask(invocation.actions[action], t.of(invocations.shown(count), nameOf(incident)));
+        return (await confirm({ title, text, action: label })) ? { deployment } : null;
+    };
+    const onClick = () =>
+        perform(action, { service, incident: id, statuses: [kind === "stuck" ? "unfinished" : "failed"] }, ask);
+    return (
+        <Button
+            icon={action === "resume" ? "play" : "restart"}
+            busy={counting !== null}
+            disabled={isBlocked}
+            onClick={onClick}
+        >
+            {label}
+        </Button>
+    );
+}

@@ -1,0 +1,61 @@
+import assert from "node:assert/strict";
+import { checkView } from "../visit.mjs";
+import { button, cluster, confirm, go, open, row, scenario } from "./site.mjs";
+
+scenario("an invocation starts from the list, and its page shows input and result at once", async (t) => {
+    const page = await open(t, "invocations");
+    await button(page, "Start").click();
+    await page.getByLabel("Handler").selectOption("payments/charge");
+    await page.getByRole("textbox", { name: "Input" }).fill(`"order-31"`);
+    await button(page, "Call handler").click();
+    await page.getByRole("region", { name: "Response" }).getByText("receipt").waitFor();
+    await checkView(page);
+    await page.getByRole("link", { name: "Open invocation" }).click();
+    await page.getByRole("region", { name: "The invocation's input" }).getByText(`"order-31"`).waitFor();
+    const result = page.getByRole("region", { name: "The invocation's result" }).locator("pre");
+    assert.equal(await result.textContent(), `{\n  "receipt": "order-31"\n}`);
+    await page
+        .locator(".facts > div", { hasText: "Journal" })
+        .getByText(/\d+ bytes/)
+        .waitFor();
+});
+
+scenario("a schedule is created, but not from invalid fields or over another one", async (t) => {
+    const page = await open(t, "schedules", { expected: /4\d\d/ });
+    const dialog = page.getByRole("dialog");
+    const begin = async () => {
+        await button(page, "New schedule").click();
+        await dialog.getByLabel("Name").fill("restock");
+    };
+    await begin();
+    await dialog.getByLabel("Handler").selectOption("inventory/take");
+    await dialog.getByLabel("Key").fill("S-1");
+    await dialog.getByLabel("Input").fill("{");
+    await confirm(page, "Create");
+    await dialog.getByText("not valid JSON").waitFor();
+    await dialog.getByLabel("Input").fill("12345678901234567891");
+    await dialog.getByLabel("Cron expression").fill("0 25 1 1 *");
+    await confirm(page, "Create");
+    await dialog.getByRole("alert").getByText("25").waitFor();
+    await dialog.getByLabel("Cron expression").fill("0 9 1 1 *");
+    await dialog.getByLabel("Time zone").fill("Asia/Shanghai");
+    await confirm(page, "Create");
+    await page.getByText("0 9 1 1 * (Asia/Shanghai)").first().waitFor();
+    t.after(() => cluster.admin("DELETE", "schedules/restock"));
+
+    await go(page, "schedules");
+    await begin();
+    await button(dialog, "At intervals").click();
+    await confirm(page, "Create");
+    await dialog.getByText("A schedule named restock exists already").waitFor();
+    const { text } = await cluster.fetch(`${cluster.urlOf(cluster.nodes[0].admin)}/schedules/restock`);
+    assert.match(text, /"key":"S-1".*"payload":12345678901234567891\b/);
+});
+
+scenario("a paused rule says so on a phone", async (t) => {
+    await cluster.admin("PUT", "limits/rules", [{ pattern: "key:inventory/S-2", limits: {}, paused: true }]);
+    t.after(() => cluster.admin("POST", "limits/rules/bulk-delete", [{ pattern: "key:inventory/S-2" }]));
+    const page = await open(t, "limits", { width: 390 });
+    await row(page, "S-2").waitFor();
+    assert.equal(await row(page, "S-2").getByRole("cell").nth(1).innerText(), "Paused");
+});
