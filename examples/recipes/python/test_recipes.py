@@ -1,4 +1,4 @@
-"""Run with `abide test --replay --repeat-steps --skip-sleeps -- python -m unittest`."""
+"""Run with `abide test --repeat-steps --skip-sleeps -- python -m unittest`."""
 
 import asyncio
 import os
@@ -21,7 +21,8 @@ INGRESS = os.environ["ABIDE_INGRESS_URL"]
 
 class Recipes(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
-        asyncio.get_running_loop().set_debug(False)
+        # unittest would otherwise report that the client starts slowly.
+        asyncio.get_running_loop().slow_callback_duration = 60
         self.ingress = await self.enterAsyncContext(restate.create_client(INGRESS))
 
     async def effects(self, word: str) -> list[str]:

@@ -1,4 +1,4 @@
-// Run with `abide test --replay --repeat-steps --skip-sleeps -- npm test`.
+// Run with `abide test --repeat-steps --skip-sleeps -- npm test`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";

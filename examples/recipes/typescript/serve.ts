@@ -1,4 +1,5 @@
 // Serves all recipes.
+import "./polyfill.ts";
 import * as restate from "@restatedev/restate-sdk";
 import { agent, draft } from "./agent.ts";
 import { order } from "./approval.ts";
