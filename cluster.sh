@@ -35,7 +35,8 @@ Environment:
   ABIDE_PROFILE            build this checkout: dev, or release for measurements [default: dev]
   ABIDE_START_SECONDS      seconds that start waits for a node [default: 60]
   ABIDE_INGRESS_BASE_PORT, ABIDE_ADMIN_BASE_PORT, ABIDE_NODE_BASE_PORT, ABIDE_SERVICES_PORT
-                           ports of a new cluster [default: 8080, 9070, 9090, 9080]
+                           ports [default: the last ones, or 8080, 9070, 9090, 9080]
+                           Only the arguments of start change the ingress and node ports of a cluster that exists.
 USAGE
 }
 
@@ -43,10 +44,10 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 state=$root/.cluster
 start_seconds_max=${ABIDE_START_SECONDS:-60}
 stop_seconds_max=20
-admin_base_port=${ABIDE_ADMIN_BASE_PORT:-9070}
 
-# The arguments of the last `start`, which `load_shape` reads.
+# The shape of a new cluster. `load_shape` replaces it by that of the last `start`.
 nodes=3
+admin_base_port=${ABIDE_ADMIN_BASE_PORT:-9070}
 ingress_base_port=${ABIDE_INGRESS_BASE_PORT:-8080}
 node_base_port=${ABIDE_NODE_BASE_PORT:-9090}
 # The number of nodes before this `start`.
@@ -124,28 +125,40 @@ scheme() { if is_secure; then echo https; else echo http; fi; }
 
 is_started_once() { [[ -f $state/shape ]]; }
 
-save_shape() { printf '%s %s %s\n' "$1" "$ingress_base_port" "$node_base_port" >"$state/shape"; }
+save_shape() { echo "$1 $ingress_base_port $node_base_port $admin_base_port" >"$state/shape"; }
 
 load_shape() {
     is_started_once || return 0
-    read -r nodes ingress_base_port node_base_port <"$state/shape"
+    local admin
+    read -r nodes ingress_base_port node_base_port admin <"$state/shape"
+    # Earlier versions of this script did not save it.
+    admin_base_port=${admin:-$admin_base_port}
 }
+
+base_ports() { echo "ingress from $ingress_base_port, admin from $admin_base_port and node ports from $node_base_port"; }
 
 # Sets the shape from the arguments of `start`. Missing arguments keep their last values.
 set_shape() {
-    local was_ingress was_node i
+    local was_ports i
     load_shape
     ! is_started_once || was_nodes=$nodes
-    was_ingress=$ingress_base_port was_node=$node_base_port
+    was_ports=$(base_ports)
+    [[ -n ${2:-} ]] || warn_if_ignored ABIDE_INGRESS_BASE_PORT "$ingress_base_port"
+    [[ -n ${3:-} ]] || warn_if_ignored ABIDE_NODE_BASE_PORT "$node_base_port"
     nodes=$(number "nodes" "${1:-$nodes}" 1 99)
     ingress_base_port=$(number "ingress base port" "${2:-$ingress_base_port}" 1024 65000)
     node_base_port=$(number "node base port" "${3:-$node_base_port}" 1024 65000)
-    if [[ -n $(running_nodes "$was_nodes") && "$ingress_base_port $node_base_port" != "$was_ingress $was_node" ]]; then
-        die "a cluster of $was_nodes nodes with ingress from $was_ingress and node ports from $was_node is running; stop it first"
+    admin_base_port=$(number ABIDE_ADMIN_BASE_PORT "${ABIDE_ADMIN_BASE_PORT:-$admin_base_port}" 1024 65000)
+    if [[ -n $(running_nodes "$was_nodes") && $(base_ports) != "$was_ports" ]]; then
+        die "a cluster of $was_nodes nodes with $was_ports is running; stop it first"
     fi
     for ((i = nodes + 1; i <= was_nodes; i++)); do
         ! pid_of "node$i" >/dev/null || refuse_shrinking "node$i is running"
     done
+}
+
+warn_if_ignored() {
+    [[ ${!1:-$2} == "$2" ]] || say "warning: this cluster keeps port $2 instead of $1; to change it, pass it as an argument of start"
 }
 
 refuse_shrinking() {
@@ -585,8 +598,6 @@ clean() {
 
 # --- demo ----------------------------------------------------------------------------------------
 
-services_port=${ABIDE_SERVICES_PORT:-9080}
-
 headline() { printf '\n%s== %s%s\n' "$bold" "$*" "$plain"; }
 
 post_json() { curl --silent --show-error --fail-with-body --max-time "${3:-30}" --header 'content-type: application/json' --data "$2" "$1"; }
@@ -605,11 +616,15 @@ leader_of() {
     echo "$partition ${name#node}"
 }
 
+# Sets `services_port`.
 start_services() {
     local ledger=$1 pause_ms=$2 deadline=$((SECONDS + 10))
+    services_port=$(cat "$state/services-port" 2>/dev/null) || services_port=9080
+    services_port=$(number ABIDE_SERVICES_PORT "${ABIDE_SERVICES_PORT:-$services_port}" 1024 65535)
     stop_process services
     [[ -x $binaries/abide-example ]] || die "cannot find abide-example, the sample services, in $binaries"
     ! port_is_taken "$services_port" || die "cannot start the sample services: another program uses port $services_port"
+    echo "$services_port" >"$state/services-port"
     launch services "$binaries/abide-example" --listen "127.0.0.1:$services_port" --ledger "$ledger" --pause-ms "$pause_ms"
     until port_is_taken "$services_port"; do
         ((SECONDS < deadline)) || die "the sample services did not start; see $state/logs/services.log"
@@ -618,12 +633,13 @@ start_services() {
 }
 
 services() {
+    load_shape
     find_binaries
     mkdir -p "$state"/{logs,pids}
     start_services "$state/ledger" 2000
     say "the sample services listen at http://127.0.0.1:$services_port"
     [[ ! -x $binaries/abide ]] ||
-        say "to register them, run $binaries/abide services register http://127.0.0.1:$services_port"
+        say "to register them, run $binaries/abide --admin $(scheme)://127.0.0.1:$(admin_port 1) services register http://127.0.0.1:$services_port"
 }
 
 demo() {
@@ -632,7 +648,7 @@ demo() {
     ledger=$state/demo-ledger
 
     headline "Starting three nodes and the sample services"
-    load_shape
+    set_shape
     ! is_secure || die "the demo needs a cluster without TLS: run cluster.sh clean first"
     # With fewer nodes, the data is not replicated.
     ((nodes >= 3)) || die "the demo needs three nodes, and this cluster has $nodes: run cluster.sh clean first"
@@ -686,6 +702,7 @@ demo() {
     printf '\n%sThe leader was killed, the result arrived, and every step ran exactly once.%s\n' "$green" "$plain"
     echo "See what happened at $(web_ui 1)invocations/$invocation"
     echo "The cluster is still running. See cluster.sh status; stop it with cluster.sh stop."
+    [[ ! -d $binaries/deps ]] || echo "To put the programs on your PATH, run scripts/install."
 }
 
 wait_for_step() {
