@@ -13,13 +13,14 @@ use std::fs;
 use std::path::Path;
 
 /// Requirements that tests do not fulfil.
-const NEEDS: [&str; 7] = [
+const NEEDS: [&str; 8] = [
     "docker",
     "kubernetes",
     "helm",
     "root",
     "a build",
     "other machines",
+    "the package registries",
     // For commands that run until Ctrl-C, or whose output is an example.
     "a terminal",
 ];

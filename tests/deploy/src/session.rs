@@ -12,7 +12,7 @@ use regex::{Captures, Regex};
 use tempfile::TempDir;
 
 use crate::output::differs;
-use crate::page::Command;
+use crate::page::{Command, Page};
 
 /// Files and folders of the repository that the folder links to.
 const LINKED: [&str; 8] = [
@@ -77,9 +77,29 @@ impl Session {
         self.folder.path()
     }
 
-    /// Removes the variables of the previous page.
-    pub fn turn_page(&self) {
+    /// Runs the commands of a page, without the variables of the previous one. Returns how many ran.
+    ///
+    /// # Panics
+    /// Panics with the line number if an exit code or an output differs from the page.
+    pub async fn follow(&self, page: &Page) -> usize {
         let _ = fs::remove_file(self.variables());
+        let name = &page.name;
+        let mut run = 0;
+        for block in &page.blocks {
+            for command in &block.commands {
+                let Command { line, text, .. } = command;
+                if let Some(needs) = &block.needs {
+                    println!("{name}:{line}: skipped, needs {needs}: {text}");
+                    continue;
+                }
+                println!("{name}:{line}: {text}");
+                if let Err(problem) = self.run(command).await {
+                    panic!("{name}:{line}: {text}\n{problem}");
+                }
+                run += 1;
+            }
+        }
+        run
     }
 
     /// Runs a command and compares its output.
@@ -107,21 +127,12 @@ impl Session {
         }
     }
 
-    async fn once(&self, text: &str) -> Result<(Option<i32>, String), String> {
-        let log = self.folder.path().join("output");
-        let file = fs::File::create(&log).map_err(|error| error.to_string())?;
-        let both = file.try_clone().map_err(|error| error.to_string())?;
-        let variables = self.variables();
-        // Keeps variables for the next command, as in one shell.
-        let script = format!(
-            "set -aeuo pipefail\n[[ ! -f '{0}' ]] || source '{0}'\n{1}\ndeclare -px >'{0}'\n",
-            variables.display(),
-            self.with_ports(text, Way::Here),
-        );
+    /// Prepares a process with the folder, the programs and the ports of this session. It is killed when dropped.
+    pub fn process(&self, program: &str) -> tokio::process::Command {
         let [ingress, admin, node, services] = self.ports;
         let path = env::var("PATH").unwrap_or_default();
-        let mut child = tokio::process::Command::new("bash")
-            .args(["-c", &script])
+        let mut process = tokio::process::Command::new(program);
+        process
             .current_dir(self.folder.path())
             .env(
                 "PATH",
@@ -139,9 +150,44 @@ impl Session {
             .env("ABIDE_ADMIN_URL", format!("http://localhost:{admin}"))
             .env("ABIDE_INGRESS_URL", format!("http://localhost:{ingress}"))
             .stdin(Stdio::null())
+            .kill_on_drop(true);
+        process
+    }
+
+    /// Runs commands without a page. Each has its exit code and lines of its output.
+    ///
+    /// # Panics
+    /// Panics if an exit code or an output differs.
+    pub async fn check(&self, steps: &[(&str, i32, &str)]) {
+        for (line, (text, exits, output)) in steps.iter().enumerate() {
+            let command = Command {
+                line,
+                text: (*text).to_owned(),
+                output: output.lines().map(str::to_owned).collect(),
+                exits: *exits,
+            };
+            if let Err(problem) = self.run(&command).await {
+                panic!("{text}\n{problem}");
+            }
+        }
+    }
+
+    async fn once(&self, text: &str) -> Result<(Option<i32>, String), String> {
+        let log = self.folder.path().join("output");
+        let file = fs::File::create(&log).map_err(|error| error.to_string())?;
+        let both = file.try_clone().map_err(|error| error.to_string())?;
+        let variables = self.variables();
+        // Keeps variables for the next command, as in one shell.
+        let script = format!(
+            "set -aeuo pipefail\n[[ ! -f '{0}' ]] || source '{0}'\n{1}\ndeclare -px >'{0}'\n",
+            variables.display(),
+            self.with_ports(text, Way::Here),
+        );
+        let mut child = self
+            .process("bash")
+            .args(["-c", &script])
             .stdout(file)
             .stderr(both)
-            .kill_on_drop(true)
             .spawn()
             .map_err(|error| error.to_string())?;
         let ended = tokio::time::timeout(COMMAND_WITHIN, child.wait()).await;

@@ -1,24 +1,11 @@
-//! `cluster.sh` does not start a cluster that lacks data, or a second one.
+//! `cluster.sh` does not start a cluster that lacks data, or a second one, and keeps its ports.
 
-use std::path::Path;
+use abide_test_deploy::Session;
 
-use abide_test_deploy::{Command, Session};
+use crate::repository::root;
 
-/// Runs commands, each with its exit code and a line of its output.
 async fn run(steps: &[(&str, i32, &str)]) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let session = Session::new(&root).unwrap();
-    for (line, (text, exits, output)) in steps.iter().enumerate() {
-        let command = Command {
-            line,
-            text: (*text).to_owned(),
-            output: output.lines().map(str::to_owned).collect(),
-            exits: *exits,
-        };
-        if let Err(problem) = session.run(&command).await {
-            panic!("{text}\n{problem}");
-        }
-    }
+    Session::new(&root()).unwrap().check(steps).await;
 }
 
 #[tokio::test]
@@ -53,6 +40,43 @@ async fn options_have_any_order_and_a_pid_file_has_only_the_pid() {
             "there are no services yet; ...",
         ),
         ("wc -w <.cluster/pids/node1.pid", 0, "1"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn all_ports_are_remembered() {
+    let forgetful = "env -u ABIDE_INGRESS_BASE_PORT -u ABIDE_ADMIN_BASE_PORT -u ABIDE_NODE_BASE_PORT \
+        -u ABIDE_SERVICES_PORT ./cluster.sh";
+    let node = "node1 ... serving http://127.0.0.1:8080 http://127.0.0.1:9070 127.0.0.1:9090";
+    let services = "the sample services listen at http://127.0.0.1:9080";
+    run(&[
+        ("./cluster.sh start 1", 0, node),
+        ("./cluster.sh services", 0, services),
+        (
+            "ABIDE_ADMIN_BASE_PORT=$((ABIDE_ADMIN_BASE_PORT + 1)) ./cluster.sh start",
+            1,
+            "... is running; stop it first",
+        ),
+        (
+            "ABIDE_ADMIN_BASE_PORT=http ./cluster.sh start",
+            2,
+            "error: invalid ABIDE_ADMIN_BASE_PORT 'http': ...",
+        ),
+        (
+            "ABIDE_NODE_BASE_PORT=$((ABIDE_NODE_BASE_PORT + 1)) ./cluster.sh start",
+            0,
+            "warning: this cluster keeps port ...",
+        ),
+        ("./cluster.sh kill node1", 0, ""),
+        // Fails before a node with a wrong port starts.
+        (
+            &format!("{forgetful} status"),
+            1,
+            &node.replace("serving", "stopped"),
+        ),
+        (&format!("{forgetful} start"), 0, node),
+        (&format!("{forgetful} services"), 0, services),
     ])
     .await;
 }

@@ -4,20 +4,24 @@
 //! options and files must exist.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command as Process;
 
 use abide_test_cluster::beside_the_test;
-use abide_test_deploy::{Command, Page, Session};
+use abide_test_deploy::{Page, Session};
 use regex::Regex;
 
+use crate::repository::{pages_in, root};
+
 /// Pages whose commands are run, in this order.
-const RUN: [&str; 10] = [
+const RUN: [&str; 12] = [
     "README.md",
     "docs/quickstart.md",
     "docs/abide.md",
     "docs/guarantees.md",
     "docs/schedules.md",
+    "docs/limits.md",
+    "docs/registry.md",
     "docs/configuration.md",
     "docs/deployment.md",
     "docs/operations.md",
@@ -37,27 +41,20 @@ async fn commands_print_what_the_pages_show() {
     assert!(run > 30, "ran only {run} commands");
 }
 
+/// The page needs a cluster of its own, with TLS.
+#[tokio::test]
+async fn commands_print_what_the_page_on_security_shows() {
+    let run = run_pages(&["docs/security.md"]).await;
+    assert!(run > 8, "ran only {run} commands");
+}
+
 /// Returns how many commands ran.
 async fn run_pages(names: &[&str]) -> usize {
     let root = root();
     let session = Session::new(&root).unwrap();
     let mut run = 0;
     for name in names {
-        session.turn_page();
-        for block in Page::read(&root, name).blocks {
-            for command in &block.commands {
-                let Command { line, text, .. } = command;
-                if let Some(needs) = &block.needs {
-                    println!("{name}:{line}: skipped, needs {needs}: {text}");
-                    continue;
-                }
-                println!("{name}:{line}: {text}");
-                if let Err(problem) = session.run(command).await {
-                    panic!("{name}:{line}: {text}\n{problem}");
-                }
-                run += 1;
-            }
-        }
+        run += session.follow(&Page::read(&root, name)).await;
     }
     run
 }
@@ -149,7 +146,7 @@ fn all_links_are_valid() {
 #[test]
 fn all_pages_are_in_the_index_of_their_folder() {
     let root = root();
-    for folder in ["docs", "docs/decisions"] {
+    for folder in ["docs", "docs/decisions", "docs/recipes"] {
         let index = fs::read_to_string(root.join(folder).join("README.md")).unwrap();
         for name in pages_in(&root, folder) {
             let page = name.rsplit('/').next().unwrap();
@@ -161,31 +158,14 @@ fn all_pages_are_in_the_index_of_their_folder() {
     }
 }
 
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../..")
-        .canonicalize()
-        .unwrap()
-}
-
 /// All pages with commands, relative to the root.
 fn pages(root: &Path) -> Vec<String> {
     let mut names = pages_in(root, "docs");
     names.extend(pages_in(root, "docs/interfaces"));
+    names.extend(pages_in(root, "docs/recipes"));
     names.insert(0, "README.md".to_owned());
     names.insert(1, "README.zh.md".to_owned());
     names.insert(2, "CONTRIBUTING.md".to_owned());
-    names
-}
-
-fn pages_in(root: &Path, folder: &str) -> Vec<String> {
-    let mut names: Vec<String> = fs::read_dir(root.join(folder))
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .filter(|name| name.ends_with(".md"))
-        .map(|name| format!("{folder}/{name}"))
-        .collect();
-    names.sort();
     names
 }
 

@@ -6,4 +6,6 @@ mod cluster_script;
 mod docs;
 mod image;
 mod nginx;
+mod recipes;
 mod release;
+mod repository;

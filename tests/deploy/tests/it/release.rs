@@ -1,4 +1,6 @@
 //! Installs and runs the archive and the npm packages that `scripts/release` creates, and the source.
+//!
+//! Functions of the shell stand in for `docker` and for `npm publish`.
 
 use std::fs;
 use std::net::TcpStream;
@@ -7,6 +9,12 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use abide_test_cluster::beside_the_test;
+use abide_test_deploy::Session;
+
+use crate::repository::root;
+
+/// In a session, `scripts` is a link, whose parent is not the repository.
+const RELEASE: &str = "$(realpath scripts)/release";
 
 #[test]
 fn the_archive_and_the_npm_package_run_the_server() {
@@ -17,6 +25,11 @@ fn the_archive_and_the_npm_package_run_the_server() {
         Command::new(root().join("scripts/release"))
             .arg("pack")
             .args([server.parent().unwrap(), &packed]),
+    );
+    succeeds(
+        Command::new(root().join("scripts/release"))
+            .arg("launcher")
+            .arg(&packed),
     );
 
     assert_lists_components(&files(&packed, ".cdx.json")[0]);
@@ -56,11 +69,92 @@ fn the_archive_and_the_npm_package_run_the_server() {
     assert_eq!(misused.status.code(), Some(2), "{misused:?}");
 }
 
+#[tokio::test]
+async fn the_image_has_the_programs_of_the_archive() {
+    let docker = r#"docker() { [[ $3 == build=* ]] && cp -R "${3#build=}" "$TMPDIR/context"; }; export -f docker"#;
+    let image = format!("{docker}; {RELEASE} image abide:test dist");
+    // The real programs take a minute to pack.
+    let small = "mkdir small && cp /bin/true small/abide && cp /bin/false small/abidectl && \
+        cp /bin/echo small/abide-server && cp /bin/cat small/abide-example";
+    let compare = "for name in abide abidectl abide-server; do \
+        cmp abide-*/bin/$name context/out/usr/local/bin/$name; done";
+    let steps = [
+        (image.as_str(), 1, "release: cannot find ..."),
+        (small, 0, ""),
+        (&format!("{RELEASE} pack small dist"), 0, ""),
+        // Each platform would upload another file with this name.
+        ("ls dist/abide-server-[0-9]*", 2, ""),
+        (&image, 0, ""),
+        ("tar xzf dist/*.tar.gz", 0, ""),
+        (compare, 0, ""),
+        ("truncate --size -1 dist/*.tar.gz", 0, ""),
+        (&image, 1, "... does not have its checksum"),
+    ];
+    Session::new(&root()).unwrap().check(&steps).await;
+}
+
+#[tokio::test]
+async fn a_publication_to_npm_continues_after_a_failure() {
+    let npm = r#"npm() {
+        if [[ $1 == view ]]; then name=${2#@abide/}; cat "$TMPDIR/npm/abide-${name/@/-}.tgz"; return; fi
+        [[ ! -e $TMPDIR/npm/${4##*/} && $4 != *$FAILING* ]] && shasum <"$4" | cut -c 1-40 >"$TMPDIR/npm/${4##*/}"
+    }; export -f npm"#;
+    let publish = |failing| format!("{npm}; FAILING={failing} {RELEASE} npm dist");
+    let pack = |build| {
+        format!(
+            "(cd dist && for id in {{linux,darwin}}-{{x64,arm64}}; do file=abide-server-$id-{}.tgz; \
+            echo $id {build} >$file; sha256sum $file >$file.sha256; done)",
+            env!("CARGO_PKG_VERSION")
+        )
+    };
+    let count = "ls npm | wc -l";
+    let steps = [
+        (&format!("mkdir npm && {RELEASE} launcher dist")[..], 0, ""),
+        (&publish("nothing"), 1, "release: cannot find ..."),
+        (&pack("first"), 0, ""),
+        (&publish("darwin"), 1, ""),
+        (count, 0, "2"),
+        (&publish("nothing"), 0, "...linux-x64... already published"),
+        (count, 0, "5"),
+        (&pack("second"), 0, ""),
+        (&publish("nothing"), 1, "... npm has another build ..."),
+    ];
+    Session::new(&root()).unwrap().check(&steps).await;
+}
+
+#[tokio::test]
+async fn installed_programs_need_neither_the_checkout_nor_the_cache() {
+    let steps = [
+        (
+            "$(realpath scripts)/install 'my tools'",
+            0,
+            "installed ...\nto use these programs, run: export PATH=...",
+        ),
+        // Other tests need the cache of RocksDB, so this copy of the server forgets its path.
+        (
+            "LC_ALL=C sed -i 's|/abide/rocksdb-|/abide/removed-|g' 'my tools/bin/abide-server'",
+            0,
+            "",
+        ),
+        (
+            "env -u LD_LIBRARY_PATH ABIDE_BIN='my tools/bin' ./cluster.sh start 1",
+            0,
+            "node1 ... serving ...",
+        ),
+        (
+            "ABIDE_BIN=docs $(realpath scripts)/install 'my tools'",
+            1,
+            "install: cannot find abide in docs",
+        ),
+    ];
+    Session::new(&root()).unwrap().check(&steps).await;
+}
+
 /// The command of docs/installation.md. It reads no setting of this checkout, and installs its last commit.
 #[test]
 fn cargo_installs_the_programs_from_the_repository() {
     let folder = tempfile::tempdir().unwrap();
-    let url = format!("file://{}", root().canonicalize().unwrap().display());
+    let url = format!("file://{}", root().display());
     let mut install = Command::new("cargo");
     install
         .args(["install", "--locked", "--git", &url])
@@ -184,8 +278,4 @@ fn files(folder: &Path, end: &str) -> Vec<PathBuf> {
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.to_str().unwrap().ends_with(end))
         .collect()
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
