@@ -1,6 +1,7 @@
 //! Ordinary input is accepted, and the commands print how they have read it.
 
-use abide_test_cluster::{Cluster, Language, Options, Services, eventually, require};
+use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::{Cluster, Language, Options, Services};
 
 use super::Abide;
 

@@ -1,6 +1,7 @@
 //! A large state is read in pages, and one entry of it changes between two invocations.
 
-use abide_test_cluster::{Cluster, Language, Options, Services, eventually, require};
+use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::{Cluster, Language, Options, Services};
 use http::Method;
 use serde_json::{Map, Value, json};
 
