@@ -73,7 +73,7 @@ const fn optional(name: &'static str, description: &'static str, kind: Kind) -> 
 
 const ID: Parameter = required("id", "Id of the invocation, which starts with inv_");
 
-const TOOLS: [Tool; 14] = [
+const TOOLS: [Tool; 15] = [
     Tool {
         name: "list_services",
         description: "Lists the registered services with their handlers and settings.",

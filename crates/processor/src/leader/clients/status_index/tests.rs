@@ -40,7 +40,10 @@ impl World {
         };
         let key = keys::invocation(&id);
         let before = self.rows.get(&key).unwrap();
-        let from = before.map(|row| state::Invocation::decode(row).unwrap().status());
+        let before = before.map(|row| state::Invocation::decode(row).unwrap());
+        let from = before.as_ref().map(state::Invocation::status);
+        let troubles = [before.as_ref().and_then(Trouble::of), Trouble::of(&row)];
+        (self.index).change_trouble(&id, troubles[0].as_ref(), troubles[1].as_ref());
         self.rows.put(key, row.encode_to_vec().into());
         let created_at = Timestamp(number);
         let (listed, until) = (Listed { created_at, id }, counted_until(&row));
@@ -308,4 +311,28 @@ fn a_request_gets_an_incomplete_summary_at_its_deadline() {
         (false, counted)
     );
     assert_eq!(took, WAIT_MAX);
+}
+
+#[test]
+fn a_new_leader_counts_troubles_that_change_during_its_walk() {
+    let mut world = World::new();
+    let all = 2 * ROWS_A_STEP as u64;
+    (0..all).for_each(|number| world.set(number, Status::Paused));
+    world.index = StatusIndex::new(world.now);
+    let filter = SummaryFilter {
+        counts_troubles: true,
+        ..SummaryFilter::default()
+    };
+    let paused = |world: &mut World| {
+        let troubles = world.summarize(&filter).troubles.unwrap();
+        (troubles.counts[0].1.count, troubles.complete)
+    };
+    assert!(world.step());
+    // The walk has passed the first one, and has not reached the last one.
+    world.set(0, Status::Suspended);
+    world.set(all - 1, Status::Suspended);
+    assert_eq!(paused(&mut world), (ROWS_A_STEP as u64 - 1, false));
+    while world.step() {}
+    world.set(1, Status::Suspended);
+    assert_eq!(paused(&mut world), (all - 3, true));
 }
