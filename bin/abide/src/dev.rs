@@ -19,7 +19,7 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::task::JoinSet;
 
 use self::command::UserCommand;
-use self::event::{CallEvent, Change, Event};
+use self::event::{Change, Event};
 use crate::cli::{Dev, Target};
 use crate::failure::Failure;
 use crate::local::cluster::{Cluster, Layout};
@@ -90,11 +90,14 @@ async fn serve(
         if !piece(&event.line(json)).map_err(Failure::Output)? {
             return Ok(());
         }
-        if let Event::Call(CallEvent { id, change, .. }) = event
-            && matches!(change, Change::Succeeded { .. } | Change::Failed { .. })
+        if let Event::Call(call) = event
+            && matches!(
+                call.change,
+                Change::Succeeded { .. } | Change::Failed { .. }
+            )
         {
             // Under load, a sample is enough.
-            let _ = completed.try_send(id);
+            let _ = completed.try_send(call);
         }
     }
 }

@@ -35,6 +35,7 @@ const fn template(language: Language) -> Template {
                 source!("typescript", "package.json"),
                 source!("typescript", "service.ts"),
                 source!("typescript", "service.test.ts"),
+                source!("typescript", "node20.ts"),
                 source!("typescript", "abide-test.toml"),
             ],
             start: "npm run dev",

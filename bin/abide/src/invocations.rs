@@ -24,6 +24,7 @@ pub(crate) use self::details::first_line;
 pub(crate) use self::latest::{Filter, Latest, by_ids, latest};
 pub(crate) use self::list::elapsed;
 use self::names::{Purpose, resolve};
+pub(crate) use self::replay::request as replay_request;
 pub(crate) use self::search::{Match, Pages};
 pub(crate) use self::sentence::{advice, sentence};
 pub(crate) use self::waiting::{Chain, explain};

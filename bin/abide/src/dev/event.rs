@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use abide_service_protocol::invocation_code::JOURNAL_MISMATCH;
-use abide_terminal::{duration, short_duration};
+use abide_terminal::{duration, inline, short_duration};
 use jiff::{Timestamp, tz::TimeZone};
 use serde::Serialize;
 
@@ -44,8 +44,6 @@ pub(crate) enum Event {
     },
     /// The command of the user listens on other ports than that of its service.
     OtherPort { expected: u16, ports: String },
-    /// Calls cannot be replayed to check their determinism.
-    NotChecked { error: String },
     /// A call started, failed or ended.
     Call(CallEvent),
 }
@@ -205,15 +203,9 @@ impl fmt::Display for Event {
             Self::OtherPort { expected, ports } => {
                 write!(f, "the command listens on port {ports}, not on {expected}")
             }
-            Self::NotChecked { error } => {
-                write!(
-                    f,
-                    "warning: cannot check that handlers are deterministic: {error}"
-                )
-            }
             Self::Call(call) => {
                 let CallEvent { id, target, change } = call;
-                write!(f, "{target} {change}  {id}")
+                write!(f, "{} {change}  {id}", inline(target))
             }
         }
     }

@@ -1,89 +1,104 @@
 //! Replays completed calls, to find handlers that are not deterministic before a failure does. Start at [`check`].
+//!
+//! The service gets the whole journal, as after a crash just before the end of the call. The replays of the admin API add a
+//! barrier, at which SDKs log an error even for a correct handler.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
+use abide_service_protocol::replay::{Probe, Recording, Verdict};
+use abide_service_protocol::{FrameDecoder, MessageType, decode_control, frame, proto};
+use bytes::{Bytes, BytesMut};
 use reqwest::Method;
-use serde::Deserialize;
-use serde_json::json;
+use serde_json::Value;
 use tokio::sync::mpsc::{Receiver, Sender};
 
 use super::event::{CallEvent, Change, Event};
-use crate::failure::Failure;
-use crate::server::{Server, decode, quote, route};
+use crate::invocations::replay_request;
+use crate::local::endpoint::Endpoint;
+use crate::server::{Server, quote, route};
 
-/// The most calls that are considered at once.
-const BATCH: usize = 100;
+/// A replay is abandoned after this time.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A call with at least one step.
-#[derive(Deserialize)]
-struct Candidate {
-    id: String,
-    target: String,
-    handler: String,
-    deployment: String,
-}
-
-#[derive(Deserialize)]
-struct Results {
-    results: Vec<Replayed>,
-}
-
-#[derive(Deserialize)]
-struct Replayed {
-    verdict: String,
-    reason: Option<String>,
-}
-
-/// Replays the calls with the received ids, one for each handler in a batch.
-pub(super) async fn check(server: Server, mut ids: Receiver<String>, events: Sender<Event>) {
-    let (mut batch, mut reported) = (Vec::new(), None);
-    while ids.recv_many(&mut batch, BATCH).await > 0 {
-        // The loop in `super` notices when the server has exited.
-        let found = candidates(&server, &batch).await.unwrap_or_default();
-        batch.clear();
-        let by_handler = found.into_iter().map(|it| (it.handler.clone(), it));
-        for call in BTreeMap::from_iter(by_handler).into_values() {
-            let event = match replay(&server, call).await {
-                Ok(Some(event)) => Event::Call(event),
-                // The SDK is too old for replays.
-                Err(failure) if failure.has_status(409) => {
-                    let error = failure.to_string();
-                    if reported.replace(error.clone()).as_ref() == Some(&error) {
-                        continue;
-                    }
-                    Event::NotChecked { error }
-                }
-                _ => continue,
-            };
-            if events.send(event).await.is_err() {
+/// Replays the received calls one after another. A call that cannot be replayed is left out.
+pub(super) async fn check(server: Server, mut calls: Receiver<CallEvent>, events: Sender<Event>) {
+    while let Some(call) = calls.recv().await {
+        let verdict = tokio::time::timeout(TIMEOUT, replay(&server, &call.id)).await;
+        if let Ok(Some(Verdict::Incompatible(difference) | Verdict::OtherResult(difference))) =
+            verdict
+        {
+            let reason = format!("{difference} in a replay");
+            let change = Change::Nondeterministic { reason };
+            if events
+                .send(Event::Call(CallEvent { change, ..call }))
+                .await
+                .is_err()
+            {
                 return;
             }
         }
     }
 }
 
-async fn candidates(server: &Server, ids: &[String]) -> Result<Vec<Candidate>, Failure> {
-    let ids: Vec<String> = ids.iter().map(|id| quote(id)).collect();
-    // Input and output are commands too.
-    let query = format!(
-        "select id, target, concat(target_service_name, '/', target_handler_name) as handler, \
-         pinned_deployment_id as deployment from sys_invocation_status \
-         where id in ({}) and journal_commands_size > 2 and pinned_deployment_id is not null",
-        ids.join(", ")
-    );
-    server.rows(&query).await
+async fn replay(server: &Server, id: &str) -> Option<Verdict> {
+    let path = route(&["api", "v1", "invocations", id, "export"]);
+    let export = server.admin(Method::GET, &path, None).await.ok()?;
+    let recording = Recording::from_export(&export.text().await.ok()?).ok()?;
+    if !is_worth_replaying(&recording) || has_secret_headers(server, id).await? {
+        return None;
+    }
+    let endpoint = endpoint(server, &recording.service).await?;
+    let mut probe = recording.probes().pop()?;
+    let request = replay_request(&endpoint.client().ok()?, endpoint.base(), &recording);
+    let request = request.body(without_barrier(&probe, &recording)?);
+    let mut response = request.send().await.ok()?;
+    loop {
+        if let Some(verdict) = probe.read(response.chunk().await.ok()?) {
+            return Some(verdict);
+        }
+    }
 }
 
-async fn replay(server: &Server, call: Candidate) -> Result<Option<CallEvent>, Failure> {
-    let path = route(&["api", "v1", "deployments", &call.deployment, "replays"]);
-    let body = json!({ "invocation_ids": [call.id] });
-    let Results { results } = decode(server.admin(Method::POST, &path, Some(&body)).await?).await?;
-    let differing = results.into_iter().find(|it| it.verdict == "incompatible");
-    Ok(differing.map(|it| CallEvent {
-        id: call.id,
-        target: call.target,
-        change: Change::Nondeterministic {
-            reason: format!("{} in a replay", it.reason.unwrap_or_default()),
-        },
-    }))
+/// Whether the journal has steps and ends with the output. A run without a result could be executed again.
+fn is_worth_replaying(recording: &Recording) -> bool {
+    let entries = || recording.journal.iter();
+    let count = |ty: MessageType| entries().filter(|it| it.ty == ty.code()).count();
+    let mut commands = entries().filter(|it| it.is_command());
+    let last = commands.next_back();
+    last.is_some_and(|it| it.ty == MessageType::Output.code())
+        && 1 < commands.count()
+        && count(MessageType::Run) == count(MessageType::RunCompletion)
+}
+
+/// An export lacks them, so the handler could rightly take other steps.
+async fn has_secret_headers(server: &Server, id: &str) -> Option<bool> {
+    let query = format!(
+        "select id from sys_journal where id = {} and index = 0 and entry_json like '%abide-sealed.%'",
+        quote(id)
+    );
+    Some(!server.rows::<Value>(&query).await.ok()?.is_empty())
+}
+
+async fn endpoint(server: &Server, service: &str) -> Option<Endpoint> {
+    let service: Value = server.get(&route(&["services", service])).await.ok()?;
+    let path = route(&["deployments", service["deployment_id"].as_str()?]);
+    let deployment: Value = server.get(&path).await.ok()?;
+    Some(Endpoint {
+        uses_http_11: deployment["http_version"] == "HTTP/1.1",
+        ..Endpoint::parse(deployment["uri"].as_str()?).ok()?
+    })
+}
+
+/// The first message of the probe, and the journal.
+fn without_barrier(probe: &Probe<'_>, recording: &Recording) -> Option<Bytes> {
+    let mut decoder = FrameDecoder::new(frame::DEFAULT_PAYLOAD_LENGTH_MAX);
+    decoder.push(probe.body());
+    let mut start: proto::Start = decode_control(&decoder.next_frame().ok()??).ok()?;
+    start.known_entries = recording.journal.len().try_into().ok()?;
+    let mut body = BytesMut::new();
+    frame::put_message(MessageType::Start, &start, &mut body);
+    for entry in &recording.journal {
+        frame::put_entry(entry, &mut body);
+    }
+    Some(body.freeze())
 }

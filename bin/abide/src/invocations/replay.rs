@@ -5,7 +5,7 @@ use std::io;
 use abide_input::{address, text};
 use abide_service_protocol::replay::{HEADER, Probe, Recording, Verdict, failed};
 use abide_terminal::{json_lines, root_cause};
-use reqwest::{Client, Method, Response, header};
+use reqwest::{Client, Method, RequestBuilder, Response, header};
 use serde_json::json;
 
 use crate::cli::Replay;
@@ -49,23 +49,24 @@ pub(super) async fn replay(options: &Replay, json: bool) -> Result<String, Failu
 }
 
 async fn send(base: &str, recording: &Recording, mut probe: Probe<'_>) -> reqwest::Result<Verdict> {
-    let client = connect(base).await?;
-    let url = format!(
-        "{base}{}",
-        route(&["invoke", &recording.service, &recording.handler])
-    );
-    let content_type = recording.protocol.content_type();
-    let request = (client.post(url).body(probe.body()))
-        .header(header::CONTENT_TYPE, content_type)
-        .header(header::ACCEPT, content_type)
-        .header("x-restate-invocation-id", recording.id.to_string())
-        .header(HEADER, "true");
+    let request = request(&connect(base).await?, base, recording).body(probe.body());
     let mut response = request.send().await.and_then(Response::error_for_status)?;
     loop {
         if let Some(verdict) = probe.read(response.chunk().await?) {
             return Ok(verdict);
         }
     }
+}
+
+/// The request of a replay, without its body.
+pub(crate) fn request(client: &Client, base: &str, recording: &Recording) -> RequestBuilder {
+    let path = route(&["invoke", &recording.service, &recording.handler]);
+    let content_type = recording.protocol.content_type();
+    (client.post(format!("{base}{path}")))
+        .header(header::CONTENT_TYPE, content_type)
+        .header(header::ACCEPT, content_type)
+        .header("x-restate-invocation-id", recording.id.to_string())
+        .header(HEADER, "true")
 }
 
 /// A client for HTTP/2 if the service has it. A harmless request finds that out, so that the handler runs only once.

@@ -1,7 +1,7 @@
 //! Registers the services at a URL. Start at [`Endpoint`].
 
 use abide_service_protocol::ErrorCode;
-use reqwest::{Method, Url};
+use reqwest::{Client, Method, Url};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
@@ -47,6 +47,16 @@ impl Endpoint {
         let host = self.url.host_str()?;
         let port = self.url.port_or_known_default()?;
         TcpStream::connect(format!("{host}:{port}")).await.ok()
+    }
+
+    /// A client for its version of HTTP.
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        let client = match self.uses_http_11 {
+            true => Client::builder().http1_only(),
+            false => Client::builder().http2_prior_knowledge(),
+        };
+        let client = client.no_proxy().build().map_err(std::io::Error::other);
+        client.map_err(Failure::cannot("create an HTTP client"))
     }
 
     /// Its services, without the fields that differ in each registration. Registers nothing.

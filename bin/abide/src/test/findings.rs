@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use abide_terminal::note;
+use abide_terminal::{inline, note};
 use reqwest::Method;
 use tokio::sync::mpsc;
 
@@ -38,7 +38,7 @@ impl Findings {
 
     /// Records that a replay has differed from the journal.
     pub(super) fn add_mismatch(&self, target: &str, reason: &str) {
-        let message = format!("{target} is not deterministic: {reason}");
+        let message = format!("{} is not deterministic: {reason}", inline(target));
         self.add(target, message, DETERMINISM_HINT);
     }
 
@@ -74,7 +74,7 @@ impl Findings {
             }
             Change::Retrying { is_new: true, .. }
             | Change::Paused { .. }
-            | Change::Deadlock { .. } => note!("abide: {target} {change}  {id}"),
+            | Change::Deadlock { .. } => note!("abide: {} {change}  {id}", inline(&target)),
             _ => {}
         }
     }

@@ -57,13 +57,8 @@ impl Relay {
         repeats_steps: bool,
         findings: Findings,
     ) -> Result<Self, Failure> {
-        let client = match service.uses_http_11 {
-            true => Client::builder().http1_only(),
-            false => Client::builder().http2_prior_knowledge(),
-        };
-        let client = client.no_proxy().build().map_err(io::Error::other);
         Ok(Self {
-            client: client.map_err(Failure::cannot("create an HTTP client"))?,
+            client: service.client()?,
             service: service.base().to_owned(),
             repeats_steps,
             repeated: Mutex::default(),
