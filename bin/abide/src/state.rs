@@ -14,6 +14,7 @@ use crate::call::{check_json, text_or_stdin};
 use crate::cli::{Cli, State};
 use crate::failure::Failure;
 use crate::server::{Server, quote};
+use crate::services::check_names;
 
 /// The default of the keys in a list.
 const KEYS_DEFAULT: usize = 1000;
@@ -93,6 +94,9 @@ async fn keys(
     if rows.len() == limit {
         note!("only the first {limit} keys are shown; use `--prefix` or `--limit` to see others");
     }
+    if rows.is_empty() {
+        check_names(server, Some(service), None).await?;
+    }
     if json {
         return Ok(json_lines(rows.iter().map(
             |row| json!({ "key": row.service_key, "entries": row.entries, "size": row.bytes }),
@@ -118,6 +122,9 @@ async fn entries(
     json: bool,
 ) -> Result<String, Failure> {
     let (entries, has_more) = values::entries(server, object, part).await?;
+    if entries.is_empty() {
+        check_names(server, Some(object.service), None).await?;
+    }
     if has_more {
         let shown = entries.len();
         note!(

@@ -1,5 +1,6 @@
 //! `abide deployments`.
 
+use abide_input::number;
 use clap::{Args, Subcommand};
 
 /// Deployments and their traffic.
@@ -67,7 +68,7 @@ pub(crate) struct Ramp {
     #[arg(long, value_name = "DURATION", default_value = "10m")]
     pub(crate) every: String,
     /// Stay in each stage until this many invocations have succeeded on the deployment
-    #[arg(long, value_name = "COUNT", default_value_t = 0)]
+    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = number::parse::<u64>)]
     pub(crate) min_invocations: u64,
     /// Show the progress until the last stage, and exit with 1 after a rollback
     #[arg(long)]

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use abide_input::number;
 use clap::{Args, ValueEnum};
 
 /// A server on this machine and the services to register.
@@ -16,16 +17,16 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "FOLDER")]
     pub(crate) data: Option<PathBuf>,
     /// Run a cluster of this many nodes; each further node uses the next ports
-    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = |text: &str| number::within::<u16>(text, 1..=9))]
     pub(crate) nodes: u16,
     /// Set the port of the ingress
-    #[arg(long, value_name = "PORT", default_value_t = 8080)]
+    #[arg(long, value_name = "PORT", default_value_t = 8080, value_parser = number::parse::<u16>)]
     pub(crate) ingress_port: u16,
     /// Set the port of the admin API and the web UI
-    #[arg(long, value_name = "PORT", default_value_t = 9070)]
+    #[arg(long, value_name = "PORT", default_value_t = 9070, value_parser = number::parse::<u16>)]
     pub(crate) admin_port: u16,
     /// Set the node port, for `abidectl`
-    #[arg(long, value_name = "PORT", default_value_t = 5122)]
+    #[arg(long, value_name = "PORT", default_value_t = 5122, value_parser = number::parse::<u16>)]
     pub(crate) node_port: u16,
     /// Bind all ports to this IP address
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use abide_input::number;
 use clap::{Args, Subcommand};
 
 /// Invocations and what to do with them.
@@ -67,7 +68,7 @@ pub(crate) struct List {
     #[command(flatten)]
     pub(crate) filter: Filter,
     /// List at most this number of invocations [default: 50]
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = number::parse::<usize>)]
     pub(crate) limit: Option<usize>,
 }
 
@@ -155,6 +156,6 @@ pub(crate) struct Incidents {
     #[arg(long)]
     pub(crate) service: Option<String>,
     /// Show at most this number of incidents
-    #[arg(long, value_name = "COUNT", default_value_t = 10)]
+    #[arg(long, value_name = "COUNT", default_value_t = 10, value_parser = number::parse::<usize>)]
     pub(crate) limit: usize,
 }

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use abide_input::number;
 use clap::Args;
 
 /// A service to run, and how others find it.
@@ -13,7 +14,7 @@ pub(crate) struct Run {
     #[arg(long, value_name = "NAME")]
     pub(crate) service: Option<String>,
     /// Register this port [default: the port on which the service listens, on Linux]
-    #[arg(long)]
+    #[arg(long, value_parser = number::parse::<u16>)]
     pub(crate) port: Option<u16>,
     /// Register this IP address [default: the address of this machine in the network of the server]
     #[arg(long)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use abide_terminal::{Answer, confirm, count, json_lines, note, report};
+use abide_terminal::{Answer, confirm, count, inline, json_lines, note, report};
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -236,7 +236,7 @@ async fn change_each(
         named.sort_by_key(|it| it.invoked_by_id.as_ref().map(|_| it.created_at));
         let plan: Vec<_> = named
             .iter()
-            .map(|it| format!("{} ({}) {effect}", it.target, it.id))
+            .map(|it| format!("{} ({}) {effect}", inline(&it.target), it.id))
             .collect();
         ids = named.into_iter().map(|it| it.id).collect();
         if !confirm(&plan, &Answer::Yes, cli.yes) {

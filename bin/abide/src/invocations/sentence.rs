@@ -1,6 +1,6 @@
 //! Describes a chain of waiting invocations in one sentence. Start at [`sentence`].
 
-use abide_terminal::{count, duration};
+use abide_terminal::{count, duration, inline};
 use jiff::Timestamp;
 
 use super::waiting::{Chain, Link};
@@ -10,7 +10,7 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
     let mut text = String::new();
     for (index, link) in chain.links.iter().enumerate() {
         if index == 0 {
-            text.push_str(&link.target);
+            text.push_str(&inline(&link.target));
         } else {
             text.push_str(", which");
         }
@@ -36,14 +36,15 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
 /// The invocation with its target, if the chain has it.
 fn named(chain: &Chain, id: &str) -> String {
     match chain.links.iter().find(|link| link.id == id) {
-        Some(Link { target, .. }) => format!("{target} ({id})"),
+        Some(Link { target, .. }) => format!("{} ({id})", inline(target)),
         None => id.to_owned(),
     }
 }
 
 /// The part of the sentence after its subject. The name of the next invocation follows.
 fn clause(link: &Link, now: Timestamp) -> String {
-    let [key, name] = [&link.key, &link.name].map(|text| text.as_deref().unwrap_or_default());
+    let [key, name] =
+        [&link.key, &link.name].map(|text| inline(text.as_deref().unwrap_or_default()));
     let when = when(link.until, now);
     match &*link.waits_for {
         "key" => format!("waits for the key '{key}', held by "),
@@ -52,7 +53,7 @@ fn clause(link: &Link, now: Timestamp) -> String {
             ahead => format!("waits behind {} of the key '{key}'", count(ahead, "other invocation")),
         },
         "limit" => match &link.rule {
-            Some(pattern) => format!("waits for the limits of '{pattern}'"),
+            Some(pattern) => format!("waits for the limits of '{}'", inline(pattern)),
             None => "waits for a free slot".to_owned(),
         },
         "call" => "waits for the result of ".to_owned(),
