@@ -5,6 +5,7 @@ use std::fs;
 use std::sync::Arc;
 
 use abide_input::text::{decode, line_of};
+use abide_terminal::note;
 use serde_json::Value;
 
 use crate::call::text_or_stdin;
@@ -58,6 +59,9 @@ pub(super) fn declared(files: &[String]) -> Result<BTreeMap<String, Declared>, F
         };
         let parsed: toml::Table =
             toml::from_str(&text).map_err(|error| invalid(error.to_string()))?;
+        if parsed.is_empty() {
+            note!("warning: '{file}' contains no schedules");
+        }
         for (name, definition) in parsed {
             let line = line_of(&text, [&*name]).unwrap_or(1);
             if !definition.is_table() {

@@ -38,14 +38,15 @@ pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
         Value::String(text) => Some(text.clone()),
         other => Some(other.to_string()),
     };
+    let moment = |name: &str| time(&schedule[name]).map(|at| local(at, &zone(schedule)));
     let lines = [
         ("name", option("name")),
         ("handler", Some(target(schedule))),
         ("payload", payload),
         ("times", Some(times(schedule))),
         ("offset", option("offset")),
-        ("start", option("start")),
-        ("end", option("end")),
+        ("start", moment("start")),
+        ("end", moment("end")),
         ("jitter", option("jitter")),
         ("overlap", option("overlap")),
         ("catch-up window", option("catch_up_window")),

@@ -32,7 +32,7 @@ pub(super) async fn entry(
         status: String,
         version: String,
     }
-    let path = object.path(name) + &parameters(&[("version", Some(version))]);
+    let path = object.path(name)? + &parameters(&[("version", Some(version))]);
     let response = match value {
         Some(value) => server.send_bytes(Method::PUT, &path, value).await,
         None => server.admin(Method::DELETE, &path, None).await,

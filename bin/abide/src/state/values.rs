@@ -26,8 +26,16 @@ pub(super) struct Object<'a> {
 
 impl Object<'_> {
     /// The path of an entry in the admin API.
-    pub(super) fn path(self, name: &str) -> String {
-        route(&["api", "v1", "state", self.service, self.key, name])
+    pub(super) fn path(self, name: &str) -> Result<String, Failure> {
+        // A URL would lose these segments, and name something else.
+        if name.is_empty() || [self.key, name].iter().any(|it| [".", ".."].contains(it)) {
+            return Err(Failure::Usage {
+                message: format!("cannot address the entry '{}' of {self}", inline(name)),
+                hint: "use a name that is not empty, and a key and a name other than `.` and `..`"
+                    .to_owned(),
+            });
+        }
+        Ok(route(&["api", "v1", "state", self.service, self.key, name]))
     }
 }
 
@@ -128,7 +136,7 @@ pub(super) async fn version(
     let Some(name) = name else {
         return Ok(summary(server, object).await?.version);
     };
-    let response = request(server, Method::HEAD, &object.path(name)).await?;
+    let response = request(server, Method::HEAD, &object.path(name)?).await?;
     let tag = response.as_ref().map(|response| {
         let tag = response
             .headers()
@@ -147,7 +155,7 @@ pub(super) async fn value(
     object: Object<'_>,
     name: &str,
 ) -> Result<Option<Vec<u8>>, Failure> {
-    let Some(response) = request(server, Method::GET, &object.path(name)).await? else {
+    let Some(response) = request(server, Method::GET, &object.path(name)?).await? else {
         return Ok(None);
     };
     let url = response.url().to_string();
