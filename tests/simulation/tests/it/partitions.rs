@@ -37,16 +37,25 @@ fn the_seeds_begin_with_each_earlier_version() {
 
 #[test]
 fn work_continues_after_a_recovery_that_loses_records() {
-    let mut lost = 0;
+    let (mut lost, mut warnings) = (0, String::new());
     for seed in 0..8 {
         let settings = Settings::sized(seed, 3, 2).with_snapshots();
-        let outcome = run_settled(settings, |cluster, parts| {
-            cluster.run_for(Duration::from_secs(2))?;
-            lose_last_records(cluster, parts).map(|records| lost += records)
-        });
+        let run = || {
+            run_settled(settings, |cluster, parts| {
+                cluster.run_for(Duration::from_secs(2))?;
+                lose_last_records(cluster, parts).map(|records| lost += records)
+            })
+        };
+        let (outcome, trace) =
+            abide_simulation::trace::record("abide_log_server=warn", run).unwrap();
         assert_eq!(outcome, Ok(()), "seed {seed}");
+        warnings += &trace;
     }
     assert!(100 < lost, "{lost} records were lost");
+    assert!(
+        warnings.contains("lowering its trim point"),
+        "no returning node had trimmed lost records"
+    );
 }
 
 #[test]
