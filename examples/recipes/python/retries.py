@@ -20,7 +20,8 @@ async def collect(ctx: restate.Context, card: str) -> str:
     key = str(ctx.uuid())
     try:
         # After its last attempt, a step with a policy raises a TerminalError.
-        options = restate.RunOptions[None](max_attempts=5, initial_retry_interval=timedelta(milliseconds=100))
+        interval = timedelta(milliseconds=100)
+        options: restate.RunOptions[None] = restate.RunOptions(max_attempts=5, initial_retry_interval=interval)
         await ctx.run_typed("charge", charge, options, key=key, card=card)
         return "paid"
     except restate.TerminalError as error:
