@@ -176,12 +176,16 @@ mod tests {
         advised(&root.join("crates"), &mut found);
         assert!(found.len() > 30, "{found:?}");
         found.retain(|line| {
+            let mut is_store = false;
             let fill = |word: String| {
-                if word.contains('{') {
-                    "1".to_owned()
-                } else {
-                    word
-                }
+                let filled = match (word.contains('{'), is_store) {
+                    (true, true) => "/folder".to_owned(),
+                    (true, false) => "1".to_owned(),
+                    (false, _) => word,
+                };
+                is_store =
+                    line.contains(" backup ") && ["--to", "--at", "--from"].contains(&&*filled);
+                filled
             };
             command()
                 .try_get_matches_from(words(line).into_iter().map(fill))

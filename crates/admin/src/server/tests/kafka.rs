@@ -256,7 +256,7 @@ async fn invalid_subscriptions_are_rejected() {
     }
     let (status, text) = subscribe(&api, "not a uri", good_sink).await;
     assert_eq!(status, 422);
-    assert!(text.contains("source: invalid uri character"), "{text}");
+    assert!(text.contains("`source`: invalid uri character"), "{text}");
 }
 
 #[tokio::test]
@@ -283,7 +283,7 @@ async fn a_subscription_can_be_created_again_with_its_id() {
     let invalid = json!({"id": "x", "source": "kafka://my-cluster/orders", "sink": "service://greeter/greet"});
     let (status, text) = api.ask("POST", "/subscriptions", invalid).await;
     assert_eq!(status, 422);
-    assert!(text.contains("id: bad format"), "{text}");
+    assert!(text.contains("`id`: bad format"), "{text}");
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ async fn rules_are_written_and_deleted_atomically() {
     let (status, body) = put(json!([{"pattern": "a/b/c/d"}])).await;
     assert_eq!(status, 422);
     assert!(
-        body.contains("[0].pattern: too many path components (max 3)"),
+        body.contains("field `[0].pattern`: too many path components (max 3)"),
         "{body}"
     );
     let (status, _) = put(json!([{"pattern": "a", "limits": {"concurrency": 0}}])).await;

@@ -43,3 +43,17 @@ async fn state_changes_require_a_keyed_service() {
         assert_eq!(change("counter", odd).await.0, 422);
     }
 }
+
+#[tokio::test]
+async fn a_change_of_one_entry_waits_for_the_upgrade_of_all_nodes() {
+    let api = api();
+    *api.state_machine.lock().unwrap() = 6;
+    let path = "/api/v1/state/counter/k/count";
+    check_error(
+        api.ask("DELETE", path, Value::Null).await,
+        501,
+        "changing one entry needs a newer version on some nodes: upgrade all nodes of the cluster",
+    );
+    let page = api.get("/api/v1/state-entries/counter/k").await;
+    assert_eq!(page, (200, r#"{"entries":[],"next":null}"#.to_owned()));
+}
