@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::ADMIN_VARIABLE;
+use crate::dev::event::retry_hint;
 use crate::failure::Failure;
 use crate::invocations::{Chain, advice, explain, sentence};
 use crate::server::{Server, decode};
@@ -87,7 +88,7 @@ fn print(id: &str, chain: &Result<Chain, String>) {
     let hint = match chain {
         Ok(chain) => {
             note!("waiting for {id}: {}", sentence(chain, Timestamp::now()));
-            advice(chain)
+            hint(chain)
         }
         Err(error) => {
             note!("waiting for {id}; cannot find out why: {error}");
@@ -98,5 +99,14 @@ fn print(id: &str, chain: &Result<Chain, String>) {
     };
     if let Some(hint) = hint {
         note!("hint: {hint}");
+    }
+}
+
+/// The advice of `why`, except for failing code: there it is about releases, which a developer does not need.
+fn hint(chain: &Chain) -> Option<String> {
+    let last = chain.links.last()?;
+    match (chain.advice.as_deref(), &*last.waits_for) {
+        (Some("release"), "retry") => Some(retry_hint(&last.id)),
+        _ => advice(chain),
     }
 }

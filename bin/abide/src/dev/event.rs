@@ -44,6 +44,8 @@ pub(crate) enum Event {
     },
     /// The command of the user listens on other ports than that of its service.
     OtherPort { expected: u16, ports: String },
+    /// The first completed call is replayed.
+    Replaying { target: String },
     /// A call started, failed or ended.
     Call(CallEvent),
 }
@@ -131,6 +133,10 @@ impl Event {
                 "listen on the port in the variable PORT, or name the port, as in `abide dev PORT -- COMMAND`"
                     .to_owned(),
             ),
+            Self::Replaying { .. } => Some(
+                "code outside of steps runs again, as after a crash; `--no-replay` turns this off"
+                    .to_owned(),
+            ),
             Self::Call(call) => call.hint(),
             _ => None,
         }
@@ -146,16 +152,20 @@ impl CallEvent {
                 "{DETERMINISM_HINT}; if you have changed the code since the call began, {}",
                 run("kill")
             ),
-            Change::Retrying { .. } => format!(
-                "fix the cause, and the call continues; only a terminal error ends it, or {}",
-                run("kill")
-            ),
+            Change::Retrying { .. } => retry_hint(&self.id),
             Change::Paused { .. } => format!("{} to continue it", run("resume")),
             Change::Deadlock { .. } => format!("{DEADLOCK_HINT}; {} to end it", run("kill")),
             Change::Nondeterministic { .. } => DETERMINISM_HINT.to_owned(),
             _ => return None,
         })
     }
+}
+
+/// What to do about a call that keeps failing.
+pub(crate) fn retry_hint(id: &str) -> String {
+    format!(
+        "only terminal errors end a call; fix the cause and it continues, or run `abide invocations kill {id}`"
+    )
 }
 
 /// Whether a failure such as `[570] …` is a journal mismatch.
@@ -202,6 +212,12 @@ impl fmt::Display for Event {
             }
             Self::OtherPort { expected, ports } => {
                 write!(f, "the command listens on port {ports}, not on {expected}")
+            }
+            Self::Replaying { target } => {
+                write!(
+                    f,
+                    "replaying {target} and later calls to check that they are deterministic"
+                )
             }
             Self::Call(call) => {
                 let CallEvent { id, target, change } = call;

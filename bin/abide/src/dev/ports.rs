@@ -1,7 +1,7 @@
 //! Refuses to start on ports that are in use. Start at [`check`].
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, TcpListener};
+use std::net::{IpAddr, TcpListener};
 
 use crate::cli::Dev;
 use crate::failure::Failure;
@@ -10,13 +10,26 @@ use crate::local::endpoint::Endpoint;
 /// Names all ports in use at once, with arguments that avoid them. The user's command is about to listen at `service`.
 pub(super) async fn check(options: &Dev, service: Option<&Endpoint>) -> Result<(), Failure> {
     let (mut busy, mut arguments) = (Vec::new(), Vec::new());
+    let mut named = vec![options.ingress_port, options.admin_port, options.node_port];
+    named.extend(service.and_then(Endpoint::local_port));
+    let mut next_free = |port: u16| {
+        let is_free = |first: &u16| {
+            named
+                .iter()
+                .all(|other| options.nodes <= other.abs_diff(*first))
+                && in_use(options.bind_ip, *first, options.nodes).is_empty()
+        };
+        let free = (port..u16::MAX).find(is_free);
+        named.extend(free);
+        free.map_or("PORT".to_owned(), |port| port.to_string())
+    };
     // Otherwise the services of another project would be registered.
     if let Some(service) = service
         && let Some(port) = service.local_port()
         && service.connect().await.is_some()
     {
         busy.push(port.to_string());
-        arguments.push(next_free(Ipv4Addr::LOCALHOST.into(), port, 1));
+        arguments.push(next_free(port));
     }
     for (first, option) in [
         (options.ingress_port, "--ingress-port"),
@@ -26,8 +39,7 @@ pub(super) async fn check(options: &Dev, service: Option<&Endpoint>) -> Result<(
         let taken = in_use(options.bind_ip, first, options.nodes);
         if !taken.is_empty() {
             busy.extend(taken.iter().map(u16::to_string));
-            let free = next_free(options.bind_ip, first, options.nodes);
-            arguments.push(format!("{option} {free}"));
+            arguments.push(format!("{option} {}", next_free(first)));
         }
     }
     let subject = match &busy[..] {
@@ -51,11 +63,4 @@ fn in_use(ip: IpAddr, first: u16, count: u16) -> Vec<u16> {
     };
     let ports = (0..count).map(|index| first.saturating_add(index));
     ports.filter(is_used).collect()
-}
-
-/// The first of `count` consecutive free ports after `port`.
-fn next_free(ip: IpAddr, port: u16, count: u16) -> String {
-    let free =
-        (port.saturating_add(1)..u16::MAX).find(|first| in_use(ip, *first, count).is_empty());
-    free.map_or("PORT".to_owned(), |port| port.to_string())
 }

@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use reqwest::Method;
 use serde_json::Value;
 use tokio::sync::mpsc::{Receiver, Sender};
+use tokio::time::timeout;
 
 use super::event::{CallEvent, Change, Event};
 use crate::invocations::replay_request;
@@ -22,35 +23,38 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Replays the received calls one after another. A call that cannot be replayed is left out.
 pub(super) async fn check(server: Server, mut calls: Receiver<CallEvent>, events: Sender<Event>) {
+    let mut is_first = true;
     while let Some(call) = calls.recv().await {
-        let verdict = tokio::time::timeout(TIMEOUT, replay(&server, &call.id)).await;
-        if let Ok(Some(Verdict::Incompatible(difference) | Verdict::OtherResult(difference))) =
-            verdict
-        {
-            let reason = format!("{difference} in a replay");
+        let Some(recording) = recording(&server, &call.id).await else {
+            continue;
+        };
+        // Sending fails only when the program ends.
+        if std::mem::take(&mut is_first) {
+            let target = call.target.clone();
+            let _ = events.send(Event::Replaying { target }).await;
+        }
+        let verdict = timeout(TIMEOUT, replay(&server, &recording)).await;
+        if let Ok(Some(Verdict::Incompatible(it) | Verdict::OtherResult(it))) = verdict {
+            let reason = format!("{it} in a replay");
             let change = Change::Nondeterministic { reason };
-            if events
-                .send(Event::Call(CallEvent { change, ..call }))
-                .await
-                .is_err()
-            {
-                return;
-            }
+            let _ = events.send(Event::Call(CallEvent { change, ..call })).await;
         }
     }
 }
 
-async fn replay(server: &Server, id: &str) -> Option<Verdict> {
+/// The journal of a call, if a replay of it is safe and can show something.
+async fn recording(server: &Server, id: &str) -> Option<Recording> {
     let path = route(&["api", "v1", "invocations", id, "export"]);
     let export = server.admin(Method::GET, &path, None).await.ok()?;
     let recording = Recording::from_export(&export.text().await.ok()?).ok()?;
-    if !is_worth_replaying(&recording) || has_secret_headers(server, id).await? {
-        return None;
-    }
+    (is_worth_replaying(&recording) && !has_secret_headers(server, id).await?).then_some(recording)
+}
+
+async fn replay(server: &Server, recording: &Recording) -> Option<Verdict> {
     let endpoint = endpoint(server, &recording.service).await?;
     let mut probe = recording.probes().pop()?;
-    let request = replay_request(&endpoint.client().ok()?, endpoint.base(), &recording);
-    let request = request.body(without_barrier(&probe, &recording)?);
+    let request = replay_request(&endpoint.client().ok()?, endpoint.base(), recording);
+    let request = request.body(without_barrier(&probe, recording)?);
     let mut response = request.send().await.ok()?;
     loop {
         if let Some(verdict) = probe.read(response.chunk().await.ok()?) {

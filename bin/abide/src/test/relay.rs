@@ -184,12 +184,11 @@ impl Attempt {
     }
 }
 
-/// The message of the SDK on one line, with the name of the step.
+/// The step that differs. The SDK logs the details, which are needed here only if the step has no name.
 fn difference(error: &proto::Error) -> String {
-    let message = Vec::from_iter(error.message.split_whitespace()).join(" ");
     match error.related_command_name() {
-        "" => message,
-        name => format!("the replay differs at the step '{name}': {message}"),
+        "" => Vec::from_iter(error.message.split_whitespace()).join(" "),
+        name => format!("a replay differs from the journal at the step '{name}'"),
     }
 }
 

@@ -143,7 +143,9 @@ async fn dev_and_call_explain_mistakes(project: &Project) {
         &["Shop/unstable is not deterministic", "'draw 0."],
     )
     .await;
-    assert!(!dev.output().contains("chargeOnce is not deterministic"));
+    let output = dev.output();
+    assert!(output.contains("replaying Shop/chargeOnce"));
+    assert!(!output.contains("chargeOnce is not deterministic") && !output.contains("(571)"));
     for (target, words) in [
         ("Shop/broken", "out of stock"),
         ("Acct/ada/total", "a deadlock"),
