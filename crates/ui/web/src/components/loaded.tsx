@@ -15,7 +15,8 @@ export function describeError(error: Error): string {
     if (error instanceof ApiError && error.status === 429) return t.busy;
     if (error instanceof ApiError && error.status === 403) return t.denied(error.message);
     if (error instanceof ApiError && error.status === 503) return t.unavailable(error.message);
-    return error.message;
+    // The causes of an error can be on lines of their own.
+    return error.message.replaceAll("\n", " ");
 }
 
 /** The token of the user lacks a grant. */

@@ -18,7 +18,7 @@ export interface Incident {
     /** When the first one got stuck or failed. */
     since: string;
     /** Where they ran, the most frequent first. */
-    deployments: { id: string; count: number }[];
+    deployments: { id: string; current: boolean }[];
     advice: "resume" | "resume-on-latest" | "release" | "start-service" | "restart" | null;
     action: { operation: "resume" | "restart-as-new"; deployment: Deployment } | null;
 }

@@ -34,10 +34,14 @@ interface Answer {
     next: string | null;
 }
 
+const maxRepeatedKey = 1000;
+
 function ask(criteria: Criteria, more: Record<string, string | null | undefined>, options: RequestOptions) {
     const { name, service, key, deployment, incident } = criteria;
+    // Older servers find a key only as a name. A long one does not fit into the address twice.
+    const q = name || (key && key.length <= maxRepeatedKey ? key : undefined);
     const search = new URLSearchParams();
-    for (const [parameter, value] of Object.entries({ q: name || key, key, service, deployment, incident, ...more })) {
+    for (const [parameter, value] of Object.entries({ q, key, service, deployment, incident, ...more })) {
         if (value) search.set(parameter, value);
     }
     return getJson<Answer>(`${route("api", "v1", "invocations")}?${search}`, options);

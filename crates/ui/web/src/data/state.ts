@@ -123,21 +123,41 @@ export async function findKeys(service: string, start: string, signal?: AbortSig
         { signal, timeout },
     );
     const names = found.slice(0, maxKeys).map((row) => row.service_key);
-    const longest = Math.max(1, ...names.map((name) => name.length));
+    const short = names.filter((name) => name.length <= maxLiteral);
+    const longest = Math.max(1, ...short.map((name) => name.length));
     const batch = Math.min(250, Math.ceil(maxQueryLength / longest));
     const keys: KeySize[] = [];
-    for (let at = 0; at < names.length; at += batch)
-        keys.push(...(await getSizes(service, names.slice(at, at + batch), signal)));
+    for (let at = 0; at < short.length; at += batch)
+        keys.push(...(await getSizes(service, sql`service_key in (${short.slice(at, at + batch)})`, signal)));
+    for (const key of names.filter((name) => name.length > maxLiteral))
+        keys.push(...(await getSizes(service, hasKey(key), signal)));
     keys.sort((a, b) => a.key.localeCompare(b.key, "en", { numeric: true }));
     return { keys, isCut: found.length > maxKeys };
 }
 
-/** Reads all entries of the keys. Never call this on a timer. */
-export function getSizes(service: string, keys: string[], signal?: AbortSignal): Promise<KeySize[]> {
-    return rows<KeySize>(
-        sql`select service_key as key, count(*) as entries, sum(value_length) as size from state where service_name = ${service} and service_key in (${keys}) group by service_key`,
-        { signal, timeout },
-    );
+/** Reads all entries of the key. Never call this on a timer. */
+export async function getSize({ service, key }: Place, signal: AbortSignal): Promise<KeySize | undefined> {
+    return (await getSizes(service, hasKey(key), signal))[0];
+}
+
+function getSizes(service: string, condition: string, signal?: AbortSignal): Promise<KeySize[]> {
+    const select = sql`select service_key as key, count(*) as entries, sum(value_length) as size from state where service_name = ${service}`;
+    return rows<KeySize>(`${select} and ${condition} group by service_key`, { signal, timeout });
+}
+
+/** Characters that always fit into one value of a query, which the server limits to 16 kB. */
+const maxLiteral = 4000;
+
+/** The condition for one key. A long one is compared in parts. */
+function hasKey(key: string): string {
+    if (key.length <= maxLiteral) return sql`service_key = ${key}`;
+    const characters = [...key];
+    const parts = [sql`length(service_key) = ${characters.length}`];
+    for (let at = 0; at < characters.length; at += maxLiteral)
+        parts.push(
+            sql`substr(service_key, ${at + 1}, ${maxLiteral}) = ${characters.slice(at, at + maxLiteral).join("")}`,
+        );
+    return parts.join(" and ");
 }
 
 const timeout = 30_000;
@@ -232,13 +252,13 @@ export async function queueOf(
     key: string,
     signal: AbortSignal,
 ): Promise<{ holder: string | null; waiting: string[] }> {
+    const condition = `${sql`service_name = ${service}`} and ${hasKey(key)}`;
     const [[holder], queue] = await Promise.all([
-        rows<{ invocation_id?: string }>(
-            sql`select invocation_id from sys_keyed_service_status where service_name = ${service} and service_key = ${key}`,
-            { signal },
-        ),
+        rows<{ invocation_id?: string }>(`select invocation_id from sys_keyed_service_status where ${condition}`, {
+            signal,
+        }),
         rows<{ id: string }>(
-            sql`select id, sequence_number from sys_inbox where service_name = ${service} and service_key = ${key} order by sequence_number limit 101`,
+            `select id, sequence_number from sys_inbox where ${condition} order by sequence_number limit 101`,
             { signal },
         ),
     ]);

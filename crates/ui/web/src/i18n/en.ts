@@ -420,7 +420,7 @@ export const en = {
         firstPage: "First",
         nextPage: "Next",
         eager: (size: string) =>
-            `Each attempt receives ${size} of state. With lazy state, handlers fetch only the entries that they read: set \`enableLazyState\` in TypeScript, or \`enable_lazy_state\` in Python.`,
+            `An attempt receives about ${size} of state. With lazy state, handlers fetch only the entries that they read: set \`enableLazyState\` in TypeScript, or \`enable_lazy_state\` in Python.`,
         entry: "Entry",
         size: "Size",
         empty: "No state",

@@ -9,16 +9,16 @@ export const enIncidents = {
     paused: (count: number) => `${n(count)} paused`,
     retrying: (count: number) => `${n(count)} retrying`,
     failed: (count: number) => `${n(count)} failed`,
-    since: "first",
+    since: "began",
     pausedByHand: "Paused on request",
     furtherCauses: "Further causes",
     showMore: (count: number) => `Show ${groups(count)}`,
     leftOut: (count: number) => `Not listed: ${groups(count)}`,
     of: (invocations: string, handler: string) => `${invocations} of ${handler}`,
     advice: {
-        release: "Remove the cause first, or register a fix or roll back.",
+        release: "Remove the cause first. If the code is at fault, register a fix or roll back.",
         "start-service": "Check that the deployment runs.",
-        "resume-on-latest": "Another deployment has become current.",
+        "resume-on-latest": "Their deployment is no longer current.",
     },
     moveText: (address: string) =>
         `They continue on ${address} without a check. Their earlier steps must be the same in that code.`,
@@ -40,9 +40,9 @@ export const zhIncidents: typeof enIncidents = {
     leftOut: (count) => `另有 ${n(count)} 组未列出`,
     of: (invocations, handler) => `${handler} 的 ${invocations}`,
     advice: {
-        release: "请先排除原因，或注册修复版本、回滚。",
+        release: "请先排除原因。如果是代码的问题，请注册修复版本或回滚。",
         "start-service": "请确认该部署正在运行。",
-        "resume-on-latest": "当前部署已换成另一个。",
+        "resume-on-latest": "它们所在的部署已不是当前部署。",
     },
     moveText: (address) => `这些调用不经检查直接在 ${address} 上继续。新代码中此前的步骤必须与原来一致。`,
     restartText:

@@ -412,7 +412,7 @@ export const zh: Messages = {
         firstPage: "第一页",
         nextPage: "下一页",
         eager: (size) =>
-            `每次尝试都会收到 ${size} 的状态数据。启用惰性状态后，处理器只获取它读取的条目：在 TypeScript 中设置 \`enableLazyState\`，在 Python 中设置 \`enable_lazy_state\`。`,
+            `每次尝试会收到约 ${size} 的状态数据。启用惰性状态后，处理器只获取它读取的条目：在 TypeScript 中设置 \`enableLazyState\`，在 Python 中设置 \`enable_lazy_state\`。`,
         entry: "条目",
         size: "大小",
         empty: "没有状态数据",

@@ -11,6 +11,7 @@ const invisible = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\u2060\ufeff]/gu;
 const whitespace: Record<string, string> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
 const maxName = 120;
+const maxHeading = 160;
 const maxText = 1000;
 /** Their text is a name, or a few words with a name. */
 const namingElements = ["h1", "h2", "a"];
@@ -64,7 +65,7 @@ function guard({ type, props }: VNode) {
         const children = [values.children].flat(2);
         values.children = classes.includes("verbatim") ? children : mapTexts(children, toLines);
     } else {
-        const max = namingElements.includes(type as string) ? 2 * maxName : maxText;
+        const max = namingElements.includes(type as string) ? maxHeading : maxText;
         values.children = mapTexts(values.children, (text) => toLine(text, max));
     }
 }

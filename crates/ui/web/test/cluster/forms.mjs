@@ -45,6 +45,7 @@ scenario("a schedule is created, but not from invalid fields or over another one
 
     await go(page, "schedules");
     await begin();
+    await dialog.getByLabel("Handler").selectOption("payments/charge");
     await button(dialog, "At intervals").click();
     await confirm(page, "Create");
     await dialog.getByText("A schedule named restock exists already").waitFor();

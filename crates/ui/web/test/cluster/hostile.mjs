@@ -46,18 +46,19 @@ scenario("keys with a line break, a change of direction or 60,000 characters are
             assert.ok(!text.includes(key), page.url().slice(0, 100));
             assert.ok(text.length < 20_000, `${text.length} characters`);
         };
-        for (const view of [
-            "invocations?service=inventory",
-            "state/inventory",
-            `state/${path}`,
-            `invocations/${waiting}`,
-        ]) {
+        for (const view of ["invocations?service=inventory", "state/inventory", `invocations/${waiting}`]) {
             await go(page, view);
             await check(page.locator("main"));
         }
         await check(page.getByRole("region", { name: "Why is it waiting?" }));
         await button(page, "Cancel").click();
         await check(page.getByRole("dialog"));
+        await go(page, `state/${path}`);
+        await page.getByRole("region", { name: "Access to the key" }).getByText("1 waiting").waitFor();
+        await check(page.locator("h1"));
+        await page.getByRole("region", { name: "Value" }).getByText("9", { exact: true }).waitFor();
+        await page.locator(".page-header").getByRole("link", { name: "Invocations" }).click();
+        await check(page.getByRole("table", { name: "Invocations" }));
         await cluster.admin("PATCH", `invocations/${holder}/kill`);
     }
 });

@@ -21,6 +21,7 @@ scenario("the overview groups an incident by its cause, and one button repairs e
     const group = (handler) => page.locator(".incident", { hasText: `billing/${handler}` });
     for (const text of ["30 paused", "no tax rate for customer *"]) await group("bill").getByText(text).waitFor();
     await group("bill").getByRole("link", { name: broken.uri }).waitFor();
+    await button(group("bill"), "Resume").waitFor();
     await group("remind").getByText("2 failed").waitFor();
     await checkView(page);
 

@@ -327,7 +327,7 @@ const crockford = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
 /** The ingress adds a ULID of the same moment as the key of calls that have none. */
 function isGenerated({ idempotency_key: key, created_at }: Invocation): boolean {
-    if (!key || !/^[0-7][0-9A-HJKMNP-TV-Z]{25}$/.test(key)) return false;
+    if (!key || !/^[0-7][0-9A-HJKMNP-TV-Z]{25}$/i.test(key)) return false;
     const at = [...key.slice(0, 10)].reduce((time, digit) => time * 32 + crockford.indexOf(digit), 0);
     return Math.abs(at - (parseTime(created_at) ?? 0)) < 1000;
 }

@@ -170,7 +170,7 @@ function ruleColumns(usage: Usage[], onEdit: (rule: Rule) => void, onChange: () 
         {
             title: t.limit,
             width: "minmax(160px, 1fr)",
-            narrow: "88px",
+            narrow: "108px",
             align: "end",
             cell: (rule) => <Effect rule={rule} />,
         },

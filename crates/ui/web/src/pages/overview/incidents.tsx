@@ -114,7 +114,9 @@ function RepairButton({ id, incident, action: { operation, deployment } }: Repai
     const current = useServices().data?.find(({ name }) => name === service)?.deployment_id;
     const address = useDeploymentNames()(current ?? "");
     const action = operation === "resume" ? "resume" : "restart";
-    const isMoving = action === "resume" && deployment === "latest";
+    // Until a fix is registered, the latest deployment is the one on which they are.
+    const hasNewer = incident.deployments.length === 0 || incident.deployments.some(({ current }) => !current);
+    const isMoving = action === "resume" && deployment === "latest" && hasNewer;
     const label = isMoving ? repair.actions["resume-on-latest"] : invocation.actions[action];
     const text = action === "restart" ? t.restartText : isMoving ? t.moveText(address) : invocation.explain.resume;
     const ask = async (count: number) => {

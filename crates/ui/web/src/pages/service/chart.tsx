@@ -36,8 +36,9 @@ export function Chart({ title, subtitle, figures, measures, format, nameOf }: Ch
     const points = series.flatMap(({ name, lines }) => lines.flat().map((point) => ({ name, ...point })));
     const max = points.reduce((max, { value }) => Math.max(max, value), 0);
     const x = (at: number) => ((at - from) / Math.max(to - from, 1)) * width;
-    const place = ({ at, value }: Point) => `${x(at).toFixed(1)} ${(height * (1 - value / (max || 1))).toFixed(1)}`;
-    const periodWidth = x(from + figures.period_ms);
+    // A value stands at the end of its period, so that the effect of a release comes after its mark.
+    const endOf = (at: number) => x(Math.min(at + figures.period_ms, to));
+    const place = ({ at, value }: Point) => `${endOf(at).toFixed(1)} ${(height * (1 - value / (max || 1))).toFixed(1)}`;
     // A line without length is a dot, which keeps its shape when the chart is stretched.
     const dots = (lines: Point[][]) =>
         lines
@@ -65,7 +66,7 @@ export function Chart({ title, subtitle, figures, measures, format, nameOf }: Ch
             >
                 <path class="rule" d={`M0 0H${width}M0 ${height / 2}H${width}M0 ${height}H${width}`} />
                 {[...periods].map(([at, text]) => (
-                    <rect key={at} x={x(at) - periodWidth / 2} width={periodWidth} height={height}>
+                    <rect key={at} x={x(at)} width={endOf(at) - x(at)} height={height}>
                         <title class="lines">{text}</title>
                     </rect>
                 ))}

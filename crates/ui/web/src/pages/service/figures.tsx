@@ -146,7 +146,12 @@ function columnsOf(named: (deployment: string | null) => preact.ComponentChildre
     const wide = { width: "minmax(0, 1fr)", narrow: "minmax(0, 1fr)" };
     return [
         { title: t.handler, ...wide, cell: ({ handler }) => <strong>{handler}</strong> },
-        { title: messages.value.invocation.deployment, ...wide, cell: ({ deployment }) => named(deployment) },
+        {
+            title: messages.value.invocation.deployment,
+            ...wide,
+            narrow: "minmax(0, 1.5fr)",
+            cell: ({ deployment }) => named(deployment),
+        },
         ...counted.map((measure): Column<Total> => ({
             title: t[measure],
             width: measure === "failed_attempts" ? "112px" : "80px",

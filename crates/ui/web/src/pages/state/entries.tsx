@@ -9,7 +9,7 @@ import {
     type EntryPage,
     type Place,
     absent,
-    getSizes,
+    getSize,
     maxEagerState,
     sizeOf,
     stateKey,
@@ -95,10 +95,8 @@ export function Entries({ place, page, onChange }: EntriesProps) {
 
 /** The number and size of all entries. `all` is null if they do not fit on one page: then the server counts them once. */
 function useTotal(place: Place, all: Entry[] | null | undefined) {
-    const { data } = useResource(all === null ? `${stateKey(place)}:total` : null, (signal) =>
-        getSizes(place.service, [place.key], signal),
-    );
-    return all ? { entries: all.length, size: sizeOf(all) } : data?.[0];
+    const { data } = useResource(all === null ? `${stateKey(place)}:total` : null, (signal) => getSize(place, signal));
+    return all ? { entries: all.length, size: sizeOf(all) } : data;
 }
 
 function EagerNote({ service: name, size }: { service: string; size: number }) {
