@@ -7,7 +7,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use abide_partition_client::api::StateChange;
-use abide_types::ServiceKind;
 use axum::extract::{Path, State};
 use axum::routing::post;
 use bytes::Bytes;
@@ -18,6 +17,7 @@ use utoipa::openapi::{ArrayBuilder, ObjectBuilder, Type};
 use utoipa::{OpenApi, ToSchema};
 
 pub(crate) use self::entries::is_value;
+use self::entries::keyed_kind;
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
@@ -129,13 +129,3 @@ async fn change(
     Ok(StatusCode::ACCEPTED)
 }
 
-/// The kind of a service whose state a request changes.
-fn keyed_kind(context: &Context, service: &str, deletes: bool) -> Result<ServiceKind, AdminError> {
-    match context.schema().service(service) {
-        Ok(view) if view.kind.is_keyed() => Ok(view.kind),
-        Ok(_) => Err(AdminError::NoState("Service")),
-        // An operator can clear the state that a removed service left behind.
-        Err(_) if deletes => Ok(ServiceKind::VirtualObject),
-        Err(_) => Err(AdminError::ServiceNotFound(service.to_owned())),
-    }
-}

@@ -6,7 +6,7 @@ use jiff::ToSpan as _;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{Offset, TimeZone};
 
-use super::{Context, Direction, zone};
+use super::context::{Context, Direction, zone};
 use crate::cron::{MONTHS, WEEKDAYS};
 
 /// The hint for a text whose mistake is unknown.

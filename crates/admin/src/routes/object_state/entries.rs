@@ -6,6 +6,7 @@ use std::sync::Arc;
 use abide_input::text::excerpt;
 use abide_partition_client::entries::{EntryChange, EntryOutcome, EntryRange};
 use abide_partition_client::{ENTRY_CHANGES_SINCE, entry_version};
+use abide_types::ServiceKind;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -17,7 +18,6 @@ use http::{Method, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::keyed_kind;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, NotFound, NotImplemented, ServerError};
@@ -246,4 +246,19 @@ async fn change(
         EntryOutcome::Conflict => return Err(conflict),
     };
     Ok((code, Json(ChangedBody { status, version })).into_response())
+}
+
+/// The kind of a service whose state a request changes.
+pub(super) fn keyed_kind(
+    context: &Context,
+    service: &str,
+    deletes: bool,
+) -> Result<ServiceKind, AdminError> {
+    match context.schema().service(service) {
+        Ok(view) if view.kind.is_keyed() => Ok(view.kind),
+        Ok(_) => Err(AdminError::NoState("Service")),
+        // An operator can clear the state that a removed service left behind.
+        Err(_) if deletes => Ok(ServiceKind::VirtualObject),
+        Err(_) => Err(AdminError::ServiceNotFound(service.to_owned())),
+    }
 }
