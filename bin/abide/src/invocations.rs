@@ -3,6 +3,7 @@
 //! Start at [`run`]. [`search`] finds them, [`waiting`] asks what an invocation waits for, [`journal`] turns journals into steps.
 
 mod change;
+mod conditions;
 mod details;
 mod journal;
 mod latest;

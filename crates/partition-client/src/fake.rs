@@ -25,10 +25,10 @@ use prost::Message as _;
 use tokio::sync::{Notify, watch};
 
 use crate::api::{Accepted, Finished, IngestOutcome, InvocationInfo, InvocationStatus, Outcome};
-use crate::incidents::{Part, Tally, Trouble, TroubleCounts};
 use crate::protocol::{Request, Response};
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
+use crate::troubles::{Part, Tally, Trouble, TroubleCounts};
 use crate::{Leader, Leaders, LocalPartitions, PartitionClient, Responder};
 
 /// Names and values of headers.

@@ -4,7 +4,7 @@
 //! answers it. Start there. [`api`], [`scan`], [`summary`] and [`concurrency`] define what callers
 //! use, [`protocol`] defines what a leader receives and returns. [`rows`], [`entries`] and `invocations` read
 //! rows without the leader's task; so do [`search`], [`inspect`] and [`explain`]. [`figures`] asks all nodes.
-//! [`incidents`] groups stuck and failed invocations.
+//! [`incidents`] merges the [`troubles`] of all leaders.
 //! [`schedules`] and [`instances`] change and read schedules and
 //! instances of services, and [`instance_directory`] follows the latter. [`source`] keeps the order
 //! of messages from other systems. The processor implements [`LocalPartitions`] for the partitions
@@ -39,6 +39,7 @@ pub mod search;
 pub mod source;
 mod summarize;
 pub mod summary;
+pub mod troubles;
 
 pub use abide_state_machine::{ENTRY_CHANGES_SINCE, MOVES_SINCE, ORDERED_IDS_SINCE, entry_version};
 pub use cause::cause_of;

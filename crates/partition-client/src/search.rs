@@ -17,11 +17,11 @@ use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::api::{InvocationInfo, InvocationStatus, MayRead, Outcome};
-use crate::incidents::IncidentId;
 use crate::invocations::stored_statuses;
 use crate::rows::{only_key, page_of};
 use crate::scan::{ScanError, ScanRequest, ScanRow};
 use crate::summary::Listed;
+use crate::troubles::IncidentId;
 use crate::{PartitionClient, Stored};
 
 /// The invocations of one name that are read from the index at a time.

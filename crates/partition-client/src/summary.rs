@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use abide_types::{InvocationId, Timestamp};
 
 use crate::api::{InvocationInfo, InvocationStatus};
-use crate::incidents::TroubleCounts;
+use crate::troubles::TroubleCounts;
 
 /// Which invocations a summary includes. Empty fields do not filter.
 #[derive(Debug, Clone, Default)]

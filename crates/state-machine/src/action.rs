@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use abide_service_protocol::RawEntry;
 use abide_types::{
-    ConcurrencyScope, InvocationId, InvocationTarget, PartitionId, QueueId, Timestamp,
+    ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, QueueId, Timestamp,
 };
 use bytes::Bytes;
 
 use crate::lane::LaneId;
 use crate::position::OutboxPosition;
 use crate::proto;
-use crate::trouble::Trouble;
 
 /// Identifies the queue in which an invocation waits for capacity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -273,4 +272,36 @@ pub enum ScheduleOutcome {
     Unsupported,
     /// Too many backfills wait already.
     Busy,
+}
+
+/// Why an invocation may need an operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Trouble {
+    /// Its service.
+    pub service: String,
+    /// Its handler.
+    pub handler: String,
+    /// What has happened to it.
+    pub kind: TroubleKind,
+    /// The code and the first line of its failure. `None` if an operator has paused it.
+    pub failure: Option<(u32, String)>,
+    /// Such as `RT0007`. Can be empty.
+    pub documented_code: String,
+    /// The deployment to which it is pinned, or else that of its last attempt.
+    pub deployment: Option<DeploymentId>,
+    /// When it last made progress, or else when it was paused or has ended.
+    pub since: Timestamp,
+    /// When it no longer counts, because its retention ends.
+    pub until: Timestamp,
+}
+
+/// What has happened to an invocation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TroubleKind {
+    /// Its last attempt has failed, and none has stored an entry since.
+    Retrying,
+    /// It waits until it is resumed.
+    Paused,
+    /// It has completed with a failure other than a cancellation or a kill.
+    Failed,
 }

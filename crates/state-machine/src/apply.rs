@@ -13,7 +13,7 @@ use abide_types::{InvocationId, Lsn, PartitionId, Timestamp, partition_of};
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::action::{Action, Reply};
+use crate::action::{Action, Reply, Trouble};
 use crate::keys::{self, Table};
 use crate::position::OutboxPosition;
 use crate::proto::{self, command::Kind};
@@ -22,7 +22,6 @@ use crate::term::{
     BACKLOG_SINCE, EXPIRY_SINCE, RULES_SINCE, SAFEGUARDS_SINCE, SCHEDULES_SINCE,
     STATE_LIMITS_SINCE, TERMS_SINCE, Term, VERSION,
 };
-use crate::trouble::Trouble;
 use crate::waits::Waits;
 
 /// Why a record could not be applied. The partition stops at this record; other partitions

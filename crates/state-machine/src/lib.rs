@@ -68,6 +68,7 @@ pub mod proto {
 
 pub use action::{
     Action, Finished, Invoked, OperateOutcome, Queue, Reply, RestartOutcome, ScheduleOutcome,
+    Trouble, TroubleKind,
 };
 pub use apply::{Applied, ApplyError, StateMachine};
 pub use backlog::read_lanes;
@@ -92,4 +93,3 @@ pub use term::{
     SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
 };
 pub use trace::context_of;
-pub use trouble::{Trouble, TroubleKind};

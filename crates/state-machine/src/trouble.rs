@@ -5,45 +5,13 @@
 
 use abide_types::{DeploymentId, InvocationId, Timestamp};
 
-use crate::action::Action;
+use crate::action::{Action, Trouble, TroubleKind};
 use crate::apply::Transaction;
 use crate::lifecycle::{counted_until, listed_status};
 use crate::proto::{AttemptFailure, Failure, Invocation, Status, outcome::Outcome};
 
 /// The part of a message that is kept.
 const MESSAGE_BYTES_MAX: usize = 1000;
-
-/// Why an invocation may need an operator.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trouble {
-    /// Its service.
-    pub service: String,
-    /// Its handler.
-    pub handler: String,
-    /// What has happened to it.
-    pub kind: TroubleKind,
-    /// The code and the first line of its failure. `None` if an operator has paused it.
-    pub failure: Option<(u32, String)>,
-    /// Such as `RT0007`. Can be empty.
-    pub documented_code: String,
-    /// The deployment to which it is pinned, or else that of its last attempt.
-    pub deployment: Option<DeploymentId>,
-    /// When it last made progress, or else when it was paused or has ended.
-    pub since: Timestamp,
-    /// When it no longer counts, because its retention ends.
-    pub until: Timestamp,
-}
-
-/// What has happened to an invocation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TroubleKind {
-    /// Its last attempt has failed, and none has stored an entry since.
-    Retrying,
-    /// It waits until it is resumed.
-    Paused,
-    /// It has completed with a failure other than a cancellation or a kill.
-    Failed,
-}
 
 impl Trouble {
     /// The trouble that a row shows. A retry counts only in the backlog: the leader knows the others better than their rows.

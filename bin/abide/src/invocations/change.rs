@@ -7,9 +7,10 @@ use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::conditions::{check_spelling, with_ids};
 use super::details::{Invocation, missing};
 use super::names::{Purpose, resolve};
-use super::search::{self, Pages};
+use super::search::Pages;
 use crate::cli::{Cli, Filter, Selection};
 use crate::failure::Failure;
 use crate::progress::Progress;
@@ -146,12 +147,12 @@ pub(super) async fn change_matches(
     action: Action<'_>,
     cli: &Cli,
 ) -> Result<String, Failure> {
-    let mut filter = search::with_ids(server, filter).await?;
+    let mut filter = with_ids(server, filter).await?;
     let usual = action.usual_status(&filter).to_owned();
     let status = filter.status.get_or_insert(usual).clone();
     let pages = Pages::count(server, filter.clone()).await?;
     if pages.count == 0 {
-        search::check_spelling(server, &filter).await?;
+        check_spelling(server, &filter).await?;
         note!("no invocation with the status {status} matches");
         return Ok(String::new());
     }

@@ -3,6 +3,7 @@
 use abide_terminal::{json_lines, note, since, table};
 use jiff::Timestamp;
 
+use super::conditions::{check_spelling, with_ids};
 use super::details::first_line;
 use super::latest::{Filter, Latest, latest, shown_status};
 use super::search;
@@ -23,7 +24,7 @@ const COUNTED: [&str; 6] = [
 
 /// The latest invocations as a table or as JSON lines.
 pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<String, Failure> {
-    let mut filter = search::with_ids(server, options.filter.clone()).await?;
+    let mut filter = with_ids(server, options.filter.clone()).await?;
     if options.name.is_some() && filter.search.is_some() {
         return Err(Failure::Usage {
             message: "cannot use both a name and `--search`".to_owned(),
@@ -33,7 +34,7 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
     filter.search = filter.search.or(options.name.clone());
     let found = find(server, &filter, options.limit.unwrap_or(LIMIT)).await?;
     if found.is_empty() {
-        search::check_spelling(server, &filter).await?;
+        check_spelling(server, &filter).await?;
     }
     if json {
         let rows = found

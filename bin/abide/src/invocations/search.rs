@@ -11,10 +11,8 @@ use serde_json::Value;
 
 use super::latest::Latest;
 use crate::cli::Filter;
-use crate::deployments::id_of;
 use crate::failure::Failure;
 use crate::server::{Server, parameters};
-use crate::services::check_names;
 
 /// The most invocations in one response.
 const PAGE: usize = 1000;
@@ -40,19 +38,6 @@ pub(crate) struct Match {
     pub(crate) invoked_by_id: Option<String>,
     pub(crate) created_at: Timestamp,
     pub(crate) journal_size: u32,
-}
-
-/// The filter with the id of its deployment.
-pub(super) async fn with_ids(server: &Server, mut filter: Filter) -> Result<Filter, Failure> {
-    if let Some(name) = &filter.on {
-        filter.on = Some(id_of(server, name).await?);
-    }
-    Ok(filter)
-}
-
-/// Fails if nothing matches because of a mistyped name.
-pub(super) async fn check_spelling(server: &Server, filter: &Filter) -> Result<(), Failure> {
-    check_names(server, filter.service.as_deref(), filter.handler.as_deref()).await
 }
 
 async fn get<T: DeserializeOwned>(

@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use abide_access::{Handler, Visible};
-use abide_partition_client::incidents::{Incident, Signature, TroubleKind};
+use abide_partition_client::incidents::Incident;
+use abide_partition_client::troubles::{Signature, TroubleKind};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
 use abide_types::{DeploymentId, ServiceKind};

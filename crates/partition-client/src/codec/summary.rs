@@ -5,9 +5,9 @@ use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
 
 use super::{at_index, deployment_id, index_of, status_from_wire, status_to_wire};
-use crate::incidents::{Part, Signature, Tally, TroubleCounts, TroubleKind};
 use crate::protocol::Malformed;
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
+use crate::troubles::{Part, Signature, Tally, TroubleCounts, TroubleKind};
 
 const KINDS: [TroubleKind; 3] = [
     TroubleKind::Retrying,

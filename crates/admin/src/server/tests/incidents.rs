@@ -58,7 +58,18 @@ async fn incidents_cover_the_grant_and_a_search_finds_their_invocations() {
         }
     }
     // The ids must not change, because nodes of different versions have to agree on them.
-    expect![[r#""#]].assert_eq(&table);
+    expect![[r#"
+        viewer: complete true
+          inc_24206faf9db1 2 "pay" "[500] order * is locked"
+          inc_67cc890007f0 1 "send" "[500] down"
+          inc_f346e072ae81 1 "pay" "[500] HTTP 503"
+          inc_ed2089e7f964 1 "ship" "[500] order 3 is locked"
+        viewer on Mail: complete true
+          inc_67cc890007f0 1 "send" "[500] down"
+        viewer on Shop/ship: complete false
+          inc_ed2089e7f964 1 "ship" "[500] order 3 is locked"
+    "#]]
+    .assert_eq(&table);
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use abide_partition_client::incidents::{Part, Signature, Tally, TroubleCounts};
+use abide_partition_client::troubles::{Part, Signature, Tally, TroubleCounts};
 use abide_state_machine::proto as state;
 use abide_state_machine::{Store, Trouble, keys};
 use abide_types::Timestamp;
