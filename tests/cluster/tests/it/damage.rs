@@ -252,12 +252,13 @@ async fn a_leader_that_finds_damage_hands_over_and_returns_no_wrong_result() {
         .into_iter()
         .max_by_key(|path| fs::metadata(path).unwrap().len())
         .unwrap();
-    let middle = fs::metadata(&largest).unwrap().len() / 2;
+    // The rows of invocations come first. Nothing reads the journals and names after them.
+    let offset = fs::metadata(&largest).unwrap().len() / 8;
     let file = File::options().write(true).open(&largest).unwrap();
-    file.write_all_at(&[0xa5; 64], middle).unwrap();
+    file.write_all_at(&[0xa5; 64], offset).unwrap();
     world.start_the_victim().await;
     world.make_the_victim_lead().await;
-    // Opening the store reads little of it. This reads all rows.
+    // Opening the store reads little of it. This reads all invocations.
     world.repeat(1).await;
     world
         .wait_until_logged("partition store rebuilt from another replica", 1)

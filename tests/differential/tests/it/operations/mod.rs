@@ -99,16 +99,23 @@ async fn send_programs(cluster: &Cluster, seed: u64) {
     let roots = generate::program(seed).roots.into_iter();
     let requests = (roots.map(|root| (root.target, root.body))).chain(rare_waits());
     let ends = [Never::Call, Never::Sleep, Never::Awakeable, Never::Signal];
-    for (index, (target, body)) in requests.enumerate() {
+    let sends = requests.map(|request| (request, "send"));
+    // Generated programs seldom delay a call.
+    let delayed = ((Target::Service, Vec::new()), "send?delay=1h");
+    for (index, ((target, body), send)) in sends.chain([delayed]).enumerate() {
         let input = Input {
             run: run.clone(),
             label: format!("r{index}"),
             body,
             finale: Finale::Wait(ends[(seed as usize + index) % ends.len()]),
         };
-        cluster
-            .send(0, &world::path(&run, target), &json!(input))
-            .await;
+        let url = format!(
+            "{}/{}/{send}",
+            cluster.ingress(0),
+            world::path(&run, target)
+        );
+        let accepted = cluster.api().post(&url, &json!(input)).await;
+        accepted.expect_success();
     }
 }
 
