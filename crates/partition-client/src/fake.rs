@@ -429,6 +429,9 @@ impl LocalPartitions for FakePartitions {
                 self.state().signals.push(read_signal(signal));
                 Response::Done
             }
+            Request::Propose(state::command::Kind::MutateEntry(_)) => {
+                Response::OperateOutcome(abide_state_machine::OperateOutcome::Done)
+            }
             Request::Attach(id) | Request::Output(id) => match self.state().results.get(&id) {
                 Some(finished) => Response::Finished(finished.clone()),
                 None => Response::NotFound,
