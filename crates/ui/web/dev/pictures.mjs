@@ -73,9 +73,13 @@ const billing = (isBroken) =>
     service({
         name: "Billing",
         handlers: {
-            invoice: handlers.handler({ retryPolicy: { maxAttempts: 1, onMaxAttempts: "pause" } }, async (_, order) => {
-                if (isBroken) throw new Error(`no tax rate for order ${order}`);
-            }),
+            invoice: handlers.handler(
+                { retryPolicy: { maxAttempts: 1, onMaxAttempts: "pause" } },
+                async (ctx, order) => {
+                    await ctx.run("look up", () => order);
+                    if (isBroken) throw new Error(`no tax rate for order ${order}`);
+                },
+            ),
             refund: async (_, order) => {
                 throw new TerminalError(`order ${order} is already refunded`);
             },
@@ -137,7 +141,7 @@ async function takeStuck() {
     await cluster.reaches(order, "completed");
     await open(`invocations/${order}`);
     await page.getByText("create shipment").waitFor();
-    await take("stuck-completed", 1200, 720);
+    await take("stuck-completed", 1200, 760);
 }
 
 async function takeIncident() {

@@ -129,15 +129,17 @@ export async function findKeys(service: string, start: string, signal?: AbortSig
     const keys: KeySize[] = [];
     for (let at = 0; at < short.length; at += batch)
         keys.push(...(await getSizes(service, sql`service_key in (${short.slice(at, at + batch)})`, signal)));
-    for (const key of names.filter((name) => name.length > maxLiteral))
-        keys.push(...(await getSizes(service, hasKey(key), signal)));
+    for (const key of names.filter((name) => name.length > maxLiteral)) {
+        const size = await getSize({ service, key }, signal);
+        if (size) keys.push(size);
+    }
     keys.sort((a, b) => a.key.localeCompare(b.key, "en", { numeric: true }));
     return { keys, isCut: found.length > maxKeys };
 }
 
 /** Reads all entries of the key. Never call this on a timer. */
-export async function getSize({ service, key }: Place, signal: AbortSignal): Promise<KeySize | undefined> {
-    return (await getSizes(service, hasKey(key), signal))[0];
+export async function getSize({ service, key }: Place, signal?: AbortSignal): Promise<KeySize | undefined> {
+    return (await getSizes(service, hasKey(key), signal)).find((size) => size.key === key);
 }
 
 function getSizes(service: string, condition: string, signal?: AbortSignal): Promise<KeySize[]> {
@@ -148,16 +150,12 @@ function getSizes(service: string, condition: string, signal?: AbortSignal): Pro
 /** Characters that always fit into one value of a query, which the server limits to 16 kB. */
 const maxLiteral = 4000;
 
-/** The condition for one key. A long one is compared in parts. */
+/** The condition for one key. A long one is recognized by its length and its ends, because comparing it all is slow. */
 function hasKey(key: string): string {
     if (key.length <= maxLiteral) return sql`service_key = ${key}`;
     const characters = [...key];
-    const parts = [sql`length(service_key) = ${characters.length}`];
-    for (let at = 0; at < characters.length; at += maxLiteral)
-        parts.push(
-            sql`substr(service_key, ${at + 1}, ${maxLiteral}) = ${characters.slice(at, at + maxLiteral).join("")}`,
-        );
-    return parts.join(" and ");
+    const [head, tail] = [characters.slice(0, maxLiteral / 4).join(""), characters.slice(-maxLiteral / 4).join("")];
+    return sql`starts_with(service_key, ${head}) and ends_with(service_key, ${tail}) and length(service_key) = ${characters.length}`;
 }
 
 const timeout = 30_000;

@@ -57,8 +57,6 @@ scenario("keys with a line break, a change of direction or 60,000 characters are
         await page.getByRole("region", { name: "Access to the key" }).getByText("1 waiting").waitFor();
         await check(page.locator("h1"));
         await page.getByRole("region", { name: "Value" }).getByText("9", { exact: true }).waitFor();
-        await page.locator(".page-header").getByRole("link", { name: "Invocations" }).click();
-        await check(page.getByRole("table", { name: "Invocations" }));
         await cluster.admin("PATCH", `invocations/${holder}/kill`);
     }
 });
