@@ -47,6 +47,8 @@ fn correct_value(value: &mut Value, path: &[&str], errors: &mut Vec<Remark>) {
         (Shape::Choices(known), Value::String(text)) => {
             *text = respell(text, known).unwrap_or(text).to_owned();
         }
+        // It is rounded, with a warning. An error would keep a node from starting after an upgrade.
+        (Shape::Whole { .. }, Value::Float(number)) if number.fract() != 0.0 => {}
         (Shape::Whole { min, max }, _) => {
             let text = text_of(value);
             match number::within::<u64>(&text, min..=max) {
@@ -78,7 +80,7 @@ fn correct_value(value: &mut Value, path: &[&str], errors: &mut Vec<Remark>) {
     }
 }
 
-/// The sizes and durations of `written` that probably do not mean what the configuration has `stored` for them.
+/// The numbers, sizes and durations of `written` that probably do not mean what the configuration has `stored` for them.
 pub(crate) fn doubts(written: &Table, stored: &Table) -> Vec<Remark> {
     let mut found = Vec::new();
     for (key, value) in written {
@@ -86,6 +88,10 @@ pub(crate) fn doubts(written: &Table, stored: &Table) -> Vec<Remark> {
             (Value::Table(written), Some(Value::Table(stored))) => {
                 let inner = doubts(written, stored).into_iter();
                 found.extend(inner.map(|(inner, doubt)| (format!("{key}.{inner}"), doubt)));
+            }
+            (Value::Float(_), Some(Value::Integer(stored))) => {
+                let doubt = format!("is {stored}, because it takes only whole numbers");
+                found.push((key.clone(), doubt));
             }
             (_, Some(Value::String(stored))) => {
                 found.extend(doubt(&text_of(value), stored).map(|doubt| (key.clone(), doubt)));

@@ -362,7 +362,12 @@ fn numbers_and_folders_are_read_as_people_write_them() {
         config.worker.snapshots.destination.unwrap(),
         "file:///a/folder"
     );
-    assert!(error_message("default-num-partitions = 1.5", &[]).contains("invalid number '1.5'"));
+    assert!(error_message("default-num-partitions = '1.5'", &[]).contains("invalid number '1.5'"));
+    let (_, warnings) = load_with_warnings("default-num-partitions = 1.5", &[]).unwrap();
+    assert_eq!(
+        warnings,
+        ["FILE:1: `default-num-partitions` is 2, because it takes only whole numbers"]
+    );
 }
 
 #[test]
