@@ -143,10 +143,6 @@ pub(crate) enum AdminError {
     RulesUnsupported,
     #[error("limits on state need a newer version on some nodes: upgrade all nodes of the cluster")]
     StateLimitsUnsupported,
-    #[error(
-        "changing one entry needs a newer version on some nodes: upgrade all nodes of the cluster"
-    )]
-    EntryChangesUnsupported,
     #[error("cannot change the entry '{0}': it has changed since it was read")]
     EntryChanged(String),
     #[error(transparent)]
@@ -383,7 +379,6 @@ impl AdminError {
             | Self::NeedsForce
             | Self::RulesUnsupported
             | Self::StateLimitsUnsupported
-            | Self::EntryChangesUnsupported
             | Self::Schedule(ScheduleError::Unsupported) => StatusCode::NOT_IMPLEMENTED,
         }
     }

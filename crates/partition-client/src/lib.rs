@@ -41,7 +41,9 @@ mod summarize;
 pub mod summary;
 pub mod troubles;
 
-pub use abide_state_machine::{ENTRY_CHANGES_SINCE, MOVES_SINCE, ORDERED_IDS_SINCE, entry_version};
+pub use abide_state_machine::{
+    ENTRY_CHANGES_SINCE, MOVES_SINCE, ORDERED_IDS_SINCE, entry_version, state_version,
+};
 pub use cause::cause_of;
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};

@@ -128,4 +128,3 @@ async fn change(
         .await?;
     Ok(StatusCode::ACCEPTED)
 }
-

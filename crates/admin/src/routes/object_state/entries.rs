@@ -1,11 +1,13 @@
 //! Reads a state in pages, and reads and changes one entry of it. Start at [`page`] and [`change`].
 
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use abide_input::text::excerpt;
+use abide_partition_client::api::StateChange;
 use abide_partition_client::entries::{EntryChange, EntryOutcome, EntryRange};
-use abide_partition_client::{ENTRY_CHANGES_SINCE, entry_version};
+use abide_partition_client::{ENTRY_CHANGES_SINCE, entry_version, state_version};
 use abide_types::ServiceKind;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -20,7 +22,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::context::Context;
 use crate::error::AdminError;
-use crate::openapi::responses::{BadRequest, Conflict, NotFound, NotImplemented, ServerError};
+use crate::openapi::responses::{BadRequest, Conflict, NotFound, ServerError};
 use crate::request::{Json, Query};
 use crate::routes::payloads::download;
 use crate::routes::table::RouteTable;
@@ -188,7 +190,7 @@ pub(super) struct ChangedBody {
     responses(
         (status = 200, description = "Applied.", body = ChangedBody),
         (status = 202, description = "Queued.", body = ChangedBody),
-        BadRequest, NotFound, Conflict, ServerError, NotImplemented,
+        BadRequest, NotFound, Conflict, ServerError,
     ),
 )]
 pub(super) async fn set(
@@ -209,7 +211,7 @@ pub(super) async fn set(
     responses(
         (status = 200, description = "Applied.", body = ChangedBody),
         (status = 202, description = "Queued.", body = ChangedBody),
-        BadRequest, Conflict, ServerError, NotImplemented,
+        BadRequest, Conflict, ServerError,
     ),
 )]
 pub(super) async fn remove(
@@ -227,9 +229,6 @@ async fn change(
     value: Option<Bytes>,
 ) -> Result<Response, AdminError> {
     let service_kind = keyed_kind(context, &service, value.is_none())?;
-    if context.engine.state_machine() < ENTRY_CHANGES_SINCE {
-        return Err(AdminError::EntryChangesUnsupported);
-    }
     let version = entry_version(name.as_bytes(), value.as_deref());
     let conflict = AdminError::EntryChanged(excerpt(&name));
     let change = EntryChange {
@@ -240,7 +239,11 @@ async fn change(
         value,
         version: (query.version).map(|version| version.trim_matches('"').to_owned()),
     };
-    let (code, status) = match context.engine.partitions().change_entry(change).await? {
+    let outcome = match context.engine.state_machine() < ENTRY_CHANGES_SINCE {
+        true => replace_state(context, change).await?,
+        false => context.engine.partitions().change_entry(change).await?,
+    };
+    let (code, status) = match outcome {
         EntryOutcome::Applied => (StatusCode::OK, "applied"),
         EntryOutcome::Queued => (StatusCode::ACCEPTED, "queued"),
         EntryOutcome::Conflict => return Err(conflict),
@@ -261,4 +264,43 @@ pub(super) fn keyed_kind(
         Err(_) if deletes => Ok(ServiceKind::VirtualObject),
         Err(_) => Err(AdminError::ServiceNotFound(service.to_owned())),
     }
+}
+
+/// Changes an entry with the command that older nodes know. It is dropped if any entry of the key changes first.
+async fn replace_state(context: &Context, change: EntryChange) -> Result<EntryOutcome, AdminError> {
+    let (mut entries, mut next) = (Vec::new(), Some(Bytes::new()));
+    while let Some(from) = next {
+        let range = EntryRange {
+            prefix: "",
+            from: &from,
+            limit: LIMIT_MAX,
+        };
+        let partitions = context.engine.partitions();
+        let page = (partitions.state_page(&change.service, &change.key, range)).await?;
+        entries.extend(page.entries);
+        next = page.next;
+    }
+    let version = Some(state_version(&entries));
+    let named = |(name, value): (Bytes, Bytes)| Some((String::from_utf8(name.into()).ok()?, value));
+    let entries: Option<BTreeMap<_, _>> = entries.into_iter().map(named).collect();
+    let mut entries = entries.ok_or(AdminError::NotSupported(
+        "changing a state with names other than UTF-8 during an upgrade",
+    ))?;
+    let current = entry_version(
+        change.name.as_bytes(),
+        entries.remove(&change.name).as_deref(),
+    );
+    if change.version.is_some_and(|expected| expected != current) {
+        return Ok(EntryOutcome::Conflict);
+    }
+    entries.extend(change.value.map(|value| (change.name, value)));
+    let replacement = StateChange {
+        service: change.service,
+        service_kind: change.service_kind,
+        key: change.key,
+        entries: entries.into_iter().collect(),
+        version,
+    };
+    context.engine.change_state(replacement).await?;
+    Ok(EntryOutcome::Queued)
 }

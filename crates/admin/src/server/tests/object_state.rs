@@ -45,15 +45,25 @@ async fn state_changes_require_a_keyed_service() {
 }
 
 #[tokio::test]
-async fn a_change_of_one_entry_waits_for_the_upgrade_of_all_nodes() {
-    let api = api();
+async fn a_change_of_one_entry_keeps_the_others_while_older_nodes_remain() {
+    let partitions = FakePartitions::new(1);
+    partitions.insert_entry(["counter", "k", "count"], "1");
+    partitions.insert_entry(["counter", "k", "name"], "ada");
+    let api = with_ports(Ports {
+        partitions: Some(partitions),
+        ..Ports::default()
+    });
     *api.state_machine.lock().unwrap() = 6;
-    let path = "/api/v1/state/counter/k/count";
-    check_error(
-        api.ask("DELETE", path, Value::Null).await,
-        501,
-        "changing one entry needs a newer version on some nodes: upgrade all nodes of the cluster",
+    for (query, status) in [("?version=none", 409), ("", 202)] {
+        let path = format!("/api/v1/state/counter/k/count{query}");
+        assert_eq!(api.ask("DELETE", &path, Value::Null).await.0, status);
+    }
+    let before = [("count", "1"), ("name", "ada")].map(|(name, value)| (name.into(), value.into()));
+    let version = abide_partition_client::state_version(&before);
+    let expected = format!(r#"entries: [("name", b"ada")], version: Some("{version}") }}"#);
+    let asked = api.asked.lock().unwrap();
+    assert!(
+        asked.len() == 1 && asked[0].ends_with(&expected),
+        "{asked:?}"
     );
-    let page = api.get("/api/v1/state-entries/counter/k").await;
-    assert_eq!(page, (200, r#"{"entries":[],"next":null}"#.to_owned()));
 }
