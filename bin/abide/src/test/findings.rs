@@ -14,9 +14,12 @@ use crate::server::{Server, route};
 /// The error with which `--repeat-steps` ends an attempt.
 pub(super) const LOST_RESULT: &str = "`abide test --repeat-steps` has dropped the result of a step";
 
-/// The first fault of each target, with its hint.
+/// A message and its hint.
+type Fault = (String, &'static str);
+
+/// The first fault of each target.
 #[derive(Clone, Default)]
-pub(super) struct Findings(Arc<Mutex<BTreeMap<String, (String, &'static str)>>>);
+pub(super) struct Findings(Arc<Mutex<BTreeMap<String, Fault>>>);
 
 impl Findings {
     /// Prints the failures of attempts, and ends deadlocks.
@@ -86,7 +89,7 @@ impl Findings {
         });
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (String, &'static str)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Fault>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -30,7 +30,7 @@ fn typescript() -> Project {
 }
 
 fn python() -> Project {
-    let service = "exec .venv/bin/python -B -m hypercorn --bind 127.0.0.1:$PORT mistakes:app";
+    let service = "exec .venv/bin/python -m hypercorn --bind 127.0.0.1:$PORT mistakes:app";
     project("python", service.to_owned())
 }
 
