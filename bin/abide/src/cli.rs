@@ -103,6 +103,7 @@ pub(crate) struct Target {
 }
 
 #[derive(Debug, Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one command")]
 pub(crate) enum Command {
     /// Create a small service
     #[command(after_help = examples::INIT)]

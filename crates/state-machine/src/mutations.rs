@@ -174,15 +174,13 @@ impl Transaction<'_> {
             self.store.delete(place.clone());
             match Waiting::read(&value) {
                 Some(Waiting::Mutation(mutation)) => self.change_state(&mutation)?,
-                Some(Waiting::Entry(change)) => {
-                    if self.settled(&change)?.is_none() {
-                        self.change_entry(&change);
-                    }
+                Some(Waiting::Entry(change)) if self.settled(&change)?.is_none() => {
+                    self.change_entry(&change);
                 }
                 Some(Waiting::Invocation(id)) => {
                     return Ok(Some((id, place.slice(prefix.len()..))));
                 }
-                None => {}
+                Some(Waiting::Entry(_)) | None => {}
             }
             from = place;
         }

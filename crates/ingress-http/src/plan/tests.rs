@@ -511,7 +511,7 @@ fn handlers_receive_the_path_and_the_first_value_of_each_header() {
             ("traceparent", "00-1-2-01"),
         ],
     );
-    let headers = handler_headers(&parts).unwrap();
+    let headers = handler_headers(&parts);
     let headers: Vec<_> = headers
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()))

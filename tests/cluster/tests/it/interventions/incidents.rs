@@ -19,7 +19,7 @@ impl Node {
             };
             let are_expected =
                 found.len() == expected.len() && found.iter().zip(expected).all(is_expected);
-            require(are_expected, &Value::from(found.clone())).map(|()| found)
+            require(are_expected, Value::from(found.clone())).map(|()| found)
         })
         .await
     }
