@@ -238,9 +238,7 @@ impl Corrector {
                 let written: &str = serde_json::from_str(json.get()).ok()?;
                 to_raw_value(&written.to_ascii_lowercase().parse::<bool>().ok()?).ok()
             }
-            // Such as the key 42.
-            Shape::Text => to_raw_value(&json.get().parse::<u64>().ok()?.to_string()).ok(),
-            Shape::Whole { .. } | Shape::Other => None,
+            Shape::Whole { .. } | Shape::Text | Shape::Other => None,
         }
     }
 

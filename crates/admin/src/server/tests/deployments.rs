@@ -136,7 +136,7 @@ async fn invalid_registrations_are_rejected_with_a_reason() {
     }
     for body in [
         json!({"use_http_11": true}),
-        json!({"uri": true}),
+        json!({"uri": 1}),
         json!({"uri": "http://a b/"}),
         json!({"uri": "http://x/", "additional_headers": {"a b": ""}}),
         json!({"uri": "http://x/", "additional_headers": {"a": "\n"}}),
