@@ -105,7 +105,7 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
     async fn scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
@@ -118,9 +118,7 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         if self.definition.lookup.table == Table::Invocation {
             indexes::narrow_to_keys(&mut plan, filters, &self.sources.partitions).await?;
         }
-        let projection = projection
-            .cloned()
-            .unwrap_or_else(|| (0..self.definition.columns.len()).collect());
+        let projection = projection.map_or_else(|| (0..self.definition.columns.len()).collect(), Vec::from);
         let schema = Arc::new(self.schema.project(&projection)?);
         let (lookup, partitions) = (&self.definition.lookup, &self.sources.partitions);
         let counted = match visible.needs_everything() {
@@ -319,15 +317,13 @@ impl<R: Send + Sync + 'static> TableProvider for LocalTable<R> {
     async fn scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         _: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let visible = guard::visible(state.config())?;
         self.guard.check(&visible)?;
-        let projection = projection
-            .cloned()
-            .unwrap_or_else(|| (0..self.columns.len()).collect());
+        let projection = projection.map_or_else(|| (0..self.columns.len()).collect(), Vec::from);
         let schema = Arc::new(self.schema.project(&projection)?);
         let scan = Arc::new(LocalScan {
             schema: schema.clone(),
