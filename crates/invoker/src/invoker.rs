@@ -1,6 +1,7 @@
 //! The entry point of the crate: starts attempts and enforces the limits of a node.
 
 use std::borrow::Cow;
+use std::ops::Deref;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Instant;
@@ -10,6 +11,7 @@ use abide_service_protocol::ErrorCode;
 use abide_service_protocol::replay::{Recording, Verdict};
 use abide_types::DeploymentId;
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -38,7 +40,9 @@ const FOREIGN_HEADERS: &str =
 /// Runs attempts. Cheap to clone; all clones share connections, slots and memory.
 #[derive(Clone)]
 pub struct Invoker {
-    shared: Arc<Shared>,
+    /// The compiler proves `Send` for all fields and futures again in each async trait method that uses an invoker. A trait
+    /// object ends that search, and so do the boxed futures of the public methods.
+    shared: Arc<dyn Deref<Target = Shared> + Send + Sync>,
 }
 
 /// The current use of an invoker's limits.
@@ -64,27 +68,28 @@ impl Invoker {
         let options = Arc::new(options);
         let metrics = Arc::new(Metrics::new(options.concurrency_max));
         let sockets = Arc::new(Sockets::new(options.sockets_max));
-        Self {
-            shared: Arc::new_cyclic(|shared| Shared {
-                slots: Slots::new(
-                    options.concurrency_max,
-                    options.memory_bytes_max - options.message_memory_bytes(),
-                ),
-                memory: Arc::new(Semaphore::new(memory_units(options.message_memory_bytes()))),
-                pool: Pool::new(options.clone(), metrics.clone(), sockets.clone()),
-                balancers: Balancers::new(options.clone(), metrics.clone(), sockets),
-                unfinished: Unfinished::default(),
-                idle_limits: IdleLimits::default(),
-                outages: probes::outages(shared.clone()),
-                _key_reloader: (options.identity.clone()).map(|identity| {
-                    let reloads = identity.reload_on_change(RELOAD_INTERVAL);
-                    let reloads = abide_supervisor::guard("request identity", reloads);
-                    AbortOnDropHandle::new(tokio::spawn(reloads))
-                }),
-                options,
-                schema,
-                metrics,
+        let shared = Arc::new_cyclic(|shared| Shared {
+            slots: Slots::new(
+                options.concurrency_max,
+                options.memory_bytes_max - options.message_memory_bytes(),
+            ),
+            memory: Arc::new(Semaphore::new(memory_units(options.message_memory_bytes()))),
+            pool: Pool::new(options.clone(), metrics.clone(), sockets.clone()),
+            balancers: Balancers::new(options.clone(), metrics.clone(), sockets),
+            unfinished: Unfinished::default(),
+            idle_limits: IdleLimits::default(),
+            outages: probes::outages(shared.clone()),
+            _key_reloader: (options.identity.clone()).map(|identity| {
+                let reloads = identity.reload_on_change(RELOAD_INTERVAL);
+                let reloads = abide_supervisor::guard("request identity", reloads);
+                AbortOnDropHandle::new(tokio::spawn(reloads))
             }),
+            options,
+            schema,
+            metrics,
+        });
+        Self {
+            shared: Arc::new(shared),
         }
     }
 
@@ -148,9 +153,9 @@ impl Invoker {
     }
 
     /// Replays a journal against a deployment without executing its steps. Has no timeout.
-    pub async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict {
-        let replayed = attempt::replay(&self.shared, deployment, recording).await;
-        replayed.unwrap_or_else(Verdict::Unknown)
+    pub fn replay(&self, deployment: DeploymentId, recording: Recording) -> BoxFuture<'_, Verdict> {
+        let replayed = attempt::replay(&self.shared, deployment, recording);
+        Box::pin(replayed.map(|verdict| verdict.unwrap_or_else(Verdict::Unknown)))
     }
 
     /// Starts an attempt. `slot` is released after the last effect. An aborted attempt sends no

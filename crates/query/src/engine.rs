@@ -84,8 +84,12 @@ pub struct QueryEngine {
     permits: Arc<Semaphore>,
     threads: QueryThreads,
     /// Created by the first query.
-    state: OnceLock<Result<SessionState, String>>,
+    new_state: OnceLock<Result<NewState, String>>,
 }
+
+/// Copies the state of the engine for one query. With the state itself as a field, the compiler would need seconds to prove
+/// `Send` in each async trait method that uses the engine.
+type NewState = Box<dyn Fn() -> SessionState + Send + Sync>;
 
 impl QueryEngine {
     /// Creates an engine that reads from `sources`.
@@ -99,7 +103,7 @@ impl QueryEngine {
             threads: QueryThreads::new(options.parallelism),
             options,
             sources,
-            state: OnceLock::new(),
+            new_state: OnceLock::new(),
         }
     }
 
@@ -118,29 +122,39 @@ impl QueryEngine {
         let permit = permit.map_err(|_| QueryError::Overloaded(self.options.concurrent_max))?;
         check_size(&text)?;
         let threads = self.threads.responsive().await?;
-        let state = self.state.get_or_init(|| self.start());
-        let mut state = state.clone().map_err(QueryError::Unavailable)?;
         let (sender, mut pieces) = mpsc::channel(BATCHES_BUFFERED);
-        let sees_all = visible.needs_everything().is_ok();
-        state.config_mut().set_extension(Arc::new(visible));
-        let task = QueryTask {
-            all_partitions: sees_all.then(|| self.sources.partitions.clone()),
-            state,
-            text,
-            format,
-            sender: sender.clone(),
-            _permit: permit,
-        };
-        let task = AbortOnDropHandle::new(threads.spawn(task.run()));
+        let task = threads.spawn(
+            QueryTask {
+                all_partitions: (visible.needs_everything().is_ok())
+                    .then(|| self.sources.partitions.clone()),
+                state: self.state_for(visible)?,
+                text,
+                format,
+                sender: sender.clone(),
+                _permit: permit,
+            }
+            .run(),
+        );
         // Not on the threads of the queries: their timers are late while they compute.
-        tokio::spawn(supervise(task, self.options.timeout, sender));
+        tokio::spawn(supervise(
+            AbortOnDropHandle::new(task),
+            self.options.timeout,
+            sender,
+        ));
         // Wait for the first rows, so that an early failure is returned as an error.
         let first = pieces.recv().await.transpose()?;
         Ok(Answer::new(first, pieces))
     }
 
-    fn start(&self) -> Result<SessionState, String> {
-        self.create_state().map_err(|error| error.to_string())
+    fn state_for(&self, visible: Visible) -> Result<SessionState, QueryError> {
+        let new_state = self.new_state.get_or_init(|| {
+            let state = self.create_state().map_err(|error| error.to_string())?;
+            Ok(Box::new(move || state.clone()))
+        });
+        let mut state =
+            (new_state.as_ref()).map_err(|error| QueryError::Unavailable(error.clone()))?();
+        state.config_mut().set_extension(Arc::new(visible));
+        Ok(state)
     }
 
     fn create_state(&self) -> SqlResult<SessionState> {

@@ -118,7 +118,8 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         if self.definition.lookup.table == Table::Invocation {
             indexes::narrow_to_keys(&mut plan, filters, &self.sources.partitions).await?;
         }
-        let projection = projection.map_or_else(|| (0..self.definition.columns.len()).collect(), Vec::from);
+        let projection =
+            projection.map_or_else(|| (0..self.definition.columns.len()).collect(), Vec::from);
         let schema = Arc::new(self.schema.project(&projection)?);
         let (lookup, partitions) = (&self.definition.lookup, &self.sources.partitions);
         let counted = match visible.needs_everything() {

@@ -7,6 +7,7 @@ use abide_schema::{Deployment, HttpVersion, IdToken};
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::manifest::{self, Manifest, ManifestError};
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
@@ -165,7 +166,14 @@ pub(crate) struct Response {
 
 impl Invoker {
     /// Discovers the services of an endpoint. Retries temporary errors.
-    pub async fn discover(
+    pub fn discover<'a>(
+        &'a self,
+        request: &'a DiscoverRequest,
+    ) -> BoxFuture<'a, Result<DiscoveredEndpoint, DiscoverError>> {
+        Box::pin(self.fetch_manifest(request))
+    }
+
+    async fn fetch_manifest(
         &self,
         request: &DiscoverRequest,
     ) -> Result<DiscoveredEndpoint, DiscoverError> {

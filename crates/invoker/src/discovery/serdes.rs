@@ -2,6 +2,7 @@
 
 use abide_schema::{Deployment, HttpVersion};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 
 use crate::Invoker;
@@ -70,7 +71,14 @@ pub enum SerdesError {
 
 impl Invoker {
     /// Lets an endpoint decode or encode a payload. Does not retry.
-    pub async fn serdes(&self, request: SerdesRequest<'_>) -> Result<Bytes, SerdesError> {
+    pub fn serdes<'a>(
+        &'a self,
+        request: SerdesRequest<'a>,
+    ) -> BoxFuture<'a, Result<Bytes, SerdesError>> {
+        Box::pin(self.convert(request))
+    }
+
+    async fn convert(&self, request: SerdesRequest<'_>) -> Result<Bytes, SerdesError> {
         let deployment = request.deployment;
         let options = self.options();
         let uri = self.any_uri(&deployment.uri).await;
