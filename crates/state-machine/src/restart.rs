@@ -43,7 +43,7 @@ impl Transaction<'_> {
             // A retry after a failover. The new id was chosen before the first try.
             return Ok(RestartOutcome::Done);
         }
-        let Some(old) = self.load_retained(id)? else {
+        let Some(mut old) = self.load_retained(id)? else {
             return Ok(RestartOutcome::NotFound);
         };
         if self.has_not_started(&old, restart.waits) {
@@ -56,6 +56,11 @@ impl Transaction<'_> {
         let Some(copied) = prefix(journal, restart.from) else {
             return Ok(RestartOutcome::Incomplete);
         };
+        if self.has_safeguards() && !old.is_restarted {
+            // It leaves its incident, so that a second repair does not repeat it.
+            old.is_restarted = true;
+            self.save_unmodified(id, &old);
+        }
         let mut new = Invocation {
             target: old.target,
             incarnation: self.incarnation(),

@@ -25,13 +25,17 @@ impl Trouble {
             Status::Paused => {
                 let last = row.last_failure.as_deref();
                 let failure = last.and_then(|last| last.failure.as_ref());
+                let trouble = Self::new(row, TroubleKind::Paused, failure);
                 Some(Self {
                     documented_code: last
                         .map(|it| it.documented_code.clone())
                         .unwrap_or_default(),
-                    ..Self::new(row, TroubleKind::Paused, failure)
+                    // An invocation is pinned only with its first step.
+                    deployment: (trouble.deployment).or_else(|| deployment(&last?.deployment)),
+                    ..trouble
                 })
             }
+            Status::Completed if row.is_restarted => None,
             Status::Completed => match row.outcome.as_ref()?.outcome.as_ref()? {
                 Outcome::Failure(failure) if !is_interruption(row, failure) => Some(Self {
                     since: Timestamp(row.completed_at),

@@ -86,7 +86,7 @@ struct IncidentBody {
     action: Option<ActionBody>,
 }
 
-/// Stuck invocations retry or are paused. Failed ones have completed, and were neither cancelled nor killed.
+/// Stuck invocations retry or are paused. Failed ones have completed, and were not cancelled, killed or restarted.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Kind {

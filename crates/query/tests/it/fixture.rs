@@ -178,6 +178,7 @@ fn add_attempted(rows: &mut Rows) -> (InvocationId, InvocationId) {
                     name: "flaky run".to_owned(),
                     ty: Some(0x0411),
                 }),
+                ..Default::default()
             }),
             ..AttemptInfo::default()
         },

@@ -120,6 +120,9 @@ function endpoint(greeting) {
         await ctx.run("reserve", () => "reserved");
         if (greeting === "Hello") throw new Error(message);
       },
+      audit: restate.handlers.object.exclusive({ retryPolicy: { maxAttempts: 1, onMaxAttempts: "pause" } }, async () => {
+        if (greeting === "Hello") throw new Error("no auditor");
+      }),
       refuse: async (ctx, message) => {
         if (greeting === "Hello") throw new restate.TerminalError(message);
       },

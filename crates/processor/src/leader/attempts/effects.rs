@@ -161,7 +161,7 @@ fn on_failure(
     counts::attempt_failed(state.context, running, &target);
     let result = (next == Next::Fail).then(|| failure.failure.clone());
     shorten_failure(&mut failure);
-    let stored = stored_failure(&failure);
+    let stored = stored_failure(&failure, state.version);
     let is_repeated = running.last_failure.as_deref() == Some(&stored);
     if !is_repeated {
         running.last_failure = Some(Box::new(stored.clone()));

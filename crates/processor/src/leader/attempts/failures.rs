@@ -1,7 +1,8 @@
 //! The stored form of failed attempts.
 
 use abide_invoker::api::AttemptFailure;
-use abide_state_machine::proto as state;
+use abide_state_machine::{SAFEGUARDS_SINCE, proto as state};
+use bytes::Bytes;
 
 /// Longer error messages and stack traces are truncated before they are stored. Readers need their beginning.
 const STORED_MESSAGE_BYTES_MAX: usize = 8 << 10;
@@ -19,9 +20,10 @@ pub(super) fn shorten_failure(failure: &mut AttemptFailure) {
 }
 
 /// The stored form of a failure.
-pub(super) fn stored_failure(failure: &AttemptFailure) -> state::AttemptFailure {
+pub(super) fn stored_failure(failure: &AttemptFailure, version: u32) -> state::AttemptFailure {
     let related = &failure.related;
     let has_related = related.index.is_some() || related.name.is_some() || related.ty.is_some();
+    let deployment = failure.deployment.filter(|_| SAFEGUARDS_SINCE <= version);
     state::AttemptFailure {
         failure: Some(failure.failure.clone().into()),
         documented_code: failure.code.unwrap_or_default().to_owned(),
@@ -30,6 +32,8 @@ pub(super) fn stored_failure(failure: &AttemptFailure) -> state::AttemptFailure 
             name: related.name.clone().unwrap_or_default(),
             ty: related.ty.map(Into::into),
         }),
+        deployment: deployment
+            .map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes())),
     }
 }
 

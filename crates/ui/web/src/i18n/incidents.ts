@@ -22,8 +22,7 @@ export const enIncidents = {
     },
     moveText: (address: string) =>
         `They continue on ${address} without a check. Their earlier steps must be the same in that code.`,
-    restartText:
-        "Each starts again as a new invocation with the same input, and repeats all steps. The failed ones stay in this group until they expire, so a second restart runs them once more.",
+    restartText: "Each starts again as a new invocation with the same input, and repeats all steps.",
 };
 
 export const zhIncidents: typeof enIncidents = {
@@ -45,6 +44,5 @@ export const zhIncidents: typeof enIncidents = {
         "resume-on-latest": "它们所在的部署已不是当前部署。",
     },
     moveText: (address) => `这些调用不经检查直接在 ${address} 上继续。新代码中此前的步骤必须与原来一致。`,
-    restartText:
-        "每个调用都会以相同的输入作为新调用重新运行，并重复所有步骤。失败的调用在过期之前仍留在这一组，再次重新运行会让它们再执行一遍。",
+    restartText: "每个调用都会以相同的输入作为新调用重新运行，并重复所有步骤。",
 };

@@ -56,6 +56,7 @@ scenario("the overview groups an incident by its cause, and one button repairs e
     await button(group("remind"), "Restart").click();
     await confirm(page, "Restart");
     await eventually("both are reminded", async () => (await count("remind", "completion_result = 'success'")) === 2);
+    await group("remind").waitFor({ state: "detached" });
 
     await go(page, "services/billing");
     const sent = page.getByRole("region", { name: "Bytes sent to handlers" });

@@ -2,7 +2,7 @@
 
 use abide_test_cluster::observe::{eventually, require};
 use futures::{StreamExt as _, stream};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Node;
 
@@ -72,6 +72,7 @@ async fn the_advised_command_repairs_exactly_its_incident() {
     assert_eq!(node.repair(&found[0]), "300 invocations resumed");
     node.incidents(&expected[1..]).await;
     assert_eq!(node.repair(&found[2]), "2 invocations restarted");
+    node.incidents(&expected[1..2]).await;
 
     let abide = &node.abide;
     let left = abide.json(&["invocations", "--on", &first, "--status", "unfinished"]);
@@ -97,7 +98,31 @@ async fn the_advised_command_repairs_exactly_its_incident() {
         "--deployment",
         &changed,
     ]);
-    node.incidents(&expected[2..]).await;
+    node.incidents(&[]).await;
+
+    // A new leader does not count the restarted ones either.
+    node.cluster.kill(0);
+    node.cluster.start_node(0);
+    node.cluster.wait_until_serving().await;
+    let counted = node.shows("api/v1/incidents", "/complete", true).await;
+    assert_eq!(counted["incidents"], json!([]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_before_the_first_step_names_its_release() {
+    let node = Node::start().await;
+    let id = node.send("Bank/a/audit", "").await;
+    node.has(&id, "status", "paused").await;
+    let expected = [("[500] no auditor", 1)];
+    let found = node.incidents(&expected).await;
+    assert_eq!(found[0]["deployments"][0]["address"], node.url("first"));
+
+    let changed = node.url("changed");
+    node.abide.prints(&["services", "register", &changed]);
+    let found = node.incidents(&expected).await;
+    assert_eq!(found[0]["advice"], "resume-on-latest");
+    assert_eq!(node.repair(&found[0]), "1 invocation resumed");
+    node.result(&id).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
