@@ -37,7 +37,7 @@ use crate::server::Server;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let matches = cli::command().get_matches();
+    let matches = abide_terminal::arguments(cli::command());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // The HTTP client requires a provider even without TLS. Another one cannot be installed yet.
     let _ = rustls::crypto::ring::default_provider().install_default();

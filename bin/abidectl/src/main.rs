@@ -23,7 +23,7 @@ use crate::failure::Failure;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let matches = cli::help::command().get_matches();
+    let matches = abide_terminal::arguments(cli::help::command());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     match run(&cli).await {
         Ok(()) => ExitCode::SUCCESS,

@@ -4,6 +4,7 @@
 //! an SQL query, [`confirm`] asks before a change. All output passes [`escape`], because it contains the keys, errors
 //! and payloads of users. A key within a sentence also needs [`inline`].
 
+mod arguments;
 mod confirm;
 mod escape;
 mod format;
@@ -12,6 +13,7 @@ mod streams;
 mod style;
 mod table;
 
+pub use arguments::arguments;
 pub use confirm::{Answer, confirm};
 pub use escape::{escape, inline};
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};

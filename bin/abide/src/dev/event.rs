@@ -152,6 +152,9 @@ impl CallEvent {
                 "{DETERMINISM_HINT}; if you have changed the code since the call began, {}",
                 run("kill")
             ),
+            Change::Retrying { failure, .. } if failure.contains("] cannot connect to ") => {
+                "start the service, and the call continues".to_owned()
+            }
             Change::Retrying { .. } => retry_hint(&self.id),
             Change::Paused { .. } => format!("{} to continue it", run("resume")),
             Change::Deadlock { .. } => format!("{DEADLOCK_HINT}; {} to end it", run("kill")),
