@@ -238,7 +238,7 @@ impl Corrector {
                 let written: &str = serde_json::from_str(json.get()).ok()?;
                 to_raw_value(&written.to_ascii_lowercase().parse::<bool>().ok()?).ok()
             }
-            Shape::Whole { .. } | Shape::Text | Shape::Other => None,
+            Shape::Whole { .. } | Shape::Other => None,
         }
     }
 

@@ -30,8 +30,6 @@ pub enum Shape {
     },
     /// `true` or `false`.
     Flag,
-    /// A text, which the type may parse.
-    Text,
     /// Anything else, including tables whose names users choose.
     Other,
 }
@@ -73,10 +71,6 @@ impl<'de> Deserializer<'de> for Probe<'_> {
 
     fn deserialize_bool<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Shape> {
         Err(Shape::Flag)
-    }
-
-    fn deserialize_string<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Shape> {
-        Err(Shape::Text)
     }
 
     fn deserialize_u8<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Shape> {
@@ -133,7 +127,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     serde::forward_to_deserialize_any! {
-        i8 i16 i32 i64 i128 u128 f32 f64 char str bytes byte_buf unit
+        i8 i16 i32 i64 i128 u128 f32 f64 char str string bytes byte_buf unit
         unit_struct newtype_struct tuple tuple_struct map identifier ignored_any
     }
 }
