@@ -5,7 +5,9 @@ import statistics
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Protocol
+from urllib.error import HTTPError
 
 Line = dict[str, float]
 
@@ -19,6 +21,7 @@ DRAIN_SECONDS = 60
 # Each partition is compacted once in this time.
 HISTORY_SECONDS = 480
 JOURNALS = 10_000
+INCIDENTS = "/api/v1/incidents"
 HELD = "service:Bench/finish"
 IN_FLIGHT = ["--in-flight", "256"]
 # Larger batches can raise the rate.
@@ -84,6 +87,8 @@ class Backlog:
         self.note("median beside / alone", "", beside["p50_ms"] / alone["p50_ms"])
         self.note("p99 beside / alone", "", beside["p99_ms"] / alone["p99_ms"])
         self.note("memory before the kill", "MiB", self.bench.peak_mib())
+        if self.kind == "retrying":
+            self.measure_incidents()
         killed = self.bench.load_with_kill("steps", HEALTHY)
         self.note("slowest call after a kill", "ms", killed["max_ms"])
         self.note("errors after a kill", "calls", killed["errors"] + killed["refused"])
@@ -93,6 +98,16 @@ class Backlog:
         self.note("drain", "per s", drain_rate)
         self.note("drain / normal rate", "", drain_rate / normal_rate)
         self.note("memory", "MiB", self.bench.peak_mib())
+
+    def measure_incidents(self) -> None:
+        try:
+            incidents = json.loads(self.bench.admin("GET", INCIDENTS, None))["incidents"]
+        except HTTPError as error:
+            if error.code == HTTPStatus.NOT_FOUND:
+                return  # The peer and Abide 0.2 lack the route.
+            raise
+        self.note("counted in incidents / backlog", "", sum(incident["count"] for incident in incidents) / self.size)
+        self.note("list of incidents", "ms", median_ms(self.bench, "GET", INCIDENTS, None))
 
     def options(self) -> list[str]:
         return [*IN_FLIGHT, "--padding", str(self.input_bytes)]
