@@ -2,6 +2,7 @@
 
 import json
 import statistics
+import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -103,9 +104,11 @@ class Backlog:
         try:
             incidents = json.loads(self.bench.admin("GET", INCIDENTS, None))["incidents"]
         except HTTPError as error:
-            if error.code == HTTPStatus.NOT_FOUND:
-                return  # The peer and Abide 0.2 lack the route.
-            raise
+            if error.code != HTTPStatus.NOT_FOUND:
+                raise
+            # The peer and Abide 0.2 lack the route.
+            print(f"not measured: this server has no {INCIDENTS}", file=sys.stderr)
+            return
         self.note("counted in incidents / backlog", "", sum(incident["count"] for incident in incidents) / self.size)
         self.note("list of incidents", "ms", median_ms(self.bench, "GET", INCIDENTS, None))
 
