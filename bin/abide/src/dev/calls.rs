@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use abide_service_protocol::ErrorCode;
 use tokio::sync::mpsc::Sender;
 
 use super::event::{CallEvent, Change, Event};
@@ -107,6 +108,8 @@ fn change(before: Option<&Latest>, now: &Latest) -> Option<Change> {
                 Some(failure) if now.retry_count > attempts => Some(Change::Retrying {
                     attempts: now.retry_count,
                     is_new: before.is_none_or(|before| before.last_failure != now.last_failure),
+                    is_unreachable: now.last_failure_error_code.as_deref()
+                        == Some(ErrorCode::Rt0010.as_str()),
                     failure,
                     next_at: now.next_retry_at,
                 }),
@@ -133,6 +136,7 @@ mod tests {
             retry_count,
             next_retry_at: None,
             last_failure: (retry_count > 0).then(|| "[500] boom\nstack".to_owned()),
+            last_failure_error_code: None,
             completion_result: None,
             completion_failure: None,
         }
@@ -153,6 +157,7 @@ mod tests {
         let retrying = Change::Retrying {
             attempts: 2,
             is_new: true,
+            is_unreachable: false,
             failure: "[500] boom".to_owned(),
             next_at: None,
         };
@@ -160,6 +165,22 @@ mod tests {
         let done = changes(&mut calls, vec![row("a", "completed", 2)]);
         assert_eq!(done, [Change::Succeeded { duration_ms: 2000 }]);
         assert!(changes(&mut calls, vec![row("a", "completed", 2)]).is_empty());
+    }
+
+    #[test]
+    fn the_hint_for_a_failure_depends_on_its_code() {
+        for (code, hint) in [
+            ("RT0010", "hint: check that the service runs"),
+            ("RT0007", "hint: only terminal errors end a call"),
+        ] {
+            let failing = Latest {
+                last_failure_error_code: Some(code.to_owned()),
+                ..row("a", "backing-off", 1)
+            };
+            let event = Calls::default().update(vec![failing]).remove(0);
+            let line = Event::Call(event).line(false);
+            assert!(line.contains(hint), "{line}");
+        }
     }
 
     #[test]

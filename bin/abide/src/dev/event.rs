@@ -77,6 +77,9 @@ pub(crate) enum Change {
         /// Whether the failure differs from the last one.
         #[serde(skip)]
         is_new: bool,
+        /// Whether the connection to the service has failed.
+        #[serde(skip)]
+        is_unreachable: bool,
         failure: String,
         next_at: Option<Timestamp>,
     },
@@ -152,9 +155,10 @@ impl CallEvent {
                 "{DETERMINISM_HINT}; if you have changed the code since the call began, {}",
                 run("kill")
             ),
-            Change::Retrying { failure, .. } if failure.contains("] cannot connect to ") => {
-                "start the service, and the call continues".to_owned()
-            }
+            Change::Retrying {
+                is_unreachable: true,
+                ..
+            } => "check that the service runs; the call continues when it answers".to_owned(),
             Change::Retrying { .. } => retry_hint(&self.id),
             Change::Paused { .. } => format!("{} to continue it", run("resume")),
             Change::Deadlock { .. } => format!("{DEADLOCK_HINT}; {} to end it", run("kill")),

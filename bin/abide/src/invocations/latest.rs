@@ -21,6 +21,7 @@ pub(crate) struct Latest {
     pub(crate) retry_count: u64,
     pub(crate) next_retry_at: Option<Timestamp>,
     pub(crate) last_failure: Option<String>,
+    pub(crate) last_failure_error_code: Option<String>,
     pub(crate) completion_result: Option<String>,
     pub(crate) completion_failure: Option<String>,
 }
@@ -87,7 +88,7 @@ pub(crate) async fn by_ids(server: &Server, ids: &[&str]) -> Result<Vec<Latest>,
     let ids: Vec<String> = ids.iter().map(|id| quote(id)).collect();
     let query = format!(
         "select id, target, status, created_at, modified_at, coalesce(retry_count, 0) as retry_count, next_retry_at, \
-         last_failure, completion_result, completion_failure from sys_invocation where id in ({})",
+         last_failure, last_failure_error_code, completion_result, completion_failure from sys_invocation where id in ({})",
         ids.join(", ")
     );
     server.rows(&query).await

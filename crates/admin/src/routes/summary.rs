@@ -107,6 +107,8 @@ pub(super) struct LatestBody {
     next_retry_at: Option<String>,
     #[schema(required = true)]
     last_failure: Option<String>,
+    #[schema(required = true)]
+    last_failure_error_code: Option<String>,
     #[schema(inline, required = true)]
     completion_result: Option<CompletionResult>,
     #[schema(required = true)]
@@ -236,6 +238,8 @@ impl From<InvocationInfo> for LatestBody {
             deployment: info.deployment.map(|deployment| deployment.to_string()),
             retry_count: info.retry_count,
             next_retry_at: info.next_retry_at.map(time),
+            last_failure_error_code: (info.last_failure.as_ref())
+                .and_then(|(_, _, code)| code.clone()),
             last_failure: (info.last_failure)
                 .map(|(code, message, _)| format!("[{code}] {message}")),
         }

@@ -11,7 +11,7 @@ async fn a_page_leads_to_the_next_one() {
         api.get(path).await,
         &id,
         expect![[r#"
-        200 {"counts":[{"service":"counter","status":"completed","count":7}],"latest":[{"id":"ID","target":"counter/k/add","service":"counter","key":"k","handler":"add","status":"completed","created_at":"1970-01-01T00:00:00.000000000Z","modified_at":"1970-01-01T00:00:00.001000000Z","deployment":null,"retry_count":0,"next_retry_at":null,"last_failure":"[500] oh","completion_result":"failure","completion_failure":"[409] killed"}],"complete":true,"next":"5.ID"}
+        200 {"counts":[{"service":"counter","status":"completed","count":7}],"latest":[{"id":"ID","target":"counter/k/add","service":"counter","key":"k","handler":"add","status":"completed","created_at":"1970-01-01T00:00:00.000000000Z","modified_at":"1970-01-01T00:00:00.001000000Z","deployment":null,"retry_count":0,"next_retry_at":null,"last_failure":"[500] oh","last_failure_error_code":"RT0007","completion_result":"failure","completion_failure":"[409] killed"}],"complete":true,"next":"5.ID"}
     "#]],
     );
     let next =
