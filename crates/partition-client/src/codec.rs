@@ -301,7 +301,7 @@ fn deployment_choice_to_wire(deployment: DeploymentChoice) -> wire::DeploymentCh
     wire::DeploymentChoice {
         latest: deployment == DeploymentChoice::Latest,
         deployment: match deployment {
-            DeploymentChoice::Deployment(id) => Bytes::copy_from_slice(&id.0.to_be_bytes()),
+            DeploymentChoice::Deployment(id) => id.into(),
             DeploymentChoice::Keep | DeploymentChoice::Latest => Bytes::new(),
         },
     }
@@ -321,11 +321,7 @@ fn deployment_choice_from_wire(
 }
 
 fn deployment_id(bytes: &Bytes) -> Result<DeploymentId, Malformed> {
-    let bytes = bytes
-        .as_ref()
-        .try_into()
-        .map_err(|_| Malformed("deployment"))?;
-    Ok(DeploymentId(u128::from_be_bytes(bytes)))
+    DeploymentId::from_bytes(bytes).ok_or(Malformed("deployment"))
 }
 
 fn unsuitable_to_wire(why: Unsuitable) -> wire::Unsuitable {
@@ -337,7 +333,7 @@ fn unsuitable_to_wire(why: Unsuitable) -> wire::Unsuitable {
             min,
             max,
         } => wire::Unsuitable {
-            deployment: Bytes::copy_from_slice(&deployment.0.to_be_bytes()),
+            deployment: deployment.into(),
             bound,
             min,
             max,
@@ -366,7 +362,7 @@ fn info_to_wire(info: InvocationInfo) -> wire::Info {
         idempotency_key: info.idempotency_key,
         invoked_by: info.invoked_by.map_or_else(Bytes::new, Bytes::from),
         pinned: info.deployment.map(|deployment| state::Pinned {
-            deployment: Bytes::copy_from_slice(&deployment.0.to_be_bytes()),
+            deployment: deployment.into(),
             protocol: 0,
         }),
         journal_length: info.journal_length,
@@ -437,9 +433,8 @@ pub fn describe(
 }
 
 /// The pinned deployment; `None` if its id is malformed.
-pub fn deployment_of(pinned: &state::Pinned) -> Option<abide_types::DeploymentId> {
-    let bytes: [u8; 16] = pinned.deployment.as_ref().try_into().ok()?;
-    Some(abide_types::DeploymentId(u128::from_be_bytes(bytes)))
+pub fn deployment_of(pinned: &state::Pinned) -> Option<DeploymentId> {
+    DeploymentId::from_bytes(&pinned.deployment)
 }
 
 #[cfg(test)]

@@ -20,7 +20,11 @@ impl Trouble {
             Status::Invoked => {
                 let past = row.deferred.as_ref()?.attempts.as_ref()?;
                 let failure = past.last_failure.as_ref().filter(|_| 0 < past.streak)?;
-                Some(Self::retrying(row, failure, deployment(&past.deployment)))
+                Some(Self::retrying(
+                    row,
+                    failure,
+                    DeploymentId::from_bytes(&past.deployment),
+                ))
             }
             Status::Paused => {
                 let last = row.last_failure.as_deref();
@@ -31,7 +35,8 @@ impl Trouble {
                         .map(|it| it.documented_code.clone())
                         .unwrap_or_default(),
                     // An invocation is pinned only with its first step.
-                    deployment: (trouble.deployment).or_else(|| deployment(&last?.deployment)),
+                    deployment: (trouble.deployment)
+                        .or_else(|| DeploymentId::from_bytes(&last?.deployment)),
                     ..trouble
                 })
             }
@@ -70,7 +75,8 @@ impl Trouble {
             kind,
             failure: failure.map(|it| (it.code, first_line(&it.message).to_owned())),
             documented_code: String::new(),
-            deployment: (row.pinned.as_ref()).and_then(|it| deployment(&it.deployment)),
+            deployment: (row.pinned.as_ref())
+                .and_then(|it| DeploymentId::from_bytes(&it.deployment)),
             since: Timestamp(row.modified_at),
             until: Timestamp(u64::MAX),
         }
@@ -116,8 +122,4 @@ fn first_line(message: &str) -> &str {
     let message = message.trim_start();
     let kept = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)];
     kept.lines().next().unwrap_or_default().trim_end()
-}
-
-fn deployment(bytes: &[u8]) -> Option<DeploymentId> {
-    Some(DeploymentId(u128::from_be_bytes(bytes.try_into().ok()?)))
 }

@@ -166,6 +166,21 @@ ulid_id! {
     /// Identifies a deployment. A ULID, so that later deployments sort after earlier ones.
     DeploymentId, "dp"
 }
+
+impl DeploymentId {
+    /// Reads the stored form. `None` if the length is wrong, as it is for "no deployment".
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        Some(Self(u128::from_be_bytes(bytes.try_into().ok()?)))
+    }
+}
+
+/// The stored form.
+impl From<DeploymentId> for Bytes {
+    fn from(id: DeploymentId) -> Self {
+        Self::copy_from_slice(&id.0.to_be_bytes())
+    }
+}
+
 ulid_id! {
     /// Identifies a subscription to a Kafka topic. A ULID.
     SubscriptionId, "sub"

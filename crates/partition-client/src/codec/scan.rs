@@ -93,9 +93,7 @@ impl AttemptInfo {
             failures: self.failures,
             last_start_at: millis(self.last_start_at),
             next_retry_at: millis(self.next_retry_at),
-            deployment: self.deployment.map_or_else(Bytes::new, |deployment| {
-                Bytes::copy_from_slice(&deployment.0.to_be_bytes())
-            }),
+            deployment: self.deployment.map(Bytes::from).unwrap_or_default(),
             failure: self.failure.map_or_else(Bytes::new, |failure| {
                 // An empty message would be decoded as no failure.
                 state::AttemptFailure {
@@ -114,14 +112,13 @@ impl AttemptInfo {
 
     fn from_wire(attempt: wire::Attempt) -> Result<Self, Malformed> {
         let at = |millis: u64| (millis > 0).then_some(Timestamp(millis));
-        let deployment: Option<[u8; 16]> = attempt.deployment.as_ref().try_into().ok();
         Ok(Self {
             in_flight: attempt.in_flight,
             started: attempt.started,
             failures: attempt.failures,
             last_start_at: at(attempt.last_start_at),
             next_retry_at: at(attempt.next_retry_at),
-            deployment: deployment.map(|bytes| DeploymentId(u128::from_be_bytes(bytes))),
+            deployment: DeploymentId::from_bytes(&attempt.deployment),
             failure: match attempt.failure.is_empty() {
                 true => None,
                 false => Some(

@@ -3,13 +3,12 @@
 use abide_clock::probe::{self, Probe};
 use abide_invoker::api::ToAttempt;
 use abide_partition_client::api::Finished;
-use abide_partition_client::deployment_of;
 use abide_partition_client::protocol::Response;
 use abide_partition_client::summary::Listed;
 use abide_service_protocol::{MessageType, Notification, NotificationId, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{Action, outcome_from_stored};
-use abide_types::{InvocationId, InvocationTarget};
+use abide_types::{DeploymentId, InvocationId, InvocationTarget};
 use bytes::Bytes;
 
 use super::attempts::counts::{self, Completion};
@@ -90,12 +89,7 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
         } => {
             let completion = Completion {
                 target: &target,
-                pinned: deployment.and_then(|deployment| {
-                    deployment_of(&state::Pinned {
-                        deployment,
-                        protocol: 0,
-                    })
-                }),
+                pinned: deployment.and_then(|id| DeploymentId::from_bytes(&id)),
                 outcome: &outcome,
                 took,
             };

@@ -284,8 +284,7 @@ fn id_of(bytes: &Bytes) -> Option<String> {
 
 pub(super) fn pinned(row: &Row) -> Option<String> {
     let pinned = row.invocation.pinned.as_ref()?;
-    let bytes: [u8; 16] = pinned.deployment.as_ref().try_into().ok()?;
-    Some(DeploymentId(u128::from_be_bytes(bytes)).to_string())
+    Some(DeploymentId::from_bytes(&pinned.deployment)?.to_string())
 }
 
 /// A failure as `[code name] message`, or without the name if the code has none.

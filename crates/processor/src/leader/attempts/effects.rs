@@ -314,7 +314,7 @@ fn into_stored(effect: Effect) -> Result<state::AttemptEffect, NotStored> {
     let mut stored = state::AttemptEffect::default();
     stored.kind = Some(match effect {
         Effect::Pinned(pinned) => Kind::Pinned(state::Pinned {
-            deployment: Bytes::copy_from_slice(&pinned.deployment.0.to_be_bytes()),
+            deployment: pinned.deployment.into(),
             protocol: pinned.protocol.into(),
         }),
         Effect::Command { entry, callee, ack } => {

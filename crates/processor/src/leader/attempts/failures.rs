@@ -32,8 +32,7 @@ pub(super) fn stored_failure(failure: &AttemptFailure, version: u32) -> state::A
             name: related.name.clone().unwrap_or_default(),
             ty: related.ty.map(Into::into),
         }),
-        deployment: deployment
-            .map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes())),
+        deployment: deployment.map(Bytes::from).unwrap_or_default(),
     }
 }
 

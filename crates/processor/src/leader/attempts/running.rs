@@ -200,7 +200,6 @@ impl Running {
     /// The stored form of its attempts, if it has had any. `now` and `time` are the same moment.
     pub(super) fn past(&self, now: Instant, time: Timestamp) -> Option<state::PastAttempts> {
         let since_entry = now.saturating_duration_since(self.last_entry);
-        let deployment = (self.deployment).map(|id| Bytes::copy_from_slice(&id.0.to_be_bytes()));
         (self.started > 0).then(|| state::PastAttempts {
             started: self.started,
             failures: self.failures,
@@ -209,14 +208,14 @@ impl Running {
             streak: self.streak,
             last_start_at: self.last_start_at.unwrap_or_default().0,
             last_entry_at: (time.0).saturating_sub(abide_partition_client::millis(since_entry)),
-            deployment: deployment.unwrap_or_default(),
+            deployment: self.deployment.map(Bytes::from).unwrap_or_default(),
             last_failure: self.last_failure.as_deref().cloned(),
         })
     }
 
     /// The opposite of [`Self::past`].
     pub(super) fn restore(&mut self, past: state::PastAttempts, now: Instant, time: Timestamp) {
-        self.deployment = last_deployment(&past);
+        self.deployment = DeploymentId::from_bytes(&past.deployment);
         self.started = past.started;
         self.failures = past.failures;
         self.not_started = past.not_started.min(past.failures);
@@ -227,10 +226,4 @@ impl Running {
         self.last_entry = now.checked_sub(since_entry).unwrap_or(now);
         self.last_failure = past.last_failure.map(Box::new);
     }
-}
-
-/// The deployment of the last attempt, if it is known.
-pub(super) fn last_deployment(past: &state::PastAttempts) -> Option<DeploymentId> {
-    let bytes = past.deployment[..].try_into().ok()?;
-    Some(DeploymentId(u128::from_be_bytes(bytes)))
 }

@@ -11,7 +11,7 @@ use abide_schema::Deployment;
 use abide_service_protocol::ProtocolVersion;
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, Operation, Status, command::Kind};
-use abide_types::{DeploymentId, InvocationId};
+use abide_types::InvocationId;
 use bytes::Bytes;
 
 use crate::context::Context;
@@ -139,13 +139,9 @@ fn pin(
         .ok_or(Unsuitable::Unknown)?,
     };
     Ok(Some(state::Pinned {
-        deployment: id_bytes(deployment.id),
+        deployment: deployment.id.into(),
         protocol,
     }))
-}
-
-fn id_bytes(id: DeploymentId) -> Bytes {
-    Bytes::copy_from_slice(&id.0.to_be_bytes())
 }
 
 /// Returns the protocol version if the deployment supports it.

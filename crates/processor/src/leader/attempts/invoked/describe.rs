@@ -10,7 +10,7 @@ use abide_types::{DeploymentId, InvocationId, PartitionId, Timestamp};
 
 use super::Attempts;
 use crate::figures::{Subject, Usage};
-use crate::leader::attempts::running::{Phase, Running, last_deployment};
+use crate::leader::attempts::running::{Phase, Running};
 
 /// Where an invocation waits for its first attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Attempts {
             failures: past.map_or(0, |past| past.failures),
             last_start_at: past.map(|past| Timestamp(past.last_start_at)),
             next_retry_at: retries.then(|| time.max(Timestamp(deferred.order))),
-            deployment: past.and_then(last_deployment),
+            deployment: past.and_then(|past| DeploymentId::from_bytes(&past.deployment)),
             failure: past.and_then(|past| past.last_failure.clone()),
             waits_for_rule: (lane.queue.as_ref()).and_then(|it| self.queues.blocking_rule(it)),
             retries_limited: retries && !self.handlers[lane.handler].limited.is_empty(),
