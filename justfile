@@ -37,7 +37,7 @@ cluster *ARGUMENTS:
 
 # Serve the web UI with reload: `just ui --target http://localhost:9070` or `just ui --mock`.
 ui *ARGUMENTS:
-    npm --prefix crates/ui/web install && npm --prefix crates/ui/web run dev -- {{ ARGUMENTS }}
+    npm --prefix crates/apis/ui/web install && npm --prefix crates/apis/ui/web run dev -- {{ ARGUMENTS }}
 
 # Measure throughput and latency with optimized programs.
 bench *ARGUMENTS="--sides abide":

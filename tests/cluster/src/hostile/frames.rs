@@ -1,7 +1,7 @@
 //! Attacks with the protocol between nodes. Start at [`Attacker::send_frames`].
 //!
 //! After a preface, both nodes send frames: the length, the kind, the service, a number for the reply, and the payload.
-//! See `crates/rpc/src/frame.rs`.
+//! See `crates/foundations/rpc/src/frame.rs`.
 
 use rand::Rng as _;
 

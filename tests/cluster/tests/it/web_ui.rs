@@ -1,6 +1,6 @@
 //! The web UI in headless Chromium, with nodes that are killed and paused while users look at them.
 //!
-//! The scenarios are in `crates/ui/web/test/cluster`. They start their own cluster.
+//! The scenarios are in `crates/apis/ui/web/test/cluster`. They start their own cluster.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +19,7 @@ fn users_find_and_repair_invocations_in_a_browser() {
 
 fn run_scenarios(file: &str) {
     let browser = chromium().expect("Chromium is missing; run `scripts/bootstrap browser`");
-    let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/ui/web");
+    let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/apis/ui/web");
     assert!(
         web.join("node_modules").exists(),
         "the packages of the web UI are missing; run `scripts/bootstrap browser` first"

@@ -27,7 +27,8 @@ enum Link {
 
 /// Returns the server, which stops when it is dropped, and the URL of a proxy.
 async fn start_store(link: Arc<Mutex<Link>>) -> (Child, String) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/snapshots/tests/stores");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../crates/partitions/snapshots/tests/stores");
     let mut command = Command::new(folder.join(".venv/bin/python"));
     command.arg(folder.join("store.py")).arg("s3");
     let server = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();

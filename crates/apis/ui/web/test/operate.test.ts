@@ -1,0 +1,203 @@
+import assert from "node:assert/strict";
+import { readFileSync, readdirSync } from "node:fs";
+import { test } from "node:test";
+import { type ClusterEvent, failoversIn, toHappenings } from "../src/data/history";
+import { parseProperties } from "../src/data/kafka";
+import type { Load, Problem } from "../src/data/cluster";
+import { describeProblem, sortProblems, withNames } from "../src/data/problems";
+import { ratesBetween } from "../src/data/rates";
+import { type Result, columnsOf, locate } from "../src/data/sql";
+import { ApiError } from "../src/lib/api";
+import { en } from "../src/i18n/en";
+import { zh } from "../src/i18n/zh";
+import { language } from "../src/lib/preferences";
+import { RowSplitter } from "../src/lib/row-splitter";
+import { criticalPath } from "../src/pages/invocation/critical-path";
+import type { Row } from "../src/pages/invocation/rows";
+import { toText } from "../src/pages/sql/export";
+import { highlight } from "../src/pages/sql/highlight";
+
+const event = (second: number, kind: ClusterEvent["kind"], more: Partial<ClusterEvent>): ClusterEvent => ({
+    at: new Date(second * 1000).toISOString(),
+    kind,
+    partition: null,
+    node: null,
+    from: null,
+    message: "",
+    ...more,
+});
+
+const failover = [
+    event(10, "node-failed", { node: "N2" }),
+    event(10.9, "leader-changed", { partition: 4, node: "N3", from: "N2" }),
+    event(11.2, "leader-changed", { partition: 7, node: "N1", from: "N2" }),
+    event(500, "leader-changed", { partition: 4, node: "N2", from: "N3" }),
+];
+
+test("the leaders that a failed node loses belong to its failure", () => {
+    const found = toHappenings(failover).map(({ kind, partitions, recovery }) => [kind, partitions, recovery]);
+    assert.deepEqual(found, [
+        ["leader-changed", [4], null],
+        ["node-failed", [4, 7], 1200],
+    ]);
+});
+
+test("an invocation shows the failovers of its partition while it ran", () => {
+    assert.deepEqual(failoversIn(failover, 4, { from: 0, to: 20_000 }), [
+        { at: 10_000, until: 10_900, from: "N2", to: "N3", failed: true },
+    ]);
+    assert.deepEqual(failoversIn(failover, 4, { from: 20_000, to: 30_000 }), []);
+    assert.deepEqual(failoversIn(failover, 5, { from: 0, to: 20_000 }), []);
+});
+
+test("a leader elected after a failure is not lost because of it", () => {
+    const events = [
+        event(10, "node-failed", { node: "N2" }),
+        event(20, "node-returned", { node: "N2" }),
+        event(30, "leader-changed", { partition: 4, node: "N2", from: "N1" }),
+        event(40, "leader-changed", { partition: 4, node: "N1", from: "N2" }),
+    ];
+    const found = failoversIn(events, 4, { from: 0, to: 60_000 });
+    assert.deepEqual(
+        found.map(({ failed }) => failed),
+        [false, false],
+    );
+});
+
+test("rates are per second, and unknown after a restart", () => {
+    const load = (uptime_ms: number, completed: number) =>
+        ({ uptime_ms, invocations_completed: completed, cpu_ms: uptime_ms / 2 }) as Load;
+    const rates = ratesBetween(load(1000, 10), load(3000, 110));
+    assert.equal(rates?.invocations, 50);
+    assert.equal(rates?.cores, 0.5);
+    assert.equal(ratesBetween(load(5000, 10), load(1000, 0)), null);
+});
+
+test("the critical path leaves out steps that ended while another one ran", () => {
+    const row = (key: string, depth: number, begin: number, end: number) =>
+        ({ kind: "step", key, depth, step: { begin, end } }) as Row;
+    const rows = [
+        row("read", 0, 0, 10),
+        row("short", 0, 10, 20),
+        row("call", 0, 10, 60),
+        row("call/first", 1, 12, 40),
+        row("call/beside", 1, 12, 20),
+        row("call/last", 1, 40, 58),
+        row("store", 0, 60, 70),
+    ];
+    assert.deepEqual([...criticalPath(rows, 70)].sort(), ["call", "call/first", "call/last", "read", "store"]);
+});
+
+test("rows are split wherever the response is cut", () => {
+    const text = `{"rows":[{"a":"}],{\\"","b":[1,{"c":2}]},{"a":"\\\\"}],"error":"too slow"}`;
+    for (let size = 1; size <= text.length; size++) {
+        const splitter = new RowSplitter();
+        for (let at = 0; at < text.length; at += size) splitter.add(text.slice(at, at + size));
+        assert.deepEqual(splitter.rows, [`{"a":"}],{\\"","b":[1,{"c":2}]}`, `{"a":"\\\\"}`], `pieces of ${size}`);
+        assert.equal(splitter.error(), "too slow");
+    }
+});
+
+test("a whole response has no error, a broken one has", () => {
+    const splitter = new RowSplitter();
+    splitter.add(`{"rows":[{"a":1}`);
+    assert.notEqual(splitter.error(), null);
+    splitter.add("]}");
+    assert.equal(splitter.error(), null);
+    assert.deepEqual(splitter.rows, [`{"a":1}`]);
+});
+
+test("columns that some rows leave out keep their place", () => {
+    assert.deepEqual(columnsOf([{ a: 1, c: 1 }, { a: 1, b: 1, c: 1 }, { d: 1 }]), ["d", "a", "b", "c"]);
+});
+
+test("an error is shown at its line", () => {
+    const at = (message: string, query: string) => {
+        const { line, column } = locate(new ApiError(400, message), query);
+        return [line, column];
+    };
+    const parser = `Datafusion error: SQL error: ParserError("Expected: end, found: \\"x\\" at Line: 2, Column: 5")`;
+    assert.deepEqual(at(parser, "select\n 1 x"), [2, 5]);
+    assert.equal(locate(new ApiError(400, parser), "").message, `Expected: end, found: "x"`);
+    assert.deepEqual(at("Schema error: No field named stat. Valid fields are a.", "select id,\n  stat from a"), [2, 3]);
+    assert.deepEqual(at("table 'restate.public.nope' not found", "select 1\nfrom nope"), [2, 6]);
+    assert.deepEqual(at("the query timed out after 60s", "select 1"), [null, null]);
+});
+
+test("highlighting changes no character", () => {
+    const sql = `select "a b", 'it''s' -- why?\nfrom x /* open\n where 1.5 <> y->>'$'`;
+    const tokens = highlight(sql);
+    assert.equal(tokens.map(({ text }) => text).join(""), sql);
+    assert.deepEqual(
+        tokens.filter(({ kind }) => kind === "keyword").map(({ text }) => text),
+        ["select", "from"],
+    );
+});
+
+test("a spreadsheet runs no formula from a handler", () => {
+    const rows = [{ a: "=1+1", b: -5 }, { a: `x,"y"` }];
+    const result = { columns: ["a", "b"], rows, json: [`{"n":12345678901234567890}`] } as unknown as Result;
+    assert.equal(toText(result, "csv"), `a,b\r\n'=1+1,-5\r\n"x,""y""",\r\n`);
+    assert.equal(toText(result, "json"), `[\n{"n":12345678901234567890}\n]\n`);
+});
+
+test("properties are read from lines", () => {
+    assert.deepEqual(parseProperties("a = 1 \n\nb.c=x=y"), { a: "1", "b.c": "x=y" });
+    assert.equal(parseProperties("nonsense"), null);
+});
+
+test("problems name nodes instead of their ids", () => {
+    const members = [
+        { node: "N1", name: "node1" },
+        { node: "N3", name: "node2" },
+    ];
+    assert.equal(withNames("N3 (node2) is dead", members), "node2 is dead");
+    assert.equal(withNames("start N3 again", members), "Start node2 again");
+    assert.equal(withNames("N7 is dead", members), "N7 is dead");
+});
+
+test("every problem of the server has a Chinese text", () => {
+    const folder = `${process.cwd()}/../../../node/src/status/problems/`;
+    const sources = readdirSync(folder).map((name) => readFileSync(folder + name, "utf8"));
+    const codes = sources.flatMap((source) => [...source.matchAll(/Severity::\w+,\s+"([a-z-]+)"/g)]);
+    assert.ok(codes.length > 15);
+    language.value = "zh";
+    for (const [, code = ""] of codes) {
+        const { title } = describeProblem({ code, subjects: ["N1", "partition 2"], message: "in English" }, []);
+        assert.match(title, /\p{Script=Han}/u, code);
+    }
+    language.value = "en";
+});
+
+test("every error code of an attempt is explained", () => {
+    const folder = `${process.cwd()}/../../../partitions/invoker/src/`;
+    const sources = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".rs"));
+    const codes = sources.flatMap((name) => [...readFileSync(folder + name, "utf8").matchAll(/ErrorCode::Rt(\d{4})/g)]);
+    // The handler failed: its own message says why.
+    const found = new Set(codes.map(([, code]) => `RT${code}`).filter((code) => code !== "RT0007"));
+    assert.ok(found.size > 10);
+    assert.deepEqual(
+        [...found].filter((code) => !(code in en.invocation.codes && code in zh.invocation.codes)),
+        [],
+    );
+});
+
+test("the failed node comes before what follows from its failure", () => {
+    const problem = (severity: Problem["severity"], code: string): Problem => ({
+        severity,
+        code,
+        subjects: [],
+        message: "",
+        advice: "",
+    });
+    const sorted = sortProblems([
+        problem("notice", "versions-mixed"),
+        problem("warning", "metadata-at-risk"),
+        problem("warning", "node-dead"),
+        problem("critical", "partitions-without-quorum"),
+    ]);
+    assert.deepEqual(
+        sorted.map(({ code }) => code),
+        ["partitions-without-quorum", "node-dead", "metadata-at-risk", "versions-mixed"],
+    );
+});

@@ -1,0 +1,87 @@
+/**
+ * Every query that the UI sends, one a line, is in `crates/apis/ui/queries.sql`. A test of `crates/apis/query` runs
+ * them against the real tables. `UPDATE=1 npm run check` writes the file.
+ */
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import { test } from "node:test";
+import { countInvocations, getInvocations, getRestarts, getSummary, searchInvocations } from "../src/data/invocations";
+import { calleeOf, getJournalBytes, loadJournal, loadPayload, toSteps } from "../src/data/journal";
+import { countRemaining } from "../src/data/deployments";
+import { countInstances, listInstances } from "../src/data/instances";
+import { findKeys, queueOf } from "../src/data/state";
+import { partitionOf } from "../src/data/history";
+import { loadLimits } from "../src/data/limits";
+import { loadLog } from "../src/data/placement";
+import { loadTables } from "../src/data/sql";
+import { getStarts } from "../src/data/starts";
+import { examples } from "../src/pages/sql/examples";
+
+const file = `${process.cwd()}/../queries.sql`;
+const id = "inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um";
+const asked = new Set<string>();
+
+/** Answers that lead through every branch. */
+function answer(query: string): object[] {
+    if (query.includes("sys_journal ")) {
+        const command = { Command: { Call: { invocation_id_completion_id: 1, result_completion_id: 2 } } };
+        const notification = {
+            Notification: { ty: { Completion: "CallInvocationId" }, id: { CompletionId: 1 }, result: "InvocationId" },
+        };
+        const entry = (index: number, entry_type: string, lite: object) => ({
+            index,
+            entry_type,
+            appended_at: "2026-01-01T00:00:00Z",
+            entry_lite_json: JSON.stringify(lite),
+        });
+        return [entry(0, "Command: Call", command), entry(1, "Notification: CallInvocationId", notification)];
+    }
+    return query.includes("distinct service_key") ? [{ service_key: "k1" }] : [];
+}
+
+test("the queries of the UI are recorded", async () => {
+    globalThis.fetch = async (url, options) => {
+        if (String(url).includes("/summary")) {
+            return Response.json({
+                counts: [],
+                latest: [{ id, status: "completed", created_at: "" }],
+                complete: true,
+                next: null,
+            });
+        }
+        if (!String(url).endsWith("/query")) return new Response(null, { status: 404 });
+        const query = (JSON.parse(String(options?.body)) as { query: string }).query.replace(/\s+/g, " ");
+        asked.add(query);
+        if (query.includes("varchar) as key")) return Response.json({ rows: [{ key: "11400714819323198485" }] });
+        return Response.json({ rows: answer(query) });
+    };
+    const { signal } = new AbortController();
+    await getInvocations([id]);
+    await getSummary({});
+    await getStarts([id]);
+    await getRestarts(id, signal);
+    await countInvocations();
+    await searchInvocations({}, 200, 3);
+    await searchInvocations({ statuses: ["backing-off", "paused"], service: "Counter" }, 50, 3);
+    await searchInvocations({ since: 1 }, 50, 3);
+    const [step] = toSteps(await loadJournal(id, signal));
+    assert.ok(step);
+    await getJournalBytes(id, signal);
+    await calleeOf(id, step);
+    await loadPayload(id, step, "input", signal);
+    await queueOf("Counter", "k1", signal);
+    await countRemaining();
+    await countInstances();
+    await listInstances("payments");
+    await findKeys("Counter", "");
+    await findKeys("Counter", "k");
+    await partitionOf(id, signal);
+    await loadLog(3, signal);
+    await loadLimits(signal);
+    await loadTables(signal);
+    for (const query of Object.values(examples)) asked.add(query.replace(/\s+/g, " "));
+
+    const found = `${[...asked].join("\n")}\n`;
+    if (process.env.UPDATE) writeFileSync(file, found);
+    assert.equal(found, readFileSync(file, "utf8"));
+});
