@@ -18,7 +18,7 @@ use abide_log::SequencerLimits;
 use abide_log_server::{LogServerOptions, Platform};
 use abide_metadata::{Http2, MetadataOptions, NodeDescription, ProvisionSettings};
 use abide_partition_store::StoreOptions;
-use abide_processor::{ArchiveOptions, AttemptLimits, DurabilityMode, ProcessorOptions};
+use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions, SchedulerLimits};
 use abide_query::QueryOptions;
 use abide_rpc::{FabricOptions, Tcp};
 use abide_schema::{Defaults, KafkaCluster, OnMaxAttempts, RetryPolicy};
@@ -144,15 +144,27 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
         eager_state_bytes_max: worker.invoker.eager_state_size_limit.as_usize(),
         eager_state: !worker.invoker.disable_eager_state,
         timers_in_memory_max: worker.num_timers_in_memory_limit.get() as usize,
-        attempts: AttemptLimits {
-            failing_retries_rate: worker.invoker.failing_retries_per_second,
-            waiting_calls_max: worker.invoker.waiting_calls_limit.get() as usize,
-            ..AttemptLimits::default()
-        },
+        scheduler: scheduler(config),
         cleanup_interval: worker.cleanup_interval,
         message_bytes_max: config.networking.frame_bytes_max(),
         ..ProcessorOptions::default()
     }
+}
+
+/// The memory of a node for each call that can wait. The call itself needs about half of it.
+const MEMORY_A_CALL: usize = 32 << 10;
+
+fn scheduler(config: &Config) -> SchedulerLimits {
+    let (invoker, mut limits) = (&config.worker.invoker, SchedulerLimits::default());
+    limits.failing_retries_rate = invoker.failing_retries_per_second;
+    limits.connections_max = files::budget(config).ingress.max();
+    if let Some(limit) = invoker.waiting_calls_limit {
+        (limits.calls_min, limits.call_wait_max) = (limit.get() as usize, Duration::from_secs(1));
+    }
+    if let Some(memory) = config.memory() {
+        limits.node_calls_max = memory.as_usize() / MEMORY_A_CALL;
+    }
+    limits
 }
 
 /// The default of `worker.snapshots.snapshot-interval`.

@@ -54,7 +54,7 @@ fn clause(link: &Link, now: Timestamp) -> String {
         },
         "limit" => match &link.rule {
             Some(pattern) => format!("waits for the limits of '{}'", inline(pattern)),
-            None => "waits for a free slot".to_owned(),
+            None => blocked(link.blocked_by.as_deref()).to_owned(),
         },
         "call" => "waits for the result of ".to_owned(),
         "sleep" => format!("sleeps and continues {when}"),
@@ -68,6 +68,9 @@ fn clause(link: &Link, now: Timestamp) -> String {
             "keeps failing and waits for its turn: many invocations of this handler fail, so it gets a limited share of attempts"
                 .to_owned()
         }
+        "retry" if matches!(link.blocked_by.as_deref(), Some("service" | "capacity" | "slots")) => {
+            format!("has failed and {}", blocked(link.blocked_by.as_deref()))
+        }
         "retry" => format!("keeps failing and tries again {when}"),
         "paused" => "is paused".to_owned(),
         "running" => "is running".to_owned(),
@@ -75,6 +78,18 @@ fn clause(link: &Link, now: Timestamp) -> String {
         "completed" => "has completed".to_owned(),
         // Of a later version.
         other => format!("waits for: {other}"),
+    }
+}
+
+/// The scheduler's reason why an attempt does not start.
+fn blocked(reason: Option<&str>) -> &'static str {
+    match reason {
+        Some("cluster-paused") => "waits because the cluster is paused",
+        Some("queue-paused") => "waits because the queue of its scope is paused",
+        Some("service") => "waits because its service is slow to begin the attempts that it has",
+        Some("capacity") => "waits because its node is at its capacity",
+        Some("commit") => "is about to start",
+        _ => "waits for a free slot",
     }
 }
 
@@ -120,6 +135,9 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         Some("change-rule") => {
             "run `abide limits` to see all rules and what waits for them".to_owned()
         }
+        _ if link.blocked_by.as_deref() == Some("cluster-paused") => {
+            "run `abidectl backup resume` to let the cluster call services".to_owned()
+        }
         _ if chain.end == "cut" => format!("{} to continue", run("why")),
         _ if link.waits_for == "completed" => format!("{} to see its steps", run("show")),
         _ => return None,
@@ -163,6 +181,19 @@ mod tests {
             expect![[r#"
                 Service0/run waits for the key 'a', held by Service1/run (inv_1), which waits for the result of Service2/run (inv_2), which keeps failing and tries again in 5s. Last failure: [500] refused
                 check that its deployment runs, then run `abide invocations resume inv_2` to try again now
+            "#]],
+        );
+    }
+
+    #[test]
+    fn the_reason_of_the_scheduler_is_named() {
+        check(
+            json!([{"waits_for": "limit", "blocked_by": "cluster-paused"}]),
+            "cause",
+            "",
+            expect![[r#"
+                Service0/run waits because the cluster is paused.
+                run `abidectl backup resume` to let the cluster call services
             "#]],
         );
     }

@@ -27,6 +27,7 @@ pub(crate) struct Link {
     pub(crate) next: Option<String>,
     pub(crate) key: Option<String>,
     pub(crate) ahead: Option<usize>,
+    pub(crate) blocked_by: Option<String>,
     pub(crate) rule: Option<String>,
     pub(crate) name: Option<String>,
     pub(crate) until: Option<Timestamp>,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use abide_access::Denied;
 use abide_input::duration::DurationError;
+use abide_partition_client::Refusal;
 use abide_partition_client::api::RouteError;
 use abide_schema::{InputError, ResolveError};
 use abide_types::{DeploymentId, IdError, LimitKeyError, NameError};
@@ -132,16 +133,8 @@ pub(crate) enum IngressError {
     NoInstances(String),
     #[error("cannot read the cluster's status: {0}")]
     NoStats(String),
-    #[error("the cluster is at its capacity and has not accepted the request: retry later")]
-    Overloaded {
-        /// Whether a congested leader has refused this request.
-        is_congested: bool,
-    },
-    /// An earlier request with the same key may have been accepted.
-    #[error(
-        "the cluster is at its capacity and has not looked up the request's key: retry later with the same key"
-    )]
-    NotForwarded,
+    #[error("the cluster has not accepted the request, because {0}: retry later")]
+    Overloaded(Refusal),
     #[error("internal routing error: {cause}. {}", .attempted.advice())]
     Routing {
         attempted: Attempted,
@@ -190,13 +183,12 @@ impl IngressError {
             Self::Denied(_) => StatusCode::UNAUTHORIZED,
             Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
             Self::BodyTooLong => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::TooManyRequests | Self::Overloaded { .. } | Self::RateLimited { .. } => {
+            Self::TooManyRequests | Self::Overloaded(_) | Self::RateLimited { .. } => {
                 StatusCode::TOO_MANY_REQUESTS
             }
             Self::NotReady => StatusCode::from_u16(NOT_READY).expect("470 is in range"),
             Self::BodyBroken(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Self::TooManyConnections
-            | Self::NotForwarded
             | Self::NoStats(_)
             | Self::NoInstances(_)
             | Self::Routing { .. } => StatusCode::SERVICE_UNAVAILABLE,
@@ -206,10 +198,7 @@ impl IngressError {
     /// The value of `retry-after` in seconds, if a retry can succeed.
     pub(crate) fn retry_after(&self) -> Option<u32> {
         match self {
-            Self::TooManyRequests
-            | Self::Overloaded { .. }
-            | Self::NotForwarded
-            | Self::TooManyConnections => Some(1),
+            Self::TooManyRequests | Self::Overloaded(_) | Self::TooManyConnections => Some(1),
             // The header has whole seconds. A retry must not be early.
             Self::RateLimited { retry_after } => {
                 let seconds = retry_after.as_millis().div_ceil(1_000).max(1);
@@ -218,7 +207,7 @@ impl IngressError {
             Self::Routing { cause, .. } => match cause {
                 RouteError::NoLeader { .. }
                 | RouteError::Overloaded { .. }
-                | RouteError::Refused { .. }
+                | RouteError::Refused(_)
                 | RouteError::ShuttingDown => Some(1),
                 // Needs an operator.
                 RouteError::Stopped { .. } => Some(30),

@@ -28,7 +28,6 @@ use crate::options::IngressOptions;
 use crate::path::{self, Mode, NamedHandler, ReadMode};
 use crate::plan::{self, Arrival, Callee, Operation};
 use crate::rate::RateLimiter;
-use crate::refusals::{LoadTarget, Refusals};
 use crate::registry::{self, Registry};
 use crate::response::{self, Response};
 use crate::status::NodeStatus;
@@ -41,7 +40,6 @@ pub(crate) struct IngressService {
     pub(crate) metrics: Metrics,
     partitions: PartitionClient,
     turns: Turns,
-    refusals: Refusals,
     instances: InstanceDirectory,
     schema: watch::Receiver<Arc<Schema>>,
     status: Arc<dyn NodeStatus>,
@@ -92,7 +90,6 @@ impl IngressService {
         let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         Self {
             turns: Turns::new(partitions.leaders(), partitions.partition_count(), cores),
-            refusals: Refusals::default(),
             rate: RateLimiter::new(options.rate),
             options,
             metrics: Metrics::new(),
@@ -272,7 +269,6 @@ impl IngressService {
                 *series = self.metrics.of(&callee.handler.service, callee.mode);
                 let mode = callee.mode;
                 let (body, memory) = self.read(body).await?;
-                let forwarded = self.check_refusals(&callee, parts)?;
                 let invoking = {
                     let invocation = self.new_invocation(callee, parts, body, sender)?;
                     Box::pin(self.invoke(mode, invocation, memory))
@@ -280,11 +276,7 @@ impl IngressService {
                 // Do not keep an old schema in memory during a call, which can take days.
                 drop(schema);
                 series.admitted.increment(1);
-                let handled = invoking.await;
-                if let Some((target, since)) = forwarded {
-                    self.on_answer(target, since, handled.as_ref().err());
-                }
-                handled
+                invoking.await
             }
             Operation::Get {
                 read_mode,
@@ -325,44 +317,6 @@ impl IngressService {
                 let stats = stats.map_err(IngressError::NoStats)?;
                 Ok(HandledRequest::completed(response::cluster_stats(&stats)))
             }
-        }
-    }
-
-    /// Repeats a recent refusal of a leader, if there is one. Otherwise returns the requests that would share a new one, and the time.
-    fn check_refusals(
-        &self,
-        callee: &Callee<'_>,
-        parts: &Parts,
-    ) -> Result<Option<(LoadTarget, abide_clock::Instant)>, IngressError> {
-        // A query can contain a delay.
-        if parts.uri.query().is_some() {
-            return Ok(None);
-        }
-        let (key, is_new) = (callee.key.as_deref(), callee.is_new());
-        let target = self.refusals.target(callee.load_target(), key, is_new);
-        let now = abide_clock::now();
-        match self.refusals.repeats(target, now) {
-            false => Ok(Some((target, now))),
-            true if is_new => Err(IngressError::Overloaded {
-                is_congested: false,
-            }),
-            true => Err(IngressError::NotForwarded),
-        }
-    }
-
-    /// Notes how a leader has answered a request that was forwarded at `since`.
-    fn on_answer(
-        &self,
-        target: LoadTarget,
-        since: abide_clock::Instant,
-        error: Option<&IngressError>,
-    ) {
-        let now = abide_clock::now();
-        match error {
-            Some(IngressError::Overloaded { is_congested }) => {
-                self.refusals.add(target, *is_congested, since, now);
-            }
-            _ => self.refusals.on_served(target, now),
         }
     }
 
@@ -538,7 +492,7 @@ impl IngressService {
 
 fn routing(attempted: Attempted) -> impl Fn(RouteError) -> IngressError {
     move |cause| match cause {
-        RouteError::Refused { is_congested, .. } => IngressError::Overloaded { is_congested },
+        RouteError::Refused(refusal) => IngressError::Overloaded(refusal),
         cause => IngressError::Routing { attempted, cause },
     }
 }

@@ -22,7 +22,6 @@ mod path;
 mod plan;
 mod query;
 mod rate;
-mod refusals;
 mod registry;
 mod response;
 mod serve;

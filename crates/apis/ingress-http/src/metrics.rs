@@ -31,8 +31,7 @@ impl RequestOutcome {
     pub(crate) fn of_error(error: &IngressError) -> Self {
         match error {
             IngressError::TooManyRequests
-            | IngressError::Overloaded { .. }
-            | IngressError::NotForwarded
+            | IngressError::Overloaded(_)
             | IngressError::RateLimited { .. } => Self::RateLimited,
             error if error.status().is_server_error() => Self::IngressError,
             _ => Self::RequestError,

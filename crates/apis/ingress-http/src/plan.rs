@@ -5,7 +5,6 @@
 //! read, and [`new_invocation`] those after it.
 
 use std::borrow::Cow;
-use std::hash::Hash;
 
 use abide_access::Handler;
 use abide_input::duration;
@@ -69,19 +68,6 @@ pub(crate) struct Callee<'a> {
 }
 
 impl Callee<'_> {
-    /// What decides whether a leader refuses the request, apart from its key.
-    pub(crate) fn load_target(&self) -> impl Hash {
-        let ResolvedHandler {
-            service, handler, ..
-        } = self.handler;
-        (service, handler, &self.scope, self.mode == Mode::Call)
-    }
-
-    /// Whether the request cannot repeat an accepted one.
-    pub(crate) fn is_new(&self) -> bool {
-        self.idempotency_key.is_none() && self.handler.service_kind != ServiceKind::Workflow
-    }
-
     /// Whether only the generated idempotency key determines the partition.
     pub(crate) fn has_any_partition(&self) -> bool {
         self.key.is_none() && self.idempotency_key.is_none() && self.scope.is_none()

@@ -2,7 +2,6 @@
 //! "Errors".
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
 use abide_partition_client::api::{Accepted, Finished, InvocationInfo, InvocationStatus, Outcome};
 use abide_schema::Schema;
@@ -279,17 +278,6 @@ pub(crate) fn cluster_stats(stats: &serde_json::Value) -> Response {
 
 /// An error of the ingress itself.
 pub(crate) fn error(error: &IngressError) -> Response {
-    // Most requests of an overload get one of these.
-    static OVERLOADED: OnceLock<Response> = OnceLock::new();
-    static NOT_FORWARDED: OnceLock<Response> = OnceLock::new();
-    match error {
-        IngressError::Overloaded { .. } => OVERLOADED.get_or_init(|| new_error(error)).clone(),
-        IngressError::NotForwarded => NOT_FORWARDED.get_or_init(|| new_error(error)).clone(),
-        _ => new_error(error),
-    }
-}
-
-fn new_error(error: &IngressError) -> Response {
     let status = error.status();
     let source = Source::Ingress;
     let body = ErrorBody {

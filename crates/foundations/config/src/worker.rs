@@ -86,10 +86,11 @@ pub struct InvokerConfig {
     /// retry that succeeds allows five more. Higher values follow the retry policy more closely.
     /// Lower values leave more capacity for healthy handlers.
     pub failing_retries_per_second: NonZeroU32,
-    /// Calls of one handler that wait for their start on a node before it can count as overloaded.
-    /// An overloaded handler keeps at least an eighth of them, and refuses further ones with 429.
-    /// Higher values absorb longer bursts. Lower values keep the latency lower.
-    pub waiting_calls_limit: NonZeroU32,
+    /// Calls of one handler or key that wait for their start on a node before it can count as overloaded.
+    /// An overloaded one keeps at least an eighth of them, and refuses further ones with 429. If this is
+    /// set, calls beyond it are refused when they would wait for a second. Higher values absorb longer
+    /// bursts. Lower values keep the latency lower. [default: 512, and calls can wait for 30 seconds]
+    pub waiting_calls_limit: Option<NonZeroU32>,
     /// Maximum size of a message from a service. [default: `networking.message-size-limit`]
     pub message_size_limit: Option<ByteCount>,
     /// Size above which a message from a service causes a warning in the log.
@@ -152,7 +153,7 @@ impl Default for InvokerConfig {
             abort_timeout: Duration::from_secs(10 * 60),
             concurrent_invocations_limit: count(24_000),
             failing_retries_per_second: count(30),
-            waiting_calls_limit: count(512),
+            waiting_calls_limit: None,
             message_size_limit: None,
             message_size_warning: ByteCount::mib(10),
             eager_state_size_limit: ByteCount::mib(32),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use abide_processor::{PartitionLoad, PartitionRole, PartitionStatus};
+use abide_processor::{Blocked, PartitionLoad, PartitionRole, PartitionStatus};
 use abide_rpc::proto::cluster::NodeStatus;
 use abide_types::PartitionId;
 use metrics::gauge;
@@ -59,6 +59,10 @@ fn invocations(statuses: &BTreeMap<PartitionId, PartitionStatus>) {
     gauge!("abide_invocations_invoked").set(sum(|status| status.invoked));
     gauge!("abide_invocations_backing_off").set(sum(|status| status.load.backing_off));
     gauge!("abide_invocations_on_disk").set(sum(|status| status.load.on_disk));
+    for (index, reason) in Blocked::ALL.into_iter().enumerate() {
+        let blocked = statuses.values().map(|it| it.load.blocked[index] as usize);
+        gauge!("abide_invocations_blocked", "reason" => reason.name()).set(count(blocked.sum()));
+    }
     gauge!("abide_timers_in_memory").set(sum(|status| status.load.timers));
     gauge!("abide_outbox_messages").set(sum(|status| status.load.outbox));
     gauge!("restate_partition_shuffle_inflight").set(sum(|status| status.load.outbox_sent));

@@ -292,14 +292,9 @@ pub enum RouteError {
         /// The partition.
         partition: PartitionId,
     },
-    /// Not done: the partition is at its capacity.
-    #[error("partition {partition} is at its capacity")]
-    Refused {
-        /// The partition.
-        partition: PartitionId,
-        /// Whether its commits are slow from the load. Otherwise only a key or a service is busy.
-        is_congested: bool,
-    },
+    /// Not done: too many calls wait.
+    #[error(transparent)]
+    Refused(crate::Refusal),
     /// The partition has stopped and needs an operator.
     #[error("partition {partition} stopped: {reason}")]
     Stopped {

@@ -30,7 +30,7 @@ use crate::codec::millis;
 use crate::concurrency::ConcurrencyState;
 use crate::leaders::Leaders;
 use crate::metrics::ClientMetrics;
-use crate::protocol::{Request, Response, Restart};
+use crate::protocol::{Mode, Request, Response, Restart};
 use crate::responder::Responder;
 use crate::scan::{ScanError, ScanPage, ScanRequest};
 use crate::source::Batch;
@@ -122,7 +122,7 @@ impl PartitionClient {
         let target = invocation.target.clone();
         let request = Request::Invoke {
             invoke: into_command(invocation),
-            wait: true,
+            mode: Mode::Call,
         };
         let mut response = self.ask(partition, request).await?;
         loop {
@@ -153,7 +153,7 @@ impl PartitionClient {
         held: T,
     ) -> Result<Finished, RouteError> {
         let (id, target) = (invocation.id, invocation.target.clone());
-        let accepted = self.send(invocation).await?;
+        let accepted = self.create(invocation, Mode::CallInTwoSteps).await?;
         drop(held);
         let failed = |code, message| Finished {
             outcome: Outcome::Failure(Failure::new(code, message)),
@@ -176,10 +176,14 @@ impl PartitionClient {
 
     /// Creates the invocation. Returns when it is durably accepted.
     pub async fn send(&self, invocation: NewInvocation) -> Result<Accepted, RouteError> {
+        self.create(invocation, Mode::Send).await
+    }
+
+    async fn create(&self, invocation: NewInvocation, mode: Mode) -> Result<Accepted, RouteError> {
         let partition = self.partition_of(&invocation.id);
         let request = Request::Invoke {
             invoke: into_command(invocation),
-            wait: false,
+            mode,
         };
         match self.ask(partition, request).await? {
             Response::Accepted(accepted) => Ok(accepted),

@@ -14,12 +14,12 @@ use abide_types::{DeploymentId, InvocationId, InvocationTarget, PartitionId, Tim
 use bytes::Bytes;
 use prost::Message as _;
 
+use crate::Refusal;
 use crate::api::{
     Accepted, DeploymentChoice, Finished, IngestOutcome, InvocationInfo, InvocationStatus,
     OperateOutcome, RestartOutcome, Unsuitable,
 };
-use crate::concurrency::ConcurrencyState;
-use crate::protocol::{Malformed, Request, Response, Restart};
+use crate::protocol::{Malformed, Mode, Request, Response, Restart};
 use crate::scan::{ScanPage, ScanRequest};
 use crate::summary::{PartitionSummary, SummaryFilter};
 
@@ -28,9 +28,10 @@ impl Request {
     pub fn encode(self, partition: PartitionId) -> Bytes {
         use wire::request::Kind;
         let kind = match self {
-            Self::Invoke { invoke, wait } => Kind::Invoke(wire::Invoke {
+            Self::Invoke { invoke, mode } => Kind::Invoke(wire::Invoke {
                 invoke: invoke.encode_to_vec().into(),
-                wait,
+                wait: mode == Mode::Call,
+                attaches: mode == Mode::CallInTwoSteps,
             }),
             Self::Ingest(invokes) => Kind::Ingest(wire::Ingest {
                 invokes: invokes
@@ -78,7 +79,11 @@ impl Request {
         let request = match request.kind.ok_or(Malformed("request"))? {
             Kind::Invoke(invoke) => Self::Invoke {
                 invoke: state::Invoke::decode(invoke.invoke).map_err(|_| Malformed("invoke"))?,
-                wait: invoke.wait,
+                mode: match (invoke.wait, invoke.attaches) {
+                    (true, _) => Mode::Call,
+                    (false, true) => Mode::CallInTwoSteps,
+                    (false, false) => Mode::Send,
+                },
             },
             Kind::Ingest(ingest) => {
                 let invokes = ingest.invokes.into_iter().map(state::Invoke::decode);
@@ -145,7 +150,9 @@ impl Response {
         let kind = match self {
             Self::NotLeader => Kind::NotLeader(empty),
             Self::Overloaded => Kind::Overloaded(empty),
-            Self::Refused { is_congested } => Kind::Refused(wire::Refused { is_congested }),
+            Self::Refused(refusal) => Kind::Refused(wire::Refused {
+                reason: refusal.name().to_owned(),
+            }),
             Self::Stopped(reason) => Kind::Stopped(reason),
             Self::Accepted(accepted) => Kind::Accepted(wire::Accepted {
                 new: accepted.new,
@@ -173,7 +180,7 @@ impl Response {
             Self::ScheduleOutcome(outcome) => {
                 Kind::ScheduleOutcome(schedule::outcome_to_wire(outcome))
             }
-            Self::ConcurrencyState(state) => Kind::ConcurrencyState(state.into_wire()),
+            Self::ConcurrencyState(state) => Kind::ConcurrencyState(concurrency::into_wire(state)),
             Self::InstanceChanges(changes) => Kind::InstanceChanges(changes),
             Self::Summary(summary) => Kind::Summary(summary.into_wire()),
             Self::SnapshotRepository(reply) => Kind::SnapshotRepository(reply),
@@ -196,7 +203,10 @@ impl Response {
         Ok(match response.kind.ok_or(Malformed("response"))? {
             Kind::NotLeader(_) => Self::NotLeader,
             Kind::Overloaded(_) => Self::Overloaded,
-            Kind::Refused(wire::Refused { is_congested }) => Self::Refused { is_congested },
+            Kind::Refused(wire::Refused { reason }) => {
+                let known = Refusal::ALL.into_iter().find(|it| it.name() == reason);
+                Self::Refused(known.unwrap_or(Refusal::Handler))
+            }
             Kind::Stopped(reason) => Self::Stopped(reason),
             Kind::Accepted(accepted) => Self::Accepted(Accepted {
                 new: accepted.new,
@@ -231,7 +241,7 @@ impl Response {
                 Self::ScheduleOutcome(schedule::outcome_from_wire(&outcome)?)
             }
             Kind::ConcurrencyState(state) => {
-                Self::ConcurrencyState(ConcurrencyState::from_wire(partition, state)?)
+                Self::ConcurrencyState(concurrency::from_wire(partition, state)?)
             }
             Kind::InstanceChanges(changes) => Self::InstanceChanges(changes),
             Kind::Summary(summary) => Self::Summary(PartitionSummary::from_wire(summary)?),

@@ -14,7 +14,7 @@ use crate::inspect::{Detail, Inspected};
 use crate::outline::OpenStep;
 use crate::rows::page_of;
 use crate::scan::{ScanError, ScanRequest};
-use crate::{PartitionClient, Stored};
+use crate::{Blocked, PartitionClient, Stored};
 
 /// The longest chain that is returned, unless it is a deadlock.
 const LINKS_MAX: usize = 10;
@@ -52,7 +52,7 @@ pub enum Cause {
     Holder(InvocationId),
     /// So many others wait for the same key before it.
     Queue(usize),
-    /// A limit of the rule with this pattern, or a free slot in its scope.
+    /// A limit of the rule with this pattern, or what else the scheduler names in [`AttemptInfo::blocked`](crate::scan::AttemptInfo).
     Limit(Option<String>),
     /// The result of this invocation.
     Callee(InvocationId),
@@ -77,7 +77,7 @@ pub enum Cause {
     Paused,
     /// Its handler, which computes or waits for something unknown.
     Running,
-    /// A free slot.
+    /// Nothing that lasts.
     Ready,
     /// Nothing.
     Completed,
@@ -171,7 +171,21 @@ impl PartitionClient {
             Status::Pending if row.status() == state::Status::Inboxed => {
                 self.queued(stored).await?
             }
-            Status::Ready if attempt.waits_for_rule.is_none() => Cause::Ready,
+            Status::Ready
+                if attempt.waits_for_rule.is_none()
+                    && matches!(attempt.blocked, None | Some(Blocked::Commit)) =>
+            {
+                Cause::Ready
+            }
+            // A retry that is due but has to wait for an operator.
+            Status::BackingOff
+                if matches!(
+                    attempt.blocked,
+                    Some(Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule)
+                ) =>
+            {
+                Cause::Limit(attempt.waits_for_rule.clone())
+            }
             Status::Pending | Status::Ready => Cause::Limit(attempt.waits_for_rule.clone()),
             Status::Scheduled => Cause::Scheduled,
             Status::BackingOff => Cause::Retry {

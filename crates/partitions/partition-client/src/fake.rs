@@ -25,7 +25,7 @@ use prost::Message as _;
 use tokio::sync::{Notify, watch};
 
 use crate::api::{Accepted, Finished, IngestOutcome, InvocationInfo, InvocationStatus, Outcome};
-use crate::protocol::{Request, Response};
+use crate::protocol::{Mode, Request, Response};
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use crate::troubles::{Part, Tally, Trouble, TroubleCounts};
@@ -36,7 +36,7 @@ pub type Headers = Vec<(String, String)>;
 
 /// A call to an object with this key waits for [`FakePartitions::finish_one`].
 pub const WAITING_KEY: &str = "wait";
-/// A congested leader refuses calls to objects whose keys begin with this.
+/// The leader refuses calls to objects whose keys begin with this.
 pub const OVERLOADED_KEYS: &str = "overloaded";
 
 /// When all instances of services sent their last heartbeat.
@@ -237,7 +237,7 @@ impl FakePartitions {
     fn call(&self, invoke: state::Invoke, responder: Responder) {
         let target = InvocationTarget::from(&invoke.target.clone().unwrap_or_default());
         if (target.key.as_ref()).is_some_and(|key| key.starts_with(OVERLOADED_KEYS)) {
-            return responder.answer(Response::Refused { is_congested: true });
+            return responder.answer(Response::Refused(crate::Refusal::Key));
         }
         let waits = target.key.as_deref() == Some(WAITING_KEY);
         let response = Response::Finished(Finished {
@@ -424,9 +424,12 @@ impl State {
 impl LocalPartitions for FakePartitions {
     fn ask(&self, partition: PartitionId, request: Request, responder: Responder) {
         let response = match request {
-            Request::Invoke { invoke, wait: true } => return self.call(invoke, responder),
+            Request::Invoke {
+                invoke,
+                mode: Mode::Call,
+            } => return self.call(invoke, responder),
             Request::Scan(request) => return self.scan(partition, request, responder),
-            Request::Invoke { wait: false, .. } => Response::Accepted(Accepted {
+            Request::Invoke { .. } => Response::Accepted(Accepted {
                 new: true,
                 execute_at: None,
             }),

@@ -130,7 +130,8 @@ pub struct Stored {
     /// Its description.
     pub info: InvocationInfo,
     pub(crate) row: state::Invocation,
-    pub(crate) attempt: AttemptInfo,
+    /// What its leader knows about its attempts.
+    pub attempt: AttemptInfo,
 }
 
 impl Stored {

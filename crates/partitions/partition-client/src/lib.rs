@@ -16,7 +16,6 @@ pub mod api;
 mod cause;
 mod client;
 mod codec;
-pub mod concurrency;
 pub mod entries;
 pub mod explain;
 pub mod fake;
@@ -41,6 +40,7 @@ mod summarize;
 pub mod summary;
 pub mod troubles;
 
+pub use abide_scheduler::{Blocked, Refusal, report as concurrency};
 pub use abide_state_machine::{
     ENTRY_CHANGES_SINCE, MOVES_SINCE, ORDERED_IDS_SINCE, entry_version, state_version,
 };

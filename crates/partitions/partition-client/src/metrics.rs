@@ -36,7 +36,7 @@ impl AttemptResult {
         match response {
             None => Self::NoLeader,
             Some(Response::NotLeader) => Self::NotLeader,
-            Some(Response::Overloaded | Response::Refused { .. }) => Self::Overloaded,
+            Some(Response::Overloaded | Response::Refused(_)) => Self::Overloaded,
             Some(Response::Stopped(_)) => Self::Stopped,
             Some(_) => Self::Answered,
         }

@@ -7,6 +7,7 @@ use abide_rpc::proto::partition as wire;
 use abide_state_machine::proto as state;
 use abide_types::InvocationId;
 
+use crate::Refusal;
 use crate::api::{
     Accepted, DeploymentChoice, Finished, IngestOutcome, InvocationInfo, OperateOutcome,
     RestartOutcome, ScheduleOutcome, Unsuitable,
@@ -19,6 +20,17 @@ use crate::summary::{PartitionSummary, SummaryFilter};
 /// cost of clients that disappeared without notice.
 pub const WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// How the client of a new invocation waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// Until it is accepted.
+    Send,
+    /// For the result.
+    Call,
+    /// Until it is accepted, and with another request for the result.
+    CallInTwoSteps,
+}
+
 /// A request to a partition's leader.
 #[derive(Debug, Clone)]
 pub enum Request {
@@ -26,8 +38,8 @@ pub enum Request {
     Invoke {
         /// The command.
         invoke: state::Invoke,
-        /// Answer with the result instead of when the invocation is accepted.
-        wait: bool,
+        /// How its client waits.
+        mode: Mode,
     },
     /// Create the invocations of one producer, in order. Answer when the last one is applied.
     Ingest(Vec<state::Invoke>),
@@ -76,11 +88,8 @@ pub enum Response {
     NotLeader,
     /// Not done: the queue is full.
     Overloaded,
-    /// Not done: the partition is at its capacity, and enough invocations of the handler wait.
-    Refused {
-        /// Whether its commits are slow from the load. Otherwise only a key or a service is busy.
-        is_congested: bool,
-    },
+    /// Not done: too many calls wait.
+    Refused(Refusal),
     /// Not done: the partition has stopped for this reason and needs an operator.
     Stopped(String),
     /// The invocation is durably accepted.

@@ -6,6 +6,7 @@ use abide_state_machine::proto::{self as state, Status};
 use abide_types::{DeploymentId, PartitionId, Timestamp};
 use bytes::Bytes;
 
+use crate::Blocked;
 use crate::api::RouteError;
 
 /// Which rows of one partition to read.
@@ -78,6 +79,8 @@ pub struct AttemptInfo {
     pub failure: Option<state::AttemptFailure>,
     /// The future that the running attempt awaits, as reported by its endpoint.
     pub awaiting: Bytes,
+    /// Why its next attempt does not start.
+    pub blocked: Option<Blocked>,
     /// The pattern of the rule that keeps the invocation from starting.
     pub waits_for_rule: Option<String>,
     /// Whether the next attempt can be late, because many invocations of the handler fail.

@@ -13,15 +13,14 @@ use abide_log::{BoxFuture, ChainStore, LogClient};
 use abide_metadata::View;
 use abide_rpc::proto::partition as wire;
 use abide_rpc::{Fabric, Service};
+use abide_scheduler::NodeLoad;
 use abide_schema::Schema;
 use abide_types::{NodeIncarnation, PartitionId, Timestamp};
 use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
 use crate::catch_ups::CatchUps;
-use crate::drain_turns::DrainTurns;
 use crate::figures::Figures;
-use crate::handler_load::HandlerLoads;
 use crate::inbox::Inbox;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Metrics;
@@ -96,8 +95,7 @@ pub(crate) struct Context {
     pub(crate) invoker: Arc<dyn RunAttempts>,
     pub(crate) schema: watch::Receiver<Arc<Schema>>,
     pub(crate) inbox: Arc<Inbox>,
-    pub(crate) loads: Arc<HandlerLoads>,
-    pub(crate) drain_turns: DrainTurns,
+    pub(crate) load: Arc<NodeLoad>,
     pub(crate) options: ProcessorOptions,
     pub(crate) snapshots: Arc<SnapshotRepository>,
     pub(crate) disk_full: DiskFull,

@@ -14,11 +14,9 @@ mod catch_ups;
 mod chain_store;
 mod context;
 pub mod describe;
-mod drain_turns;
 mod error;
 mod event;
 mod figures;
-mod handler_load;
 mod inbox;
 mod leader;
 mod leader_watch;
@@ -36,12 +34,13 @@ mod store_writes;
 
 pub use abide_log::SequencerLimits;
 pub use abide_partition_client::{PartitionClient as Router, api};
+pub use abide_scheduler::{Blocked, Limits as SchedulerLimits};
 /// The version of the state machine that this program computes.
 pub use abide_state_machine::VERSION as STATE_MACHINE_VERSION;
 pub use chain_store::Chains;
 pub use context::{DiskFull, Fatal, RunAttempts};
 pub use figures::Figures;
-pub use limits::{AttemptLimits, ProcessorOptions};
+pub use limits::ProcessorOptions;
 pub use log_trim::DurabilityMode;
 pub use manager::{Dependencies, PartitionManager};
 pub use snapshots::{ArchiveOptions, Origin, SnapshotRepository};

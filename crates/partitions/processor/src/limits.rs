@@ -1,6 +1,5 @@
 //! The limits of a partition: the sizes of its windows and queues, and its intervals.
 
-use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_log::SequencerLimits;
@@ -23,10 +22,10 @@ pub struct ProcessorOptions {
     pub eager_state: bool,
     /// Timers that are kept in memory; later ones stay in the store until they are due soon.
     pub timers_in_memory_max: usize,
-    /// Timers that are on their way into the log. Half of [`AttemptLimits::waiting_max`], so that their invocations fit in memory.
+    /// Timers that are on their way into the log. Half of the scheduler's window, so that their invocations fit in memory.
     pub timers_fired_max: usize,
-    /// The invocations that wait in memory, and how fast they start.
-    pub attempts: AttemptLimits,
+    /// The invocations that wait in memory, how fast they start, and when calls are refused.
+    pub scheduler: abide_scheduler::Limits,
     /// Events that wait for a partition's task. Further requests are refused.
     pub events_max: usize,
     /// Messages of attempts that wait for the leader.
@@ -75,46 +74,6 @@ pub struct ProcessorOptions {
     pub tracer: Tracer,
 }
 
-/// Limits for invocations that wait for an attempt.
-#[derive(Debug, Clone, Copy)]
-pub struct AttemptLimits {
-    /// Invocations of one line or queue that wait in memory; further ones wait in the backlog.
-    pub waiting_max: usize,
-    /// Recent attempts that all partitions together can run, however congested they are.
-    pub recent_min: usize,
-    /// Calls of one handler that can always wait for their start on this node.
-    pub waiting_calls_max: usize,
-    /// Attempts of one handler on this node that can always wait for their service to begin them.
-    pub unanswered_max: usize,
-    /// A handler counts as failing while this many of its invocations back off in the partition.
-    pub failing_min: usize,
-    /// Retries of a failing handler in a second, in all partitions of this node together.
-    pub failing_retries_rate: NonZeroU32,
-    /// Those that one partition starts at once.
-    pub failing_retries_burst: NonZeroU32,
-}
-
-impl AttemptLimits {
-    /// The length from which a backlog, or a row of due timers, waits for the turns of its partition.
-    pub(crate) fn long_backlog(&self) -> usize {
-        4 * self.waiting_max
-    }
-}
-
-impl Default for AttemptLimits {
-    fn default() -> Self {
-        Self {
-            waiting_max: 256,
-            recent_min: 256,
-            waiting_calls_max: 512,
-            unanswered_max: 256,
-            failing_min: 16,
-            failing_retries_rate: const { NonZeroU32::new(30).unwrap() },
-            failing_retries_burst: const { NonZeroU32::new(64).unwrap() },
-        }
-    }
-}
-
 impl ProcessorOptions {
     /// The largest command. A larger one could not be replicated, and no later one either.
     pub(crate) fn command_bytes_max(&self) -> usize {
@@ -129,7 +88,7 @@ impl Default for ProcessorOptions {
             eager_state: true,
             timers_in_memory_max: 10_000,
             timers_fired_max: 128,
-            attempts: AttemptLimits::default(),
+            scheduler: abide_scheduler::Limits::default(),
             events_max: PartitionLoad::EVENTS_MAX,
             effects_max: PartitionLoad::EFFECTS_MAX,
             waiters_max: 100_000,

@@ -20,7 +20,6 @@ use tokio_util::sync::CancellationToken;
 use crate::catch_ups::CatchUps;
 use crate::chain_store::Chains;
 use crate::context::{Context, DiskFull, Fatal, RunAttempts, threads};
-use crate::drain_turns::DrainTurns;
 use crate::event::queues;
 use crate::figures::Figures;
 use crate::inbox::Inbox;
@@ -101,7 +100,7 @@ impl PartitionManager {
                 invoker,
                 schema: dependencies.schema,
                 inbox,
-                loads: Arc::default(),
+                load: Arc::default(),
                 options: dependencies.options,
                 snapshots: dependencies.archive,
                 disk_full: dependencies.disk_full,
@@ -111,7 +110,6 @@ impl PartitionManager {
                 figures: figures.clone(),
                 statuses: Statuses::default(),
                 catch_ups: CatchUps::new(threads()),
-                drain_turns: DrainTurns::new(threads()),
             });
             let placement = Placement {
                 context: shared.clone(),

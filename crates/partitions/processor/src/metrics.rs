@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use abide_invoker::api::{Effect, Effects};
+use abide_scheduler::Refusal;
 use abide_service_protocol::MessageType;
 use abide_state_machine::Action;
 use abide_types::{Lsn, PartitionId, Timestamp};
@@ -31,6 +32,7 @@ pub(crate) struct Metrics {
     takeovers_failed: Counter,
     takeover: Histogram,
     timers_fired: Counter,
+    refused: [Counter; Refusal::ALL.len()],
     outbox_sent: Counter,
     rebuilds: Counter,
     actions: [(Counter, Counter); ACTIONS.len()],
@@ -131,6 +133,8 @@ impl Metrics {
             takeovers_failed: counter!("abide_partition_takeovers_total", "outcome" => "failed"),
             takeover: histogram!("abide_partition_takeover_duration_seconds"),
             timers_fired: counter!("abide_timers_fired_total"),
+            refused: (Refusal::ALL)
+                .map(|it| counter!("abide_calls_refused_total", "reason" => it.name())),
             outbox_sent: counter!("restate_partition_shuffle_message_total"),
             rebuilds: counter!("abide_partition_rebuilds_total"),
             actions: ACTIONS.map(|action| {
@@ -266,6 +270,10 @@ impl Metrics {
             false => self.takeovers_failed.increment(1),
         }
         self.takeover.record(took);
+    }
+
+    pub(crate) fn refused(&self, refusal: Refusal) {
+        self.refused[refusal as usize].increment(1);
     }
 
     pub(crate) fn timer_fired(&self) {

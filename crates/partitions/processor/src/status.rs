@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_scheduler::Blocked;
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use parking_lot::Mutex;
 
@@ -147,6 +148,8 @@ pub struct PartitionLoad {
     pub backing_off: usize,
     /// Invoked invocations that wait in the backlog and are not in memory.
     pub on_disk: usize,
+    /// Invocations that wait for an attempt, for each of [`Blocked::ALL`]. Up to a second old.
+    pub blocked: [u64; Blocked::ALL.len()],
     /// Timers in memory.
     pub timers: usize,
     /// Messages to other partitions that are not acknowledged.

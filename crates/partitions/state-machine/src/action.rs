@@ -205,6 +205,8 @@ pub enum Reply {
 pub struct Invoked {
     /// Whether this request created it, possibly in an earlier try.
     pub new: bool,
+    /// Whether this try created it.
+    pub is_created: bool,
     /// When it starts, if it is delayed.
     pub execute_at: Option<Timestamp>,
     /// Its result, if it was already completed.

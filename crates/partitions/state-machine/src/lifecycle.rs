@@ -98,6 +98,7 @@ impl Transaction<'_> {
         {
             return Ok(Reply::Invoked(Invoked {
                 new: false,
+                is_created: false,
                 execute_at: None,
                 finished: None,
             }));
@@ -149,6 +150,7 @@ impl Transaction<'_> {
         self.save(&id, &mut invocation);
         Ok(Reply::Invoked(Invoked {
             new: true,
+            is_created: true,
             execute_at,
             finished: None,
         }))
@@ -215,6 +217,7 @@ impl Transaction<'_> {
         let scheduled = existing.status() == Status::Scheduled;
         Ok(Reply::Invoked(Invoked {
             new: same_request,
+            is_created: false,
             execute_at: scheduled.then_some(Timestamp(existing.execute_at)),
             finished,
         }))

@@ -34,6 +34,7 @@ mod registration;
 mod registry;
 mod releases;
 mod schedules;
+mod scheduling;
 mod shortages;
 mod snapshots;
 mod supervision;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use abide_invoker::InvokerOptions;
 use abide_log::SequencerLimits;
 use abide_partition_store::{Simulation, StoreOptions};
-use abide_processor::{ArchiveOptions, AttemptLimits, DurabilityMode, ProcessorOptions};
+use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions, SchedulerLimits};
 use abide_state_machine::RULES_SINCE;
 use abide_types::PartitionId;
 
@@ -233,15 +233,17 @@ fn processor(random: &Random) -> ProcessorOptions {
         snapshot_retry_after: millis(1000),
         cleanup_interval: millis(random.one_of([500, 2000])),
         give_up_after: millis(5000),
-        attempts: AttemptLimits {
-            waiting_max: size([1, 2], default.attempts.waiting_max),
-            recent_min: size([16, 32], default.attempts.recent_min),
-            waiting_calls_max: size([1, 2], default.attempts.waiting_calls_max),
-            unanswered_max: size([1, 2], default.attempts.unanswered_max),
-            failing_min: size([1, 2], default.attempts.failing_min),
+        scheduler: SchedulerLimits {
+            window: size([1, 2], default.scheduler.window),
+            recent_min: size([16, 32], default.scheduler.recent_min),
+            calls_min: size([1, 2], default.scheduler.calls_min),
+            unanswered_min: size([1, 2], default.scheduler.unanswered_min),
+            call_wait_max: millis(1000),
+            node_calls_max: size([2, 8], default.scheduler.node_calls_max),
+            failing_min: size([1, 2], default.scheduler.failing_min),
             failing_retries_burst: random
-                .one_of([NonZeroU32::MIN, default.attempts.failing_retries_burst]),
-            ..default.attempts
+                .one_of([NonZeroU32::MIN, default.scheduler.failing_retries_burst]),
+            ..default.scheduler
         },
         ..default
     }

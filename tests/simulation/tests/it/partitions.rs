@@ -37,8 +37,12 @@ fn the_seeds_begin_with_each_earlier_version() {
 
 #[test]
 fn work_continues_after_a_recovery_that_loses_records() {
-    let (mut lost, mut warnings) = (0, String::new());
-    for seed in 0..8 {
+    let (mut lost, mut has_trimmed) = (0, false);
+    // Few seeds reach that case, and each change of the timing chooses others.
+    for seed in 0..64 {
+        if 8 <= seed && has_trimmed {
+            break;
+        }
         let settings = Settings::sized(seed, 3, 2).with_snapshots();
         let run = || {
             run_settled(settings, |cluster, parts| {
@@ -49,13 +53,10 @@ fn work_continues_after_a_recovery_that_loses_records() {
         let (outcome, trace) =
             abide_simulation::trace::record("abide_log_server=warn", run).unwrap();
         assert_eq!(outcome, Ok(()), "seed {seed}");
-        warnings += &trace;
+        has_trimmed |= trace.contains("lowering its trim point");
     }
     assert!(100 < lost, "{lost} records were lost");
-    assert!(
-        warnings.contains("lowering its trim point"),
-        "no returning node had trimmed lost records"
-    );
+    assert!(has_trimmed, "no returning node had trimmed lost records");
 }
 
 #[test]

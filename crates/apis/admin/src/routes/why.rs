@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use abide_partition_client::Blocked;
 use abide_partition_client::api::{InvocationInfo, InvocationStatus};
 use abide_partition_client::explain::{Cause, ChainEnd};
 use abide_partition_client::inspect::Inspected;
@@ -59,6 +60,10 @@ struct LinkBody {
     /// The invocations before it in the queue, up to 100.
     #[serde(skip_serializing_if = "Option::is_none")]
     ahead: Option<usize>,
+    /// Why its next attempt does not start: `cluster-paused`, `queue-paused`, `rule`, `back-off`, `retry-budget`, `service`,
+    /// `capacity`, `slots` or `commit`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    blocked_by: Option<&'static str>,
     /// The pattern of the rule that holds it.
     #[serde(skip_serializing_if = "Option::is_none")]
     rule: Option<String>,
@@ -169,6 +174,7 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> LinkBody {
     let mut link = LinkBody {
         id: info.id.to_string(),
         target: info.target.to_string(),
+        blocked_by: inspected.stored.attempt.blocked.map(Blocked::name),
         next: cause.next().map(|id| id.to_string()),
         deployment: inspected.stored.deployment().map(|id| id.to_string()),
         latest_deployment: other_deployment(schema, info).map(|id| id.to_string()),

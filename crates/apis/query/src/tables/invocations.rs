@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use abide_access::{Handler, Visible};
+use abide_partition_client::Blocked;
 use abide_partition_client::scan::{AttemptInfo, ScanPage};
 use abide_schema::Schema;
 use abide_state_machine::keys::{self, Table};
@@ -622,6 +623,10 @@ fn sys_invocation() -> Vec<Column<Row>> {
         let labels: serde_json::Map<_, _> = labels.collect();
         let json = (!labels.is_empty()).then(|| serde_json::Value::from(labels).to_string());
         json.into()
+    }));
+    columns.push(Column::live("blocked_by", Ty::Text, |row| {
+        let blocked = row.attempt.as_ref().and_then(|attempt| attempt.blocked);
+        blocked.map(Blocked::name).into()
     }));
     columns
 }

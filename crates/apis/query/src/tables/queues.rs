@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_partition_client::concurrency::{Blocked, QueueState};
+use abide_partition_client::concurrency::{FullLevel, QueueState};
 
 use crate::column::{Column, Ty};
 use crate::json;
@@ -110,7 +110,7 @@ fn scheduler_columns() -> Vec<Column<QueueState>> {
         zero("invoker_throttling_block_duration"),
         zero("invoker_memory_block_duration"),
         Column::new("concurrency_rules_block_duration", Ty::Duration, |row| {
-            let since = |blocked: &Blocked| millis(blocked.since);
+            let since = |blocked: &FullLevel| millis(blocked.since);
             row.blocked.as_ref().map_or(0, since).into()
         }),
         zero("lock_block_duration"),

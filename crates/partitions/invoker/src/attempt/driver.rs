@@ -258,7 +258,7 @@ impl<'a> Driver<'a> {
         if self.phase != Phase::Open {
             return self.active_at + self.inactivity_left + abort_timeout;
         }
-        if self.long_running.is_none() || self.sleeps_for_long() {
+        if self.long_running.is_none() || self.suspends_early() {
             return self.active_at + inactivity_timeout.min(QUIET_AFTER);
         }
         let inactive_at = self.active_at + inactivity_timeout;
@@ -270,15 +270,14 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Whether the handler sleeps beyond its inactivity timeout on a crowded node. It then suspends early.
-    fn sleeps_for_long(&self) -> bool {
-        let until = self
-            .session
-            .sleeps_until()
-            .filter(|_| self.plan.preemptable);
+    /// Whether the handler waits for callees that may need its place, or sleeps beyond its inactivity timeout on a crowded node.
+    fn suspends_early(&self) -> bool {
         let now = || abide_types::Timestamp::from_system(time_of_day());
-        until.is_some_and(|until| self.plan.inactivity_timeout < until.since(now()))
-            && self.shared.slots.is_crowded()
+        let is_long =
+            |until: abide_types::Timestamp| self.plan.inactivity_timeout < until.since(now());
+        let sleeps =
+            || self.session.sleeps_until().is_some_and(is_long) && self.shared.slots.is_crowded();
+        self.plan.preemptable && (self.session.blocks_callees() || sleeps())
     }
 
     /// Makes as much progress as possible without waiting. Drains every source, so that frames that
@@ -291,9 +290,6 @@ impl<'a> Driver<'a> {
         loop {
             if self.effects.is_empty() {
                 self.poll_read(cx);
-                if self.long_running.is_some() && self.sleeps_for_long() {
-                    sleep.as_mut().reset(self.deadline());
-                }
             }
             let phase = self.phase;
             if let Some(attempt) = &self.long_running
@@ -311,7 +307,7 @@ impl<'a> Driver<'a> {
                     break;
                 }
             }
-            if phase != self.phase {
+            if phase != self.phase || self.long_running.is_some() && self.suspends_early() {
                 sleep.as_mut().reset(self.deadline());
                 self.replay_memory = None;
             }

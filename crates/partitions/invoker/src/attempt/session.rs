@@ -20,6 +20,13 @@ use crate::attempt::plan::Plan;
 use crate::failure::{AttemptError, Details};
 use crate::transport::outgoing::Outgoing;
 
+/// The commands that wait for another invocation, and their results.
+const CALLS: [MessageType; 2] = [MessageType::Call, MessageType::AttachInvocation];
+const CALL_RESULTS: [MessageType; 2] = [
+    MessageType::CallCompletion,
+    MessageType::AttachInvocationCompletion,
+];
+
 /// The protocol state of one attempt.
 pub(crate) struct Session {
     deployment: DeploymentId,
@@ -46,8 +53,9 @@ pub(crate) struct Session {
     has_awaited: bool,
     /// Whether the journal has a command that can take long, other than a run.
     has_waits: bool,
-    /// Calls without a result.
+    /// Calls and attachments without a result.
     open_calls: usize,
+    yields_to_callees: bool,
     /// The end of the sleep, if that is the last entry of the journal.
     wakes_up_at: Option<Timestamp>,
 }
@@ -115,7 +123,9 @@ impl Session {
             open_runs,
             has_awaited: false,
             has_waits: (journal.iter()).any(|entry| entry.message_type().is_some_and(is_wait)),
-            open_calls: count(MessageType::Call).saturating_sub(count(MessageType::CallCompletion)),
+            open_calls: (CALLS.map(count).iter().sum::<usize>())
+                .saturating_sub(CALL_RESULTS.map(count).iter().sum()),
+            yields_to_callees: false,
             wakes_up_at: (journal.last())
                 .filter(|entry| entry.ty == MessageType::Sleep.code())
                 .and_then(|entry| wakes_up_at(&Command::decode(entry).ok()?)),
@@ -135,6 +145,11 @@ impl Session {
     /// The end of the handler's sleep, if it waits for no step and no call besides.
     pub(crate) fn sleeps_until(&self) -> Option<Timestamp> {
         (self.wakes_up_at).filter(|_| self.open_runs == 0 && self.open_calls == 0)
+    }
+
+    /// Whether the handler only waits for invocations that may need its place.
+    pub(crate) fn blocks_callees(&self) -> bool {
+        self.yields_to_callees && self.open_runs == 0 && 0 < self.open_calls
     }
 
     /// Validates a frame and appends its effects to `effects`. An error or a terminal effect ends
@@ -182,8 +197,9 @@ impl Session {
         match message {
             ToAttempt::Notification { index, .. } if index < self.replayed => {}
             ToAttempt::Overflow => {}
+            ToAttempt::YieldToCallees => self.yields_to_callees = true,
             ToAttempt::Notification { entry, .. } => {
-                let ends_call = entry.ty == MessageType::CallCompletion.code();
+                let ends_call = CALL_RESULTS.iter().any(|ty| entry.ty == ty.code());
                 self.open_calls = self.open_calls.saturating_sub(ends_call.into());
                 self.wakes_up_at = None;
                 if let Some(completion_id) = self.ack_of(&entry) {
@@ -250,7 +266,7 @@ impl Session {
         }
         self.commands += 1;
         self.wakes_up_at = wakes_up_at;
-        self.open_calls += usize::from(ty == MessageType::Call);
+        self.open_calls += usize::from(CALLS.contains(&ty));
         self.has_waits |= is_wait(ty);
         self.has_output |= ty == MessageType::Output;
         self.open_runs += usize::from(ty == MessageType::Run);

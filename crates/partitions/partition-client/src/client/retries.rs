@@ -17,7 +17,7 @@ use super::PartitionClient;
 use crate::api::RouteError;
 use crate::leaders::Leaders;
 use crate::metrics::AttemptResult;
-use crate::protocol::{Request, Response, WAIT_MAX};
+use crate::protocol::{Mode, Request, Response, WAIT_MAX};
 use crate::responder::Responder;
 
 /// Timeout of one attempt. Longer than a leader holds a waiting request: [`WAIT_MAX`].
@@ -54,13 +54,10 @@ impl PartitionClient {
             refusal = match response {
                 Some(Response::NotLeader) | None => None,
                 // An earlier try can still be on its way into the log.
-                Some(Response::Refused { is_congested }) if is_first => {
-                    return Err(RouteError::Refused {
-                        partition,
-                        is_congested,
-                    });
+                Some(Response::Refused(refusal)) if is_first => {
+                    return Err(RouteError::Refused(refusal));
                 }
-                Some(Response::Overloaded | Response::Refused { .. }) => {
+                Some(Response::Overloaded | Response::Refused(_)) => {
                     Some(RouteError::Overloaded { partition })
                 }
                 // A partition that stops transfers its leadership if another replica can lead.
@@ -95,7 +92,10 @@ impl PartitionClient {
         has_served: &mut bool,
     ) {
         match request {
-            Request::Invoke { wait: true, .. } | Request::Attach(_) => {
+            Request::Invoke {
+                mode: Mode::Call, ..
+            }
+            | Request::Attach(_) => {
                 let sent = now();
                 sleep_until(sent + CHECK_AFTER.min(deadline.saturating_duration_since(sent) / 2))
                     .await;

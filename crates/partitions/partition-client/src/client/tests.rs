@@ -10,6 +10,7 @@ use abide_schema::Retention;
 use abide_types::{Epoch, Generation, HandlerKind, InvocationTarget, NodeId};
 
 use super::*;
+use crate::Refusal;
 use crate::fake::FakePartitions;
 use crate::leaders::Leader;
 
@@ -26,7 +27,10 @@ impl LocalPartitions for Script {
         self.requests.lock().unwrap().push(match request {
             Request::Attach(_) => "attach",
             Request::Output(_) => "output",
-            Request::Invoke { wait: false, .. } => "send",
+            Request::Invoke {
+                mode: Mode::Send | Mode::CallInTwoSteps,
+                ..
+            } => "send",
             other => panic!("{other:?}"),
         });
         if let Some(response) = self.responses.lock().unwrap().pop_front().unwrap() {
@@ -113,21 +117,15 @@ async fn a_request_is_retried_until_a_leader_answers_it() {
 #[tokio::test]
 async fn a_refusal_is_final_unless_an_earlier_try_may_have_arrived() {
     let responses = [
-        Some(Response::Refused { is_congested: true }),
+        Some(Response::Refused(Refusal::Key)),
         None,
-        Some(Response::Refused { is_congested: true }),
+        Some(Response::Refused(Refusal::Key)),
         Some(Response::NotReady),
     ];
     let cluster = cluster(responses, LONG);
     cluster.elect(NODE);
     let refused = cluster.client.output(id()).await;
-    assert!(matches!(
-        refused,
-        Err(RouteError::Refused {
-            is_congested: true,
-            ..
-        })
-    ));
+    assert!(matches!(refused, Err(RouteError::Refused(Refusal::Key))));
     let output = cluster.client.output(id()).await;
     assert_eq!(output.unwrap(), AttachOutcome::NotReady);
 }

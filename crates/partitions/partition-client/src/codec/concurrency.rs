@@ -7,12 +7,14 @@ use abide_types::{ConcurrencyScope, InvocationId, PartitionId, QueueId};
 use bytes::Bytes;
 
 use super::millis;
-use crate::concurrency::{Blocked, ConcurrencyState, LevelState, QueueState};
+use crate::concurrency::{ConcurrencyState, FullLevel, LevelState, QueueState};
 use crate::protocol::Malformed;
 
-impl ConcurrencyState {
-    pub(super) fn into_wire(self) -> wire::ConcurrencyState {
-        let levels = self.levels.into_iter().map(|level| wire::ConcurrencyLevel {
+pub(super) fn into_wire(state: ConcurrencyState) -> wire::ConcurrencyState {
+    let levels = state
+        .levels
+        .into_iter()
+        .map(|level| wire::ConcurrencyLevel {
             name: level.name,
             running: level.running,
             limit: level.limit,
@@ -21,7 +23,10 @@ impl ConcurrencyState {
             waiting: level.waiting,
             waiting_ms: level.since.map(millis),
         });
-        let queues = self.queues.into_iter().map(|queue| wire::ConcurrencyQueue {
+    let queues = state
+        .queues
+        .into_iter()
+        .map(|queue| wire::ConcurrencyQueue {
             service: queue.service,
             scope: queue.flow.scope,
             limit_key: queue.flow.limit_key,
@@ -33,52 +38,51 @@ impl ConcurrencyState {
                 millis: millis(blocked.since),
             }),
         });
-        wire::ConcurrencyState {
-            levels: levels.collect(),
-            queues: queues.collect(),
-            paused: (self.paused.iter()).map(Bytes::from).collect(),
-        }
+    wire::ConcurrencyState {
+        levels: levels.collect(),
+        queues: queues.collect(),
+        paused: (state.paused.iter()).map(Bytes::from).collect(),
     }
+}
 
-    pub(super) fn from_wire(
-        partition: PartitionId,
-        state: wire::ConcurrencyState,
-    ) -> Result<Self, Malformed> {
-        let levels = state.levels.into_iter().map(|level| LevelState {
-            name: level.name,
-            running: level.running,
-            limit: level.limit,
-            rule: level.rule,
-            blocked: level.blocked,
-            waiting: level.waiting,
-            since: level.waiting_ms.map(Duration::from_millis),
-        });
-        let queues = state.queues.into_iter().map(|queue| {
-            let flow = ConcurrencyScope {
-                scope: queue.scope,
-                limit_key: queue.limit_key,
-            };
-            QueueState {
-                id: flow.queue(&queue.service),
-                service: queue.service,
-                flow,
-                waiting: queue.waiting,
-                head: InvocationId::from_bytes(&queue.head),
-                blocked: queue.blocked.map(|blocked| Blocked {
-                    level: blocked.level,
-                    rule: blocked.rule,
-                    since: Duration::from_millis(blocked.millis),
-                }),
-            }
-        });
-        let paused = (state.paused.iter())
-            .map(|id| QueueId::from_bytes(id).ok_or(Malformed("queue id")))
-            .collect::<Result<_, _>>()?;
-        Ok(Self {
-            partition,
-            levels: levels.collect(),
-            queues: queues.collect(),
-            paused,
-        })
-    }
+pub(super) fn from_wire(
+    partition: PartitionId,
+    state: wire::ConcurrencyState,
+) -> Result<ConcurrencyState, Malformed> {
+    let levels = state.levels.into_iter().map(|level| LevelState {
+        name: level.name,
+        running: level.running,
+        limit: level.limit,
+        rule: level.rule,
+        blocked: level.blocked,
+        waiting: level.waiting,
+        since: level.waiting_ms.map(Duration::from_millis),
+    });
+    let queues = state.queues.into_iter().map(|queue| {
+        let flow = ConcurrencyScope {
+            scope: queue.scope,
+            limit_key: queue.limit_key,
+        };
+        QueueState {
+            id: flow.queue(&queue.service),
+            service: queue.service,
+            flow,
+            waiting: queue.waiting,
+            head: InvocationId::from_bytes(&queue.head),
+            blocked: queue.blocked.map(|blocked| FullLevel {
+                level: blocked.level,
+                rule: blocked.rule,
+                since: Duration::from_millis(blocked.millis),
+            }),
+        }
+    });
+    let paused = (state.paused.iter())
+        .map(|id| QueueId::from_bytes(id).ok_or(Malformed("queue id")))
+        .collect::<Result<_, _>>()?;
+    Ok(ConcurrencyState {
+        partition,
+        levels: levels.collect(),
+        queues: queues.collect(),
+        paused,
+    })
 }

@@ -6,6 +6,7 @@ use abide_types::{DeploymentId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
+use crate::Blocked;
 use crate::protocol::Malformed;
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 
@@ -104,6 +105,7 @@ impl AttemptInfo {
                 .into()
             }),
             awaiting: self.awaiting,
+            blocked: self.blocked.map_or("", Blocked::name).to_owned(),
             waits_for_rule: self.waits_for_rule,
             retries_limited: self.retries_limited,
             is_retried: self.is_retried,
@@ -127,6 +129,9 @@ impl AttemptInfo {
                 ),
             },
             awaiting: Bytes::copy_from_slice(&attempt.awaiting),
+            blocked: Blocked::ALL
+                .into_iter()
+                .find(|it| it.name() == attempt.blocked),
             waits_for_rule: attempt.waits_for_rule,
             retries_limited: attempt.retries_limited,
             is_retried: attempt.is_retried,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::attempts::counts::{self, Completion};
 use super::attempts::invoked::Started;
-use super::attempts::running::{Start, Urgency};
+use super::attempts::running::Start;
 use super::attempts::spans;
 use super::deadlines::Deadline;
 use super::proposals::Callback;
@@ -44,21 +44,15 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
                 handler: &handler,
                 queue: queue.map(|queue| *queue),
                 is_cancelled,
-                urgency: match state.waiters.is_awaited(&id) {
-                    true => Urgency::Awaited,
-                    false => Urgency::None,
-                },
+                is_awaited: state.waiters.is_awaited(&id),
             };
             state.attempts.start(started, abide_clock::now());
-            if state.attempts.is_restricted(&id) {
-                state.waiters.leave_queue(&id);
-            }
         }
         Action::Deferred { id, key, lane } => {
             (state.attempts).on_deferred(&id, key, *lane, state.context.now());
         }
         Action::Undeferred { id, lane } => state.attempts.on_undeferred(&id, lane),
-        Action::PauseQueue { queue, paused } => state.attempts.pause_queue(queue, paused),
+        Action::PauseQueue { queue, paused } => state.attempts.scheduler.pause_queue(queue, paused),
         Action::Notify { id, index, entry } => {
             if is_cancellation(&entry) {
                 cancel(state, &id);

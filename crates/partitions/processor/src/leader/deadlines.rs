@@ -11,6 +11,8 @@ use abide_clock::Instant;
 pub(crate) enum Deadline {
     /// A stored timer is due.
     Timers,
+    /// A client has waited long enough for a result.
+    Waiters,
     /// An invocation is ready, its back-off ends, a limit allows its start, or the backlog has to be read.
     Attempts,
     /// The keeper has to be asked for starts, or needs a report.
@@ -19,8 +21,6 @@ pub(crate) enum Deadline {
     Outbox,
     /// Messages of other partitions are stored.
     Acknowledgements,
-    /// A client has waited long enough for a result.
-    Waiters,
     /// A node has waited long enough for changes of instances.
     InstanceFollowers,
     /// Instances may be silent.
@@ -43,11 +43,11 @@ impl Deadline {
     /// All variants, in their order.
     pub(crate) const ALL: [Self; Self::Log as usize + 1] = [
         Self::Timers,
+        Self::Waiters,
         Self::Attempts,
         Self::Keeper,
         Self::Outbox,
         Self::Acknowledgements,
-        Self::Waiters,
         Self::InstanceFollowers,
         Self::Leases,
         Self::StatusIndex,

@@ -10,14 +10,14 @@ use abide_clock::Instant;
 use abide_invoker::api::Effects;
 use abide_log::SegmentWriter;
 use abide_partition_store::PartitionStore;
+use abide_scheduler::Blocked;
 use abide_state_machine::StateMachine;
 use abide_state_machine::proto::command::Kind;
 use abide_types::{Epoch, Lsn};
 use futures::future::OptionFuture;
 use tokio::sync::mpsc;
 
-use super::admission::budgets;
-use super::attempts::{effects, start};
+use super::attempts::{effects, grants, start};
 use super::clients::status_index::Known;
 use super::clients::{replies, requests};
 use super::deadlines::Deadline;
@@ -37,6 +37,8 @@ use crate::store_writes;
 
 /// The pause between two passes of the loop if there is no deadline.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The pause between two counts of the waiting invocations. A count visits each lane.
+const RECOUNT_AFTER: Duration = Duration::from_secs(1);
 
 /// Why a leader stopped leading.
 #[derive(Debug)]
@@ -75,6 +77,8 @@ pub(crate) struct Leader<'a> {
     events_next: bool,
     /// Whether timers come before events and effects when the full queue of commands has room again.
     timers_next: bool,
+    /// When to count the waiting invocations by their reason again, and the last counts.
+    blocked: (Instant, [u64; Blocked::ALL.len()]),
     log: SegmentWriter,
     invariants: Option<Box<Invariants>>,
 }
@@ -103,6 +107,7 @@ impl<'a> Leader<'a> {
             effects_sender,
             events_next: false,
             timers_next: true,
+            blocked: (term.begun, [0; _]),
             log: term.log,
             invariants: Invariants::if_checked(),
         }
@@ -232,8 +237,8 @@ impl<'a> Leader<'a> {
         for notice in std::iter::once(first).chain(waiting) {
             match notice {
                 Notice::Progress(node, progress) => self.maintenance.on_progress(node, &progress),
-                Notice::AskForStarts(ask) => budgets::answer(&mut self.state, ask),
-                Notice::GrantStarts(answer) => budgets::accept(&mut self.state, &answer),
+                Notice::AskForStarts(ask) => grants::answer(&mut self.state, ask),
+                Notice::GrantStarts(answer) => grants::accept(&mut self.state, &answer),
             }
         }
     }
@@ -250,7 +255,8 @@ impl<'a> Leader<'a> {
             let waited = begun.saturating_duration_since(record.appended_at);
             metrics.committed(waited, &record.appended);
             let is_full = !self.state.proposals.has_room();
-            self.state.attempts.pacer.on_commit(waited, is_full, begun);
+            (self.state.attempts.scheduler).on_commit(waited, is_full, begun);
+            self.state.deadlines.touch(Deadline::Attempts);
             self.rewind.on_record(&record.batch);
             let applied = (self.machine).apply(self.state.store, lsn, record.batch)?;
             self.state.store.set_applied(lsn);
@@ -283,8 +289,8 @@ impl<'a> Leader<'a> {
     fn activate(&mut self, appended: Instant) -> Result<(), PartitionError> {
         self.active = true;
         let state = &mut self.state;
-        if state.partition == budgets::KEEPER {
-            budgets::become_keeper(state, self.machine.keeper_leases().into(), appended);
+        if state.partition == grants::KEEPER {
+            grants::become_keeper(state, self.machine.keeper_leases().into(), appended);
         }
         state.load()?;
         state.context.statuses.report(state.partition, |status| {
@@ -349,13 +355,10 @@ impl<'a> Leader<'a> {
             }
             Deadline::Attempts => {
                 start::run(state, &self.effects_sender, now)?;
-                state.book_turn(now);
                 self.schedule(Deadline::Keeper, now);
-                // The pace may no longer hold them back.
-                self.schedule(Deadline::Timers, now);
             }
             Deadline::Keeper => {
-                budgets::ask(state);
+                grants::ask(state);
                 // The request has a deadline for its answer.
                 self.schedule(Deadline::Attempts, now);
             }
@@ -364,7 +367,11 @@ impl<'a> Leader<'a> {
                 state.outbox.send(context, partition, now);
             }
             Deadline::Acknowledgements => state.inbound.send_acknowledgements(context, partition),
-            Deadline::Waiters => state.waiters.expire(now),
+            Deadline::Waiters => {
+                for id in state.waiters.expire(now) {
+                    state.note_awaited(id);
+                }
+            }
             Deadline::InstanceFollowers => state.instance_changes.expire(now),
             Deadline::Leases => {
                 for removal in state.leases.expire(now) {
@@ -418,8 +425,8 @@ impl<'a> Leader<'a> {
             // One that is due may have to wait until others are applied.
             Deadline::Timers => (state.timers.deadline(state.context, now))
                 .filter(|at| now < *at || 0 < state.timers_allowed()),
-            Deadline::Attempts => state.attempts.next_wake(),
-            Deadline::Keeper => budgets::next_request(state, now),
+            Deadline::Attempts => state.attempts.scheduler.next_wake(),
+            Deadline::Keeper => grants::next_request(state, now),
             Deadline::Outbox => state.outbox.next_resend(),
             Deadline::Acknowledgements => None,
             Deadline::Waiters => state.waiters.next_expiry(),
@@ -449,8 +456,12 @@ impl<'a> Leader<'a> {
         self.log.send();
     }
 
-    fn report(&self) {
-        let state = &self.state;
+    fn report(&mut self) {
+        let (state, now) = (&self.state, abide_clock::now());
+        let scheduler = &state.attempts.scheduler;
+        if self.blocked.0 <= now {
+            self.blocked = (now + RECOUNT_AFTER, scheduler.waiting());
+        }
         let (proposals, proposals_bytes, records) = state.proposals.counts();
         let (outbox, outbox_sent) = state.outbox.counts();
         let load = PartitionLoad {
@@ -461,13 +472,13 @@ impl<'a> Leader<'a> {
             records,
             records_bytes: self.log.sequencer().uncommitted_bytes(),
             oldest_uncommitted: state.proposals.oldest_in_flight(),
-            backing_off: state.attempts.backing_off(),
-            on_disk: state.attempts.on_disk(),
+            backing_off: scheduler.retrying() as usize,
+            on_disk: scheduler.on_disk() as usize,
+            blocked: self.blocked.1,
             timers: state.timers.len(),
             outbox,
             outbox_sent,
         };
-        let now = abide_clock::now();
         let snapshots = self.maintenance.snapshot_health(now, state);
         state.context.statuses.report(state.partition, |status| {
             status.load = load;
@@ -480,7 +491,7 @@ impl<'a> Leader<'a> {
             let copies = copies.map(|(node, connected, _, end)| (node, connected, end));
             (status.log_copies).update(copies, self.log.sequencer().committed(), now);
             status.invoked = state.attempts.len();
-            let rules = state.attempts.queues.book().version();
+            let rules = scheduler.book().version();
             status.rule_book_version = Some(rules).filter(|version| *version > 0);
         });
     }

@@ -86,11 +86,7 @@ impl Invariants {
         timers.check_invariants(&self.timers, proposals, self.time);
         state.outbox.check_invariants(&self.outbox, proposals);
         state.inbound.check_invariants(&self.inbound, proposals);
-        let waits_for_slot = state.slot.is_some();
-        state
-            .attempts
-            .check_invariants(&self.invoked, proposals.commands(), waits_for_slot);
-        state.attempts.check_backlog(&self.invoked, &self.deferred);
+        (state.attempts).check_invariants(&self.invoked, &self.deferred, proposals.commands());
         state.waiters.check_invariants();
         maintenance.check_invariants(state);
         for deadline in Deadline::ALL {
@@ -130,11 +126,7 @@ impl Invariants {
             );
         }
         if let Some(timer) = self.timers.first().and_then(|key| keys::parse_timer(key)) {
-            let due = now + timer.due.since(time) + ROUNDING;
-            require(
-                Deadline::Timers,
-                due.max(state.timers.rests_until.unwrap_or(due)),
-            );
+            require(Deadline::Timers, now + timer.due.since(time) + ROUNDING);
         }
     }
 
@@ -145,6 +137,13 @@ impl Invariants {
             assert!(
                 status.is_some_and(|status| status != Status::Completed),
                 "a client waits for {id}, which is {status:?}"
+            );
+        }
+        for id in state.attempts.scheduler.waiting_calls() {
+            let status = read_invocation(state.store, id)?.map(|row| row.status());
+            assert!(
+                matches!(status, Some(Status::Inboxed | Status::Invoked)),
+                "{id} counts as a call that waits for its start, and is {status:?}"
             );
         }
         if cfg!(test) || self.next_whole_check <= applied {

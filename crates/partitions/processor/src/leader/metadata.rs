@@ -8,8 +8,8 @@ use abide_schema::RuleBook;
 use abide_state_machine::{BACKLOG_SINCE, StoreError, VERSION};
 use abide_types::{NodeId, PartitionId};
 
-use super::admission::budgets::{self, KEEPER};
 use super::announcement::propose_announcement;
+use super::attempts::grants::{self, KEEPER};
 use super::attempts::start::count_running;
 use super::deadlines::Deadline;
 use super::state::LeaderState;
@@ -38,7 +38,7 @@ impl AppliedMetadata {
         announce(view, state);
         self.update_rules(view, state)?;
         let is_paused = view.raw(keys::PAUSED).is_some();
-        if std::mem::replace(&mut state.attempts.is_paused, is_paused) != is_paused {
+        if std::mem::replace(&mut state.attempts.scheduler.is_paused, is_paused) != is_paused {
             state.deadlines.touch(Deadline::Attempts);
         }
         let table = &view.partition_table;
@@ -47,7 +47,7 @@ impl AppliedMetadata {
         }
         self.table_version = table.version;
         if let Some(entry) = table.partitions.get(&KEEPER) {
-            budgets::on_keeper(state, entry.epoch);
+            grants::on_keeper(state, entry.epoch);
         }
         for to in state.outbox.destinations().collect::<Vec<_>>() {
             let leader = (table.partitions.get(&to))
@@ -76,14 +76,14 @@ impl AppliedMetadata {
                 return Ok(());
             }
         };
-        let adds_subjects = book.adds_subjects(state.attempts.queues.book());
+        let adds_subjects = book.adds_subjects(state.attempts.scheduler.book());
         let (now, time) = (abide_clock::now(), state.context.now());
-        (state.attempts.queues).set_book(Arc::new(book), now, time);
+        (state.attempts.scheduler).set_book(Arc::new(book), now, time);
         state.deadlines.touch(Deadline::Attempts);
         if adds_subjects {
             count_running(state)?;
         }
-        budgets::on_rules(state);
+        grants::on_rules(state);
         Ok(())
     }
 }
@@ -97,6 +97,6 @@ pub(crate) fn announce(view: &View, state: &mut LeaderState<'_>) {
         return;
     }
     state.version = in_force;
-    state.attempts.can_defer = BACKLOG_SINCE <= in_force;
+    state.attempts.scheduler.can_defer = BACKLOG_SINCE <= in_force;
     propose_announcement(state, None);
 }

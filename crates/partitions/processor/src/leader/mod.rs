@@ -13,15 +13,13 @@
 //! | `deadlines` | when each part has work |
 //! | `invariants` | what holds after each pass of the loop |
 //! | `clients` | requests and their answers |
-//! | `attempts` | starts attempts, proposes their effects and retries them |
-//! | `admission` | limits on concurrency and rates |
+//! | `attempts` | starts the attempts that the scheduler chooses, proposes their effects and retries them |
 //! | `time` | timers and schedules |
 //! | `messages` | messages between partitions |
 //! | `registry` | instances of services |
 //! | `maintenance` | snapshots, trimming, backups, and the deletion of what has expired |
 
 mod actions;
-mod admission;
 mod announcement;
 mod attempts;
 mod clients;

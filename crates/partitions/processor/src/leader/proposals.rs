@@ -13,6 +13,7 @@ use abide_clock::probe::{self, Probe};
 use abide_log::Sequencer;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Request, Response};
+use abide_scheduler::Admitted;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{InvocationId, InvocationTarget, Lsn, Timestamp};
 use bytes::Bytes;
@@ -20,7 +21,6 @@ use prost::Message as _;
 
 use super::attempts::running::Start;
 use crate::context::Clock;
-use crate::handler_load::Place;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Appended;
 
@@ -32,8 +32,10 @@ pub(crate) enum Callback {
     Invoke {
         id: InvocationId,
         target: Box<InvocationTarget>,
-        /// Set if the client waits for the result.
-        call: Option<Place>,
+        /// Whether to answer with the result.
+        wait: bool,
+        /// Set if it is a call that counts toward an overload.
+        call: Option<Admitted>,
         responder: Responder,
     },
     /// Count a message of a producer. The last message of a request answers for all of them.

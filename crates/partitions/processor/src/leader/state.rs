@@ -8,13 +8,12 @@ use abide_clock::Instant;
 use abide_log::BoxFuture;
 use abide_partition_client::Responder;
 use abide_partition_store::PartitionStore;
+use abide_scheduler::keeper::{Keeper, LeaseControl};
 use abide_state_machine::proto::{Deferred, command::Kind};
 use abide_state_machine::{RULES_SINCE, WAITS_SINCE};
 use abide_types::{Epoch, InvocationId, PartitionId};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::admission::keeper::Keeper;
-use super::admission::leases::LeaseControl;
 use super::attempts::invoked::{Attempts, Waits};
 use super::clients::status_index::StatusIndex;
 use super::clients::waiters::Waiters;
@@ -29,9 +28,6 @@ use super::rows::read_invocation;
 use super::time::timers::Timers;
 use crate::context::Context;
 use crate::error::PartitionError;
-
-/// The timers that can always be on their way into the log.
-const FIRING_MIN: usize = 8;
 
 /// Waits for a slot of the invoker.
 pub(crate) type SlotFuture = BoxFuture<'static, Option<OwnedSemaphorePermit>>;
@@ -51,8 +47,6 @@ pub(crate) struct LeaderState<'a> {
     pub(crate) slot: Option<SlotFuture>,
     /// The slot that they have received, until they start in the same pass.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
-    /// The end of the last turn that it has booked to drain its backlog.
-    turn_end: Instant,
     pub(crate) timers: Timers,
     pub(crate) outbox: Outbox<'a>,
     pub(crate) inbound: Inbound,
@@ -99,12 +93,11 @@ impl<'a> LeaderState<'a> {
             attempts: Attempts::new(
                 &context.options,
                 context.partitions,
-                context.loads.clone(),
+                &context.load,
                 abide_clock::now(),
             ),
             slot: None,
             permit: None,
-            turn_end: abide_clock::now(),
             timers: Timers::default(),
             outbox: Outbox::new(&context.options),
             inbound: Inbound::default(),
@@ -134,41 +127,22 @@ impl<'a> LeaderState<'a> {
         Ok(self.attempts.load(self.store, self.context.now())?)
     }
 
-    /// The number of timers that may fire now. While invocations wait for the pace, timers fire about as fast as attempts start.
-    /// Otherwise a million that are due at once would use the whole partition only to move to the backlog.
+    /// The number of timers that may fire now.
     pub(crate) fn timers_allowed(&self) -> usize {
-        let mut firing_max = self.context.options.timers_fired_max;
-        if let Some(paced) = self.attempts.paced() {
-            let room = firing_max.saturating_sub(paced.ready);
-            firing_max = firing_max.min(room.max(FIRING_MIN).max(paced.running / 2));
-        }
         let firing = (self.proposals.commands()).filter(|it| matches!(it, Kind::FireTimer(_)));
-        firing_max.saturating_sub(firing.count())
-    }
-
-    /// Books a turn if the partition is saturated, and lets what is far behind wait for it. All else goes on.
-    pub(crate) fn book_turn(&mut self, now: Instant) {
-        if now < self.turn_end || !self.attempts.pacer.is_saturated(now) {
-            return;
-        }
-        let long = self.context.options.attempts.long_backlog();
-        let lanes = self.attempts.lanes_longer_than(long);
-        let has_timers = self.timers.are_more_due_than(long, self.context.now());
-        if lanes.is_empty() && !has_timers {
-            return;
-        }
-        let turn = self.context.drain_turns.book(now);
-        self.turn_end = turn.end;
-        self.attempts.rest_lanes(&lanes, turn.start);
-        if has_timers {
-            self.timers.rest(turn.start);
-        }
+        (self.context.options.timers_fired_max).saturating_sub(firing.count())
     }
 
     /// Answers a client when an invocation ends, or when it has waited long enough.
     pub(crate) fn wait_for_result(&mut self, id: InvocationId, responder: Responder) {
         self.waiters.wait(id, responder);
         self.deadlines.touch(Deadline::Waiters);
+    }
+
+    /// A client has begun or stopped to wait for an invocation that it has not just created.
+    pub(crate) fn note_awaited(&mut self, id: InvocationId) {
+        self.attempts.note_awaited(id);
+        self.deadlines.touch(Deadline::Attempts);
     }
 
     /// Whether an invocation waits for its first attempt in its concurrency scope. Commands say so since version

@@ -39,6 +39,7 @@ fn a_request_joins_the_existing_invocation_and_only_a_retry_counts_as_new() {
         again,
         Reply::Invoked(Invoked {
             new: true,
+            is_created: false,
             execute_at: None,
             finished: None
         })

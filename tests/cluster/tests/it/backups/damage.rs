@@ -136,6 +136,12 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
         paused.contains("[backups-off]") && paused.contains("last backup "),
         "{paused}"
     );
+    let sent = format!("{}/DrillCounter/other/add/send", new.ingress(0));
+    let sent = new.api().post_empty(&sent).await.expect_success();
+    let id = sent["invocationId"].as_str().unwrap();
+    let why = format!("{}/api/v1/invocations/{id}/why", new.admin(0));
+    let why = new.api().get(&why).await.expect_success();
+    assert_eq!(why["links"][0]["blocked_by"], "cluster-paused");
     let (_, reminder) = follow_advice(&new, &paused).await;
     status(&new, |it| it.contains("is healthy")).await;
     assert_eq!(add(&new).await, 2);

@@ -25,6 +25,12 @@ export function Reason({ link }: { link: WaitingLink }) {
 
 const failureOf = (link: WaitingLink) => splitFailure(link.failure ?? "").message;
 
+function blockedText(reason: string | undefined): string {
+    const t = messages.value.why;
+    const texts: Partial<Record<string, string>> = { ...t.blocked, commit: t.ready };
+    return texts[reason ?? ""] ?? t.concurrency;
+}
+
 function textOf(link: WaitingLink): string {
     const t = messages.value.why;
     const cause = link.waits_for;
@@ -36,7 +42,7 @@ function textOf(link: WaitingLink): string {
         case "queue":
             return link.ahead ? t.queue(link.ahead) : t.queueFree(key);
         case "limit":
-            return link.rule ? t.rule(link.rule) : t.concurrency;
+            return link.rule ? t.rule(link.rule) : blockedText(link.blocked_by);
         case "call":
             return t.callee;
         case "sleep":

@@ -21,6 +21,8 @@ export interface Link {
     next?: string;
     key?: string;
     ahead?: number;
+    /** Why its next attempt does not start, such as `cluster-paused` or `slots`. */
+    blocked_by?: string;
     rule?: string;
     /** Of the promise or step. */
     name?: string;

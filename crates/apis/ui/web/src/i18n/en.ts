@@ -724,6 +724,12 @@ export const en = {
         queue: (ahead: number) => `waits behind ${plural(ahead, "other invocation")} of the same key.`,
         queueFree: (key: string) => `is next in the queue of key ${key}.`,
         concurrency: "waits for a free slot.",
+        blocked: {
+            "cluster-paused": "waits because the cluster is paused.",
+            "queue-paused": "waits because the queue of its scope is paused.",
+            service: "waits because its service is slow to begin the attempts that it has.",
+            capacity: "waits because its node is at its capacity.",
+        },
         rule: (pattern: string) => `waits for the limits of ${pattern}.`,
         callee: "waits for the result of ",
         sleep: (when: string) => `sleeps and wakes up ${when}.`,

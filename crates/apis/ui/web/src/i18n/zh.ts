@@ -707,6 +707,12 @@ export const zh: Messages = {
         queue: (ahead) => `在同一个键的队列中，前面还有 ${number(ahead)} 个调用。`,
         queueFree: (key) => `在键 ${key} 的队列中排在最前。`,
         concurrency: "正在等待空闲名额。",
+        blocked: {
+            "cluster-paused": "正在等待，因为集群已暂停。",
+            "queue-paused": "正在等待，因为其作用域的队列已暂停。",
+            service: "正在等待，因为其服务迟迟未开始处理已收到的尝试。",
+            capacity: "正在等待，因为其节点已满负荷。",
+        },
         rule: (pattern) => `正在等待 ${pattern} 的限制。`,
         callee: "正在等待以下调用的结果：",
         sleep: (when) => `正在休眠，${when}唤醒。`,

@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use super::counts;
 use super::failures::{shorten_failure, stored_failure};
-use super::running::{Phase, Running, Start};
+use super::running::{Running, Start};
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
@@ -77,7 +77,6 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
         running.last_entry = abide_clock::now();
     }
     if !proposed.is_empty() {
-        running.unapplied += 1;
         state.proposals.propose(
             Kind::AttemptEffects(state::AttemptEffects {
                 id: Bytes::from(id),
@@ -90,12 +89,13 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
             }),
             Callback::Effects(id, start),
         );
+        state.attempts.scheduler.hold(&id);
     }
     if !reads.is_empty() {
         state_reads::answer(state, &id, reads)?;
     }
     if stored || ended && failure.is_none() {
-        state.attempts.progressed(&id);
+        state.attempts.scheduler.progressed(&id);
     }
     if ended {
         state.attempts.ended(&id);
@@ -202,18 +202,18 @@ fn record_retry(
     failure: Option<state::AttemptFailure>,
     delay: Option<Duration>,
 ) {
-    let Some(running) = state.attempts.get_mut(&id) else {
+    // A deferral has both.
+    let delay = delay.filter(|_| !state.attempts.scheduler.is_deferring(&id));
+    if delay.is_some() {
+        state.attempts.scheduler.hold(&id);
+    }
+    let Some(running) = state.attempts.get(&id) else {
         return;
     };
-    // A deferral has both.
-    let delay = delay.filter(|_| !matches!(running.phase, Phase::Deferring { .. }));
     let callback = match (delay, &failure) {
         (None, None) => return,
         (None, Some(_)) => Callback::None,
-        (Some(_), _) => {
-            running.unapplied += 1;
-            Callback::Effects(id, running.start)
-        }
+        (Some(_), _) => Callback::Effects(id, running.start),
     };
     let record = state::RecordEvent {
         id: Bytes::from(id),
@@ -353,7 +353,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::super::invoked::{Attempts, Started};
-    use super::super::running::Urgency;
+    use super::super::running::Phase;
     use super::*;
     use crate::limits::ProcessorOptions;
 
@@ -369,7 +369,7 @@ mod tests {
     fn running() -> (Attempts, InvocationId, mpsc::Receiver<ToAttempt>) {
         let id = InvocationId::from_bytes(&[1; 24]).unwrap();
         let options = ProcessorOptions::default();
-        let mut attempts = Attempts::new(&options, 1, Default::default(), abide_clock::now());
+        let mut attempts = Attempts::new(&options, 1, &Default::default(), abide_clock::now());
         let start = Start {
             incarnation: 1,
             number: 1,
@@ -380,9 +380,10 @@ mod tests {
             handler: "S/h",
             queue: None,
             is_cancelled: false,
-            urgency: Urgency::None,
+            is_awaited: false,
         };
         attempts.start(started, abide_clock::now());
+        assert_eq!(attempts.scheduler.next(abide_clock::now()), Some(id));
         let (sender, messages) = mpsc::channel(4);
         let guard = CancellationToken::new().drop_guard();
         let attempt = attempts.next_attempt();

@@ -1,22 +1,16 @@
-//! Runs the attempts of invocations.
+//! Runs the attempts of invocations. The crate `scheduler` decides when.
 //!
-//! [`invoked`] knows which invocations wait, run or back off; start there. [`start`] passes the ready ones to the invoker, and
-//! [`effects`] proposes what they do and decides about retries.
-//!
-//! | module | what it limits |
-//! | --- | --- |
-//! | [`backlog`] | the memory of invocations that wait |
-//! | [`handlers`] | the share of each handler in starts and retries |
-//! | [`pacing`] | the attempts that start while the partition is at its capacity |
+//! [`invoked`] has the attempts of each invocation, and tells the scheduler about them; start there. [`start`] passes what the
+//! scheduler chooses to the invoker. [`effects`] proposes what attempts do, and decides about retries. [`grants`] carries the
+//! messages between the scheduler and the keeper.
 
-mod backlog;
+mod answers;
 pub(super) mod counts;
 mod eager_state;
 pub(super) mod effects;
 mod failures;
-mod handlers;
+pub(super) mod grants;
 pub(super) mod invoked;
-mod pacing;
 pub(super) mod running;
 pub(super) mod spans;
 pub(super) mod start;

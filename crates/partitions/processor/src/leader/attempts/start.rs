@@ -1,10 +1,10 @@
-//! Starts attempts of the invocations that are ready, as far as the invoker has slots.
+//! Starts the attempts that the scheduler chooses, as far as the invoker has slots.
 
 use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::probe::{self, Probe};
-use abide_invoker::api::{Attempt, Effects, Guard, PinnedDeployment};
+use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
 use abide_partition_client::deployment_of;
 use abide_schema::{RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::eager_state::{self, Preloaded};
-use super::invoked::Eligible;
+use super::invoked::Attempts;
 use super::{counts, spans};
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
@@ -26,24 +26,18 @@ pub(crate) fn run(
     effects: &mpsc::Sender<Effects>,
     now: Instant,
 ) -> Result<(), StoreError> {
-    let time = state.context.now();
-    state.attempts.pacer.advance(now);
-    if state.proposals.commands().next().is_none() {
-        state.attempts.pacer.on_idle(now);
-    }
+    let (time, attempts) = (state.context.now(), &mut state.attempts);
+    let is_idle = state.proposals.commands().next().is_none();
+    attempts.scheduler.wake(is_idle, now);
+    attempts.update_awaited(|id| state.waiters.is_awaited(id), state.store, now, time)?;
     // Those in memory come first: they are older than the backlog.
     loop {
-        state.attempts.wake(now);
         start_ready(state, effects)?;
         if !state.attempts.read_backlog(state.store, now, time)? {
             break;
         }
     }
-    let attempts = &mut state.attempts;
-    let held_back = std::mem::take(&mut attempts.held_back);
-    let is_paced = attempts.has_ready() && (held_back || !attempts.pacer.has_room());
-    attempts.pacer.set_waiting(is_paced, now);
-    attempts.propose_deferrals(&mut state.proposals, now, time);
+    (state.attempts).propose_deferrals(&mut state.proposals, now, time);
     Ok(())
 }
 
@@ -57,71 +51,71 @@ fn start_ready(
 ) -> Result<(), StoreError> {
     let mut awaited = state.permit.take();
     let invoker = &state.context.invoker;
-    while state.attempts.has_ready() && state.attempts.pacer.has_room() {
-        let (permit, eligible) = match state.slot {
-            None => (awaited.take().or_else(|| invoker.try_slot()), Eligible::All),
-            Some(_) => (invoker.try_reserved_slot(), Eligible::Modest),
+    loop {
+        let Attempts {
+            scheduler, answers, ..
+        } = &mut state.attempts;
+        answers.report(scheduler);
+        scheduler.lacks_slots = state.slot.is_some();
+        if !scheduler.wants_slot() {
+            return Ok(());
+        }
+        let permit = match scheduler.lacks_slots {
+            false => awaited.take().or_else(|| invoker.try_slot()),
+            true => invoker.try_reserved_slot(),
         };
         match permit {
-            Some(permit) => {
-                if !start_next(state, effects, permit, eligible)? {
-                    break;
-                }
-            }
-            None if eligible == Eligible::All => {
+            Some(permit) => match scheduler.next(abide_clock::now()) {
+                Some(id) => start(state, effects, permit, id)?,
+                None => return Ok(()),
+            },
+            None if scheduler.lacks_slots => return Ok(()),
+            None => {
                 probe::reached(Probe::WaitedForSlot);
                 state.slot = Some(invoker.slot());
             }
-            None => break,
         }
     }
-    Ok(())
 }
 
-/// Starts an attempt of the next ready invocation. Returns whether there was one.
-fn start_next(
+/// Starts an attempt, unless its row shows that it has to wait for something else.
+fn start(
     state: &mut LeaderState<'_>,
     effects: &mpsc::Sender<Effects>,
     permit: OwnedSemaphorePermit,
-    eligible: Eligible,
-) -> Result<bool, StoreError> {
-    let Some(id) = state.attempts.pop_ready(eligible) else {
-        return Ok(false);
-    };
+    id: InvocationId,
+) -> Result<(), StoreError> {
     let row = read_invocation(state.store, &id)?;
     let Some(row) = row.filter(|row| row.status() == Status::Invoked) else {
         state.attempts.remove(&id);
-        return Ok(true);
+        return Ok(());
     };
     let target = InvocationTarget::from(&row.target.clone().unwrap_or_default());
     if expire_state_first(state, &id, &row, &target)? {
-        return Ok(true);
+        return Ok(());
     }
     let pinned = row.pinned.as_ref().and_then(pinned_deployment);
     let deployment = (pinned.map(|pinned| pinned.deployment))
         .or_else(|| state.context.schema.borrow().deployment_for(&id, &target));
-    if state.attempts.queues.has_subjects() {
-        let subjects = subjects(
-            state.attempts.queues.book(),
-            &target,
-            deployment,
-            &row.client,
-        );
-        if !state.attempts.admit(&id, &target.service, subjects) {
-            state.waiters.leave_queue(&id);
-            return Ok(true);
-        }
+    let scheduler = &mut state.attempts.scheduler;
+    if scheduler.has_subjects()
+        && !scheduler.confirm(
+            &id,
+            subjects(scheduler.book(), &target, deployment, &row.client),
+        )
+    {
+        return Ok(());
     }
     let journal = read_journal(state.store, &id, &row)?;
     let preloaded = preload(state, &row, &target)?;
     let state_limits = state_limits(&state.context.schema.borrow(), &target.service);
     let number = state.attempts.next_attempt();
     let now = abide_clock::now();
-    state.waiters.leave_queue(&id);
-    let unanswered = state.attempts.await_answer(&id, now);
+    let handler = state.attempts.scheduler.began(&id);
+    let unanswered = handler.map(|handler| state.attempts.answers.expect(handler, now));
     let trace = (row.trace.as_deref()).and_then(|trace| spans::of_attempt(&id, trace));
     let Some(running) = state.attempts.get_mut(&id) else {
-        return Ok(true);
+        return Ok(());
     };
     counts::attempt_started(state.context, running, &row, &target, deployment);
     running.last_awakeable = row.last_awakeable;
@@ -144,7 +138,7 @@ fn start_next(
         scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
         limit_key: row.flow.and_then(|flow| flow.limit_key),
         trace,
-        unanswered: unanswered.map(|place| Box::new(place) as Guard),
+        unanswered,
     };
     running.usage.journal_bytes = attempt.journal_bytes();
     state.context.metrics.attempt_started(state.partition);
@@ -153,7 +147,7 @@ fn start_next(
     running.last_start_at = Some(state.context.now());
     running.deployment = deployment;
     state.attempts.began(&id, number, handle);
-    Ok(true)
+    Ok(())
 }
 
 fn pinned_deployment(pinned: &state::Pinned) -> Option<PinnedDeployment> {
@@ -184,10 +178,9 @@ fn expire_state_first(
     if !has_expired_state(state.store, id, row, used_before)? {
         return Ok(false);
     }
-    let Some(running) = state.attempts.get_mut(id) else {
+    let Some(running) = state.attempts.get(id) else {
         return Ok(false);
     };
-    running.unapplied += 1;
     let effects = state::AttemptEffects {
         id: Bytes::from(id),
         incarnation: running.start.incarnation,
@@ -200,6 +193,7 @@ fn expire_state_first(
     };
     let callback = Callback::Effects(*id, running.start);
     (state.proposals).propose(Kind::AttemptEffects(effects), callback);
+    state.attempts.scheduler.hold(id);
     (state.attempts).back_off(id, Duration::ZERO, abide_clock::now());
     Ok(true)
 }
@@ -221,9 +215,10 @@ pub(crate) fn count_running(state: &mut LeaderState<'_>) -> Result<(), StoreErro
             continue;
         };
         let target = InvocationTarget::from(&row.target.unwrap_or_default());
-        let book = state.attempts.queues.book();
+        let book = state.attempts.scheduler.book();
         let subjects = subjects(book, &target, running.deployment, &row.client);
-        state.attempts.count(&id, &target.service, subjects);
+        state.attempts.scheduler.count_toward(&id, subjects);
+        state.attempts.offer_place(&id);
     }
     Ok(())
 }

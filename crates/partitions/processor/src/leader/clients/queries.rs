@@ -47,6 +47,7 @@ pub(crate) fn answer(
                 }
                 Some(_) if wait => {
                     state.wait_for_result(*id, responder);
+                    state.note_awaited(*id);
                     return Ok(());
                 }
                 row => confirmed.then_some(match row {

@@ -10,7 +10,6 @@ use abide_state_machine::{Invoked, Reply, StoreError, outcome_from_stored};
 use abide_types::{HandlerKind, InvocationId, InvocationTarget};
 
 use super::queries::{self, Leadership};
-use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
 use crate::leader::state::LeaderState;
 
@@ -25,23 +24,25 @@ pub(crate) fn on_applied(
             Callback::Invoke {
                 id,
                 target,
+                wait,
                 call,
                 responder,
             },
             Reply::Invoked(invoked),
-        ) => match call {
-            Some(place) => {
-                let is_new = invoked.new && state.attempts.get(&id).is_none();
-                answer_caller(state, id, *target, invoked, responder);
-                if is_new {
-                    state.waiters.queue(id, place);
-                }
+        ) => {
+            match call.filter(|_| invoked.is_created) {
+                Some(call) => state.attempts.scheduler.accept(id, call),
+                None if wait => state.note_awaited(id),
+                None => {}
             }
-            None => responder.answer(Response::Accepted(Accepted {
-                new: invoked.new,
-                execute_at: invoked.execute_at,
-            })),
-        },
+            match wait {
+                true => answer_caller(state, id, *target, invoked, responder),
+                false => responder.answer(Response::Accepted(Accepted {
+                    new: invoked.new,
+                    execute_at: invoked.execute_at,
+                })),
+            }
+        }
         (Callback::Ingest { known, responder }, reply) => {
             if !matches!(reply, Reply::Invoked(invoked) if invoked.new) {
                 known.fetch_add(1, Ordering::Relaxed);
@@ -62,11 +63,8 @@ pub(crate) fn on_applied(
             queries::answer(state, *request, responder, Leadership::Confirmed)?;
         }
         (Callback::Effects(id, start), _) => {
-            if let Some(running) = state.attempts.get_mut(&id)
-                && running.start == start
-            {
-                running.unapplied = running.unapplied.saturating_sub(1);
-                state.deadlines.touch(Deadline::Attempts);
+            if state.attempts.get(&id).is_some_and(|it| it.start == start) {
+                state.attempts.scheduler.release(&id);
             }
         }
         // The state machine ignored an invalid command. Clients of this version do not send any.

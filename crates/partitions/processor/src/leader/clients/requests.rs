@@ -8,8 +8,9 @@ use std::sync::atomic::AtomicU32;
 
 use abide_partition_client::Responder;
 use abide_partition_client::api::IngestOutcome;
-use abide_partition_client::protocol::{Request, Response};
+use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_client::scan::AttemptInfo;
+use abide_scheduler::{Admitted, Call, Refusal};
 use abide_state_machine::keys::{self, TimerKind};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{BACKLOG_SINCE, ENTRY_CHANGES_SINCE, MOVES_SINCE, StoreError};
@@ -19,7 +20,6 @@ use super::queries::{self, Leadership};
 use super::redeploy;
 use super::status_index::Known;
 use crate::event::{Invoked, Question};
-use crate::handler_load::Wait;
 use crate::leader::attempts::start::state_limits;
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
@@ -34,26 +34,28 @@ pub(crate) fn on_request(
     responder: Responder,
 ) -> Result<(), StoreError> {
     let (command, callback) = match request {
-        Request::Invoke { invoke, wait } => {
+        Request::Invoke { invoke, mode } => {
             let (Some(id), Some(target)) =
                 (InvocationId::from_bytes(&invoke.id), invoke.target.as_ref())
             else {
                 responder.answer(Response::Stopped("invalid invocation".to_owned()));
                 return Ok(());
             };
-            let calls = wait.then(|| state.attempts.calls_of(target).clone());
-            // A request that repeats an accepted one adds no work, and its client must not hear that it was refused.
-            if is_refused(state, &invoke, target, calls.as_ref())?
-                && read_invocation(state.store, &id)?.is_none()
-            {
-                let is_congested = state.attempts.pacer.is_congested(abide_clock::now());
-                responder.answer(Response::Refused { is_congested });
-                return Ok(());
-            }
+            let call = match admit(state, &invoke, target, mode).transpose() {
+                Ok(call) => call,
+                // A request that repeats an accepted one adds no work, and its client must not hear that it was refused.
+                Err(_) if read_invocation(state.store, &id)?.is_some() => None,
+                Err(refusal) => {
+                    state.context.metrics.refused(refusal);
+                    responder.answer(Response::Refused(refusal));
+                    return Ok(());
+                }
+            };
             let callback = Callback::Invoke {
                 id,
                 target: Box::new(InvocationTarget::from(target)),
-                call: calls.map(|calls| calls.enter(abide_clock::now())),
+                wait: mode == Mode::Call,
+                call,
                 responder,
             };
             (Kind::Invoke(invoke), callback)
@@ -78,7 +80,7 @@ pub(crate) fn on_request(
             return Ok(());
         }
         Request::ConcurrencyState => {
-            let scopes = (state.attempts).describe_queues(state.partition, abide_clock::now());
+            let scopes = (state.attempts.scheduler).report(state.partition, abide_clock::now());
             responder.answer(Response::ConcurrencyState(scopes));
             return Ok(());
         }
@@ -103,29 +105,25 @@ pub(crate) fn on_request(
     Ok(())
 }
 
-/// Whether a new invocation would add to an overload. If its client waits, it would join `calls`.
-fn is_refused(
-    state: &LeaderState<'_>,
+/// Asks the scheduler about a call. `None` if the request cannot be refused.
+fn admit(
+    state: &mut LeaderState<'_>,
     invoke: &state::Invoke,
     target: &state::Target,
-    calls: Option<&Wait>,
-) -> Result<bool, StoreError> {
-    if state.version < BACKLOG_SINCE {
-        return Ok(false);
+    mode: Mode,
+) -> Option<Result<Admitted, Refusal>> {
+    // An older ingress would not understand a refusal.
+    if mode == Mode::Send || invoke.execute_at != 0 || state.version < BACKLOG_SINCE {
+        return None;
     }
-    let Some(calls) = calls else {
-        return Ok(invoke.execute_at == 0 && state.attempts.refuses_send(target));
-    };
-    if !calls.is_full(abide_clock::now()) {
-        return Ok(false);
-    }
-    let Some(key) = (target.key.as_ref()).filter(|_| !state.attempts.has_ready_of(target)) else {
-        return Ok(true);
-    };
-    // The other calls may wait for other keys.
-    let service = keys::service_in(invoke.flow.as_deref(), &target.service);
+    let scheduler = &mut state.attempts.scheduler;
     let is_exclusive = target.handler_kind() == state::HandlerKind::Exclusive;
-    Ok(is_exclusive && state.store.get(&keys::lock(&service, key))?.is_some())
+    let call = Call {
+        handler: scheduler.handler(&target.name()),
+        scope: invoke.flow.as_deref().map(|flow| flow.scope.as_str()),
+        key: target.key.as_deref().filter(|_| is_exclusive),
+    };
+    Some(scheduler.admit(call, abide_clock::now()))
 }
 
 /// Adds what only the leader knows to the command of a client. Returns false if clients must not propose it.

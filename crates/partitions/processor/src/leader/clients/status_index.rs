@@ -444,7 +444,7 @@ impl<'a> Failing<'a> {
             *counts.entry(service).or_default() += 1;
             listed.entry(service).or_default().insert(invocation);
         }
-        for (service, count) in attempts.failing_on_disk() {
+        for (service, count) in attempts.scheduler.retries_on_disk() {
             *counts.entry(service).or_default() += count;
         }
         Self { counts, listed }

@@ -8,15 +8,11 @@ use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Response, WAIT_MAX};
 use abide_types::InvocationId;
 
-use crate::handler_load::Place;
-
 /// The waiting clients, by invocation. They are not durable: clients repeat their requests to the next leader.
 pub(crate) struct Waiters {
     waiting: HashMap<InvocationId, Vec<(u64, Responder)>>,
     /// When each client began to wait, the oldest first.
     by_age: BTreeMap<u64, (Instant, InvocationId)>,
-    /// The calls that wait for their first attempt. Invariant: all are in `waiting`.
-    queued: HashMap<InvocationId, Place>,
     next: u64,
     waiters_max: usize,
 }
@@ -26,7 +22,6 @@ impl Waiters {
         Self {
             waiting: HashMap::default(),
             by_age: BTreeMap::new(),
-            queued: HashMap::default(),
             next: 0,
             waiters_max,
         }
@@ -47,21 +42,8 @@ impl Waiters {
         self.by_age.insert(number, (abide_clock::now(), id));
     }
 
-    /// Keeps the place of a call until [`Self::leave_queue`], or until no client waits.
-    pub(crate) fn queue(&mut self, id: InvocationId, place: Place) {
-        if self.is_awaited(&id) {
-            self.queued.insert(id, place);
-        }
-    }
-
-    /// A call has started, or waits for a rule.
-    pub(crate) fn leave_queue(&mut self, id: &InvocationId) {
-        self.queued.remove(id);
-    }
-
     /// Removes the clients that wait for an invocation.
     pub(crate) fn take(&mut self, id: &InvocationId) -> impl Iterator<Item = Responder> + use<> {
-        self.leave_queue(id);
         let taken = self.waiting.remove(id).unwrap_or_default();
         for (number, _) in &taken {
             self.by_age.remove(number);
@@ -75,8 +57,9 @@ impl Waiters {
         Some(*since + WAIT_MAX)
     }
 
-    /// Tells clients that have waited for [`WAIT_MAX`] to repeat their request.
-    pub(crate) fn expire(&mut self, now: Instant) {
+    /// Tells clients that have waited for [`WAIT_MAX`] to repeat their request. Returns the invocations that have lost their last one.
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<InvocationId> {
+        let mut abandoned = Vec::new();
         while self.next_expiry().is_some_and(|expiry| expiry <= now)
             && let Some((number, (_, id))) = self.by_age.pop_first()
         {
@@ -89,9 +72,10 @@ impl Waiters {
             }
             if waiting.is_empty() {
                 self.waiting.remove(&id);
-                self.leave_queue(&id);
+                abandoned.push(id);
             }
         }
+        abandoned
     }
 
     /// Whether a client waits for an invocation.
@@ -106,7 +90,6 @@ impl Waiters {
 
     /// Checks that the wait of each client expires.
     pub(crate) fn check_invariants(&self) {
-        assert!(self.queued.keys().all(|id| self.is_awaited(id)));
         let numbers = self.waiting.values().flatten().map(|(number, _)| number);
         assert_eq!(numbers.clone().count(), self.by_age.len());
         assert!(
@@ -119,7 +102,6 @@ impl Waiters {
     /// Sends all clients to the next leader.
     pub(crate) fn dismiss(&mut self) {
         self.by_age.clear();
-        self.queued.clear();
         let waiting = self.waiting.drain().flat_map(|(_, waiting)| waiting);
         let mut waiting: Vec<_> = waiting.collect();
         waiting.sort_unstable_by_key(|(number, _)| *number);

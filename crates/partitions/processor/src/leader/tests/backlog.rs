@@ -2,24 +2,25 @@
 
 use std::num::NonZeroU32;
 
+use abide_scheduler::Limits;
 use expect_test::{Expect, expect};
 
 use super::check_with;
-use crate::limits::{AttemptLimits, ProcessorOptions};
+use crate::limits::ProcessorOptions;
 
-/// One invocation of each line, queue and kind fits into memory.
+/// One invocation of each lane fits into memory.
 fn check(steps: &str, expected: Expect) {
-    let attempts = AttemptLimits {
-        waiting_max: 1,
+    let limits = Limits {
+        window: 1,
         failing_retries_rate: NonZeroU32::MAX,
-        ..AttemptLimits::default()
+        ..Limits::default()
     };
-    check_limited(attempts, steps, expected);
+    check_limited(limits, steps, expected);
 }
 
-fn check_limited(attempts: AttemptLimits, steps: &str, expected: Expect) {
+fn check_limited(limits: Limits, steps: &str, expected: Expect) {
     let options = ProcessorOptions {
-        attempts,
+        scheduler: limits,
         ..ProcessorOptions::default()
     };
     check_with(options, steps, expected);
@@ -48,7 +49,7 @@ fn invocations_that_a_rule_holds_wait_on_disk_and_start_in_order() {
             4 client 4 receives accepted
             5 client 5 receives accepted
             6 client 6 receives accepted
-            7 5 invoked, 2 on disk
+            7 5 invoked, 3 on disk
             8 a starts
             8 the peer is asked for its messages
             9 b starts
@@ -161,17 +162,20 @@ fn a_cancellation_reaches_an_invocation_on_its_way_to_the_backlog() {
 fn an_invocation_on_disk_that_has_not_started_is_cancelled_without_an_attempt() {
     check(
         "rule service:Greeter paused
-         call a
-         call b
-         call c
+         send a
+         send b
+         send c
          count
          cancel c
-         count",
+         count; output c",
         expect![[r#"
-            5 3 invoked, 1 on disk
-            6 client 4 receives failure 409
+            2 client 2 receives accepted
+            3 client 3 receives accepted
+            4 client 4 receives accepted
+            5 3 invoked, 2 on disk
             6 client 6 receives OperateOutcome(Done)
-            7 2 invoked, 0 on disk
+            7 2 invoked, 1 on disk
+            7 client 7 receives failure 409
         "#]],
     );
 }
@@ -185,15 +189,43 @@ fn calls_and_other_handlers_do_not_wait_behind_the_backlog() {
          call e; send f to k1
          free a slot
          free a slot
+         free a slot
          free a slot",
         expect![[r#"
             2 the leader waits for a slot
             2 client 2 receives accepted (4 times)
             3 client 3 receives accepted
-            5 e starts
+            5 a starts
             5 the leader waits for a slot
             6 f starts
             6 the leader waits for a slot
+            7 e starts
+            7 the leader waits for a slot
+        "#]],
+    );
+}
+
+#[test]
+fn an_invocation_on_disk_passes_the_backlog_when_a_client_begins_to_wait() {
+    // Another leader receives the first slot.
+    check(
+        "occupy all slots
+         send a; send b; send c; send d
+         attach c
+         call d
+         free a slot
+         free a slot
+         free a slot
+         free a slot",
+        expect![[r#"
+            2 the leader waits for a slot
+            2 client 2 receives accepted (4 times)
+            6 a starts
+            6 the leader waits for a slot
+            7 c starts
+            7 the leader waits for a slot
+            8 b starts
+            8 the leader waits for a slot
         "#]],
     );
 }
@@ -218,13 +250,13 @@ fn a_handler_that_has_all_slots_does_not_get_the_reserved_ones() {
 
 #[test]
 fn a_failing_handler_has_limited_retries_until_one_succeeds() {
-    let attempts = AttemptLimits {
+    let limits = Limits {
         failing_min: 1,
         failing_retries_rate: NonZeroU32::MIN,
-        ..AttemptLimits::default()
+        ..Limits::default()
     };
     check_limited(
-        attempts,
+        limits,
         "send a; send b; send c
          retry a; retry b; retry c
          describe b

@@ -1,7 +1,6 @@
 //! What clients and handlers see of a partition's leader.
 
 mod backlog;
-mod drain_turns;
 mod memory_log;
 mod memory_rows;
 mod services;
@@ -462,9 +461,9 @@ fn timers_beyond_the_window_fire_in_order_although_the_queue_is_full() {
             3 a starts
             3 b starts
             3 c starts
-            4 a starts
-            4 b starts
             4 c starts
+            4 b starts
+            4 a starts
             4 the peer is asked for its messages
             5 d starts
         "#]],
@@ -544,7 +543,6 @@ fn a_leader_that_cannot_use_a_slot_does_not_wait_for_the_next_one() {
          free a slot",
         expect![[r#"
             1 a starts
-            3 the leader waits for a slot
             5 the leader waits for a slot
             6 a starts with 1 entries
         "#]],

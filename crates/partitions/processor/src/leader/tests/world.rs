@@ -21,7 +21,7 @@ use abide_log::{
 use abide_metadata::{ClusterDocument, PartitionEntry, PartitionTable, Versioned, View, keys};
 use abide_partition_client::Responder;
 use abide_partition_client::api::{DeploymentChoice, Outcome};
-use abide_partition_client::protocol::{Request, Response};
+use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions};
 use abide_rpc::proto::partition::{
     ArchiveReply, ArchiveRequest, AskForStarts, DeliveryAcks, Hold, Position, Post, Progress,
@@ -46,7 +46,6 @@ use tokio_util::sync::CancellationToken;
 use super::memory_log::{MemoryChains, MemoryLog};
 use super::services::{schema, state_of};
 use crate::context::{Context, RunAttempts};
-use crate::drain_turns::DrainTurns;
 use crate::event::{Event, Incoming, Notice, queues};
 use crate::inbox::Inbox;
 use crate::leader::event_loop::{Leader, StepDown, Term};
@@ -209,7 +208,6 @@ impl World {
         let context = Arc::new(Context {
             figures: Arc::default(),
             catch_ups: crate::catch_ups::CatchUps::new(1),
-            drain_turns: DrainTurns::new(1),
             node: NODE,
             partitions: 2,
             log: LogClient::new(NODE.node, fabric.clone(), Some(log.clone())),
@@ -219,7 +217,7 @@ impl World {
             invoker: handlers.clone(),
             schema: watch::channel(Arc::new(schema())).1,
             inbox,
-            loads: Arc::default(),
+            load: Arc::default(),
             options,
             snapshots: snapshots.expect("no destination"),
             disk_full: Arc::new(|| false),
@@ -295,16 +293,19 @@ impl World {
     async fn carry_out(&mut self, step: &str) {
         let words: Vec<&str> = step.split_whitespace().collect();
         match words[..] {
-            ["call", name] => self.invoke(name, &greeter(), true, Duration::ZERO),
-            ["send", name] => self.invoke(name, &greeter(), false, Duration::ZERO),
-            ["send", name, "to", key] => self.invoke(name, &clock(key), false, Duration::ZERO),
-            ["send", name, "in", delay] => self.invoke(name, &greeter(), false, seconds(delay)),
+            ["call", name] => self.invoke(name, &greeter(), Mode::Call, Duration::ZERO),
+            ["send", name] => self.invoke(name, &greeter(), Mode::Send, Duration::ZERO),
+            ["send", name, "to", key] => self.invoke(name, &clock(key), Mode::Send, Duration::ZERO),
+            ["send", name, "in", delay] => {
+                self.invoke(name, &greeter(), Mode::Send, seconds(delay))
+            }
             ["send", name, count, "times"] => {
                 for _ in 0..count.parse().expect("a number") {
-                    self.invoke(name, &greeter(), false, Duration::ZERO);
+                    self.invoke(name, &greeter(), Mode::Send, Duration::ZERO);
                 }
             }
             ["schedule", "every", interval] => self.schedule(seconds(interval)),
+            ["attach", name] => self.ask(Request::Attach(id(name))),
             ["output", name] => self.ask(Request::Output(id(name))),
             ["finish", name, result] => self.finish(name, result).await,
             ["propose", "purge"] => self.propose(Kind::Purge(state::Purge::default())),
@@ -363,9 +364,6 @@ impl World {
             ["wait", time] => self.set_time(NOW.get().plus(seconds(time))),
             ["set", "clock", "to", time] => self.set_time(Timestamp(0).plus(seconds(time))),
             ["pass", millis, "ms"] => pass(millis.parse().expect("a number")).await,
-            ["the", "peer", "books", "a", "turn"] => {
-                self.context.drain_turns.book(abide_clock::now());
-            }
             ["doubt", "clock"] => EXPIRY.set(Some(NOW.get())),
             ["trust", "clock"] => EXPIRY.set(None),
             ["store", "state", "of", key] => self.propose(state_of(key)),
@@ -405,7 +403,7 @@ impl World {
         self.context.inbox.post(NODE.node, Post { kind });
     }
 
-    fn invoke(&mut self, name: &str, target: &InvocationTarget, wait: bool, delay: Duration) {
+    fn invoke(&mut self, name: &str, target: &InvocationTarget, mode: Mode, delay: Duration) {
         let execute_at = match delay {
             Duration::ZERO => 0,
             delay => NOW.get().plus(delay).0,
@@ -420,7 +418,7 @@ impl World {
             request_id: Bytes::copy_from_slice(&self.requests.to_be_bytes()),
             ..Default::default()
         };
-        self.ask(Request::Invoke { invoke, wait });
+        self.ask(Request::Invoke { invoke, mode });
     }
 
     /// Creates a schedule whose runs belong to this partition. It may be late by 20 seconds.

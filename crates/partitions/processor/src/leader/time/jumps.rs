@@ -27,8 +27,7 @@ impl Jumps {
             return;
         }
         self.0 = Some((now, time));
-        state.attempts.queues.set_time(now, time);
-        state.attempts.recheck_lanes(now);
+        state.attempts.scheduler.set_time(now, time);
         state.deadlines.touch(Deadline::Attempts);
     }
 }

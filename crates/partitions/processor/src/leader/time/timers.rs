@@ -27,8 +27,6 @@ pub(crate) struct Timers {
     horizon: Option<Bytes>,
     /// How many timers are loaded at a time.
     in_memory_max: usize,
-    /// None fires before this time, because other partitions have their turn.
-    pub(crate) rests_until: Option<Instant>,
 }
 
 impl Timers {
@@ -81,23 +79,10 @@ impl Timers {
     pub(crate) fn deadline(&self, context: &Context, now: Instant) -> Option<Instant> {
         let wait = self.next_due()?.since(context.now());
         if wait.is_zero() {
-            return self.rests_until.max(Some(now));
+            return Some(now);
         }
         // After a wake-up that is slightly early, nothing would be due.
         Some(now + wait + Duration::from_micros(500))
-    }
-
-    /// Whether more than `count` timers are due. Those beyond the horizon count as many.
-    pub(crate) fn are_more_due_than(&self, count: usize, time: Timestamp) -> bool {
-        let keys = self.near.iter().chain(self.horizon.iter().cycle());
-        keys.take_while(|key| due(key) <= Some(time))
-            .nth(count)
-            .is_some()
-    }
-
-    /// Fires no timer for a while. Later timers lose little, because they would wait for those that are due.
-    pub(crate) fn rest(&mut self, until: Instant) {
-        self.rests_until = Some(until);
     }
 
     fn next_due(&self) -> Option<Timestamp> {

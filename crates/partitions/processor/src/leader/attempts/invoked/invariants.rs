@@ -11,117 +11,49 @@ use super::Attempts;
 use crate::leader::attempts::running::{Phase, Start};
 
 impl Attempts {
-    /// Checks that each invocation in memory is the last start of a `stored` one, and that it runs or waits for something that
-    /// will come. `commands` are those that are not applied.
+    /// Checks that each of the `stored` invoked invocations is in memory or will be read, and that it runs or waits for
+    /// something that will come. `deferred` has the lanes and keys of those in the backlog. `commands` are not applied.
     pub(crate) fn check_invariants<'a>(
         &self,
         stored: &BTreeMap<InvocationId, Start>,
-        commands: impl Iterator<Item = &'a Kind>,
-        waits_for_slot: bool,
-    ) {
-        let Unapplied { effects, endings } = Unapplied::of(commands, stored);
-        let (mut backing_off, mut queued, mut counted) = (0, Vec::new(), Vec::new());
-        let must_wait = waits_for_slot || self.pacer.retry_at().is_some();
-        for (id, running) in &self.running {
-            assert_eq!(
-                stored.get(id),
-                Some(&running.start),
-                "{id} runs its last start"
-            );
-            let unapplied = effects.get(id).copied().unwrap_or(0);
-            // Before version 3 of the state machine, the effects of two starts look the same.
-            assert!(
-                running.unapplied == unapplied || running.start.number == 0,
-                "{id} counts {} of {unapplied} unapplied effects",
-                running.unapplied
-            );
-            let can_start = running.unapplied == 0 && !must_wait;
-            let handler = &self.handlers[running.handler];
-            match (&running.phase, &running.queue) {
-                (Phase::Ready, None) => assert!(
-                    handler.ready.contains(id) && !can_start,
-                    "{id} is ready, and waits for a slot or for its effects"
-                ),
-                (Phase::Ready, Some(queue)) => {
-                    queued.push((&**queue, (running.start.incarnation, *id), can_start));
-                }
-                (Phase::Running { .. }, queue) => counted.extend(queue.as_deref()),
-                (Phase::BackingOff(at), _) => {
-                    assert!(
-                        self.backing_off.contains(&(*at, *id)),
-                        "the back-off of {id} ends"
-                    );
-                    backing_off += 1;
-                }
-                (Phase::Limited, _) => assert!(
-                    handler.limited.contains(id) && self.handlers.next_retry().is_some(),
-                    "{id} waits for a retry of its handler"
-                ),
-                (Phase::Deferring { .. }, _) => {
-                    assert!(unapplied > 0, "the deferral of {id} is proposed");
-                }
-                (Phase::Ending, _) => assert!(
-                    unapplied > 0 || endings.contains(id),
-                    "the end of the attempt of {id} is proposed"
-                ),
-            }
-            let runs = matches!(running.phase, Phase::Running { .. });
-            assert_eq!(
-                running.counts,
-                runs && running.queue.is_some(),
-                "{id} counts toward its limits while it runs"
-            );
-        }
-        assert_eq!(
-            self.backing_off.len(),
-            backing_off,
-            "each back-off has an invocation"
-        );
-        self.queues.check_invariants(&queued, &counted);
-        self.check_handlers();
-    }
-
-    fn check_handlers(&self) {
-        for (of, handler) in self.handlers.iter() {
-            let phases = (self.running.values()).filter(|running| running.handler == of);
-            let count = |is: fn(&Phase) -> bool| phases.clone().filter(|it| is(&it.phase)).count();
-            let running = count(|phase| matches!(phase, Phase::Running { .. }));
-            let retrying = count(|phase| matches!(phase, Phase::BackingOff(_) | Phase::Limited));
-            assert_eq!((handler.running, handler.retrying), (running, retrying));
-        }
-    }
-
-    /// Checks that each of the `stored` invoked invocations is in memory or will be read. `deferred` has the lanes and keys of
-    /// those in the backlog.
-    pub(crate) fn check_backlog(
-        &self,
-        stored: &BTreeMap<InvocationId, Start>,
         deferred: &BTreeMap<InvocationId, (LaneId, Bytes)>,
+        commands: impl Iterator<Item = &'a Kind>,
     ) {
+        self.scheduler.check_invariants();
         assert_eq!(
             self.len(),
             stored.len(),
             "the leader counts all invocations"
         );
         for id in stored.keys() {
-            let place = deferred.get(id);
-            if let Some(running) = self.running.get(id) {
-                let lane = running.stored.map(|stored| stored.lane);
-                assert_eq!(lane, place.map(|(lane, _)| *lane), "the lane of {id}");
-                continue;
-            }
-            let will_be_read = place.is_some_and(|(lane, key)| {
-                let unread = self.backlog.get(*lane).and_then(|it| it.unread.as_ref());
-                unread.is_some_and(|unread| unread.from <= *key)
-            });
-            assert!(will_be_read, "{id} is in memory or will be read");
+            let row = deferred.get(id).map(|(lane, key)| (*lane, &key[..]));
+            self.scheduler.check_invocation(id, row);
         }
-        for (id, lane) in self.backlog.iter() {
-            let all = || self.running.values();
-            let next = all().filter(|it| it.stored.is_some_and(|it| it.lane == id && it.is_next));
-            let arriving =
-                all().filter(|it| matches!(it.phase, Phase::Deferring { lane, .. } if lane == id));
-            assert_eq!((lane.next, lane.arriving), (next.count(), arriving.count()));
+        let Unapplied { effects, endings } = Unapplied::of(commands, stored);
+        for (id, running) in &self.running {
+            assert_eq!(
+                stored.get(id),
+                Some(&running.start),
+                "{id} runs its last start"
+            );
+            let (holds, unapplied) = (
+                self.scheduler.holds(id),
+                effects.get(id).copied().unwrap_or(0),
+            );
+            // Before version 3 of the state machine, the effects of two starts look the same.
+            assert!(
+                holds == unapplied || running.start.number == 0,
+                "{id} counts {holds} of {unapplied} unapplied effects"
+            );
+            assert_eq!(
+                matches!(running.phase, Phase::Waiting),
+                self.scheduler.why(id).is_some(),
+                "{id} waits exactly if the scheduler has a reason"
+            );
+            assert!(
+                !matches!(running.phase, Phase::Ending) || 0 < unapplied || endings.contains(id),
+                "the end of the attempt of {id} is proposed"
+            );
         }
     }
 }

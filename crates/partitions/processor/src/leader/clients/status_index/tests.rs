@@ -17,7 +17,7 @@ impl World {
         let now = abide_clock::now();
         Self {
             rows: MemoryRows::default(),
-            attempts: Attempts::new(&Default::default(), 1, Default::default(), now),
+            attempts: Attempts::new(&Default::default(), 1, &Default::default(), now),
             index: StatusIndex::new(now),
             now,
             time: Timestamp(0),

@@ -1,6 +1,5 @@
 //! The counters of one subject.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,24 +8,7 @@ use abide_clock::{Bucket, Instant, Pace};
 use abide_schema::{Limits, Pattern, RuleBook};
 use abide_types::Timestamp;
 
-use super::queue::Queue;
-
-/// Which queues start first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Precedence {
-    /// Those of cancelled invocations. Pauses do not apply to them, so that the others must not be ahead.
-    Cancelled,
-    Normal,
-}
-
-/// The place of a queue in a line: first come, first served, except that a priority counts as an earlier arrival.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub(super) precedence: Precedence,
-    pub(super) since: Instant,
-    /// Distinguishes queues that came at the same time.
-    pub(super) number: u64,
-}
+use crate::turns::{Precedence, Turn, Turns};
 
 /// Whether an attempt can start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +53,6 @@ struct Allowed {
     starts: Starts,
     paused: bool,
     closed_until: Option<Instant>,
-    head_start: Duration,
 }
 
 impl Granted {
@@ -83,7 +64,7 @@ impl Granted {
 
 /// The surroundings in which rules apply.
 #[derive(Debug)]
-pub(super) struct Rules {
+pub(super) struct Context {
     pub(super) book: Arc<RuleBook>,
     /// The same moment on both clocks.
     pub(super) clock: (Instant, Timestamp),
@@ -91,7 +72,7 @@ pub(super) struct Rules {
     pub(super) begun: Instant,
 }
 
-impl Rules {
+impl Context {
     fn allowed(&self, subject: &str, former: Option<&Allowed>) -> Option<Allowed> {
         let (pattern, rule) = self.book.rule(subject)?;
         let limits = &rule.limits;
@@ -123,7 +104,6 @@ impl Rules {
             starts,
             paused: limits.paused,
             closed_until: self.end_of_pause(limits),
-            head_start: Duration::from_secs(limits.priority.into()),
         })
     }
 
@@ -134,40 +114,41 @@ impl Rules {
     }
 }
 
-/// The counters of a subject, and the queues whose head waits for it.
+/// The counters of a subject, and the lanes that wait for it.
 #[derive(Debug)]
-pub(super) struct Level {
-    pub(super) running: u32,
+pub(crate) struct Level {
+    pub(crate) running: u32,
     allowed: Option<Allowed>,
-    pub(super) blocked: BTreeMap<Place, Arc<Queue>>,
+    pub(crate) blocked: Turns,
 }
 
 impl Level {
-    pub(super) fn new(name: &str, rules: &Rules) -> Self {
+    pub(super) fn new(name: &str, context: &Context) -> Self {
         Self {
             running: 0,
-            allowed: rules.allowed(name, None),
-            blocked: BTreeMap::new(),
+            allowed: context.allowed(name, None),
+            blocked: Turns::default(),
         }
     }
 
-    pub(super) fn set_rules(&mut self, name: &str, rules: &Rules) {
-        self.allowed = rules.allowed(name, self.allowed.as_ref());
+    pub(super) fn set_rules(&mut self, name: &str, context: &Context) {
+        self.allowed = context.allowed(name, self.allowed.as_ref());
     }
 
     /// Computes the end of a pause again. Returns whether it has moved.
-    pub(super) fn set_time(&mut self, name: &str, rules: &Rules) -> bool {
-        let until = (rules.book.rule(name)).and_then(|(_, rule)| rules.end_of_pause(&rule.limits));
+    pub(super) fn set_time(&mut self, name: &str, context: &Context) -> bool {
+        let until =
+            (context.book.rule(name)).and_then(|(_, rule)| context.end_of_pause(&rule.limits));
         (self.allowed.as_mut())
             .is_some_and(|allowed| std::mem::replace(&mut allowed.closed_until, until) != until)
     }
 
-    /// Whether invocations of a queue can start.
-    pub(super) fn room(&self, queue: &Queue, now: Instant) -> Room {
+    /// Whether invocations of a lane can start.
+    pub(super) fn room(&self, turn: Turn, now: Instant) -> Room {
         let Some(allowed) = &self.allowed else {
             return Room::Free;
         };
-        if let Some(pause) = self.pause(queue, now) {
+        if let Some(pause) = self.pause(turn, now) {
             return pause;
         }
         if (allowed.concurrency).is_some_and(|limit| limit <= self.running) {
@@ -186,9 +167,10 @@ impl Level {
         }
     }
 
-    /// The pause that applies to a queue, if there is one.
-    pub(super) fn pause(&self, queue: &Queue, now: Instant) -> Option<Room> {
-        let allowed = self.allowed.as_ref().filter(|_| !queue.is_cancelled)?;
+    /// The pause that applies to a lane, if there is one.
+    pub(super) fn pause(&self, turn: Turn, now: Instant) -> Option<Room> {
+        let is_cancelled = turn.place.precedence == Precedence::Cancelled;
+        let allowed = self.allowed.as_ref().filter(|_| !is_cancelled)?;
         if allowed.paused {
             return Some(Room::Full);
         }
@@ -278,9 +260,8 @@ impl Level {
         }
     }
 
-    /// Takes back [`Self::enter`] for an attempt that did not start.
-    pub(super) fn give_back(&mut self) {
-        self.leave();
+    /// Returns the start of an attempt that did not happen.
+    pub(super) fn refund(&mut self) {
         match self.starts() {
             Some(Starts::Counted(bucket)) => bucket.give_back(),
             Some(Starts::Granted(granted)) => granted.starts += 1,
@@ -304,17 +285,13 @@ impl Level {
         })
     }
 
-    pub(super) fn head_start(&self) -> Duration {
-        (self.allowed.as_ref()).map_or(Duration::ZERO, |allowed| allowed.head_start)
-    }
-
     /// The maximum number of concurrent attempts.
-    pub(super) fn concurrency(&self) -> Option<u32> {
+    pub(crate) fn concurrency(&self) -> Option<u32> {
         self.allowed.as_ref()?.concurrency
     }
 
     /// The pattern of the rule that applies.
-    pub(super) fn pattern(&self) -> Option<&Pattern> {
+    pub(crate) fn pattern(&self) -> Option<&Pattern> {
         self.allowed.as_ref().map(|allowed| &allowed.pattern)
     }
 }

@@ -15,15 +15,15 @@ use abide_state_machine::proto::KeeperLeases;
 /// How long starts and keepers are valid. Higher values tolerate slower nodes. Lower ones leave more of the burst, and shorten
 /// the pause after a keeper has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Leases {
+pub struct Leases {
     /// From the time when a leader asks for a start until it can no longer use it.
-    pub(crate) start: Duration,
+    pub start: Duration,
     /// From the time when a keeper appends a record until it needs another one.
-    pub(crate) keeper: Duration,
+    pub keeper: Duration,
 }
 
 /// The shortest leases, which suffice on a local network.
-pub(crate) const LEASES: Leases = Leases {
+pub const LEASES: Leases = Leases {
     start: Duration::from_millis(100),
     keeper: Duration::from_millis(300),
 };
@@ -39,7 +39,7 @@ const COMMITS: usize = 3;
 
 /// Chooses the leases of one keeper.
 #[derive(Debug)]
-pub(crate) struct LeaseControl {
+pub struct LeaseControl {
     /// For new grants.
     used: Leases,
     /// A successor waits at least for these.
@@ -55,7 +55,7 @@ pub(crate) struct LeaseControl {
 
 impl LeaseControl {
     /// Begins at `now` with the leases that former keepers have stored.
-    pub(crate) fn new(stored: Leases, now: Instant) -> Self {
+    pub fn new(stored: Leases, now: Instant) -> Self {
         Self {
             used: stored,
             stored,
@@ -67,12 +67,12 @@ impl LeaseControl {
     }
 
     /// The leases for new grants.
-    pub(crate) fn used(&self) -> Leases {
+    pub fn used(&self) -> Leases {
         self.used
     }
 
     /// A record is applied, after which these leases are stored. Its commit `took` this long.
-    pub(crate) fn on_commit(&mut self, took: Duration, stored: Leases) {
+    pub fn on_commit(&mut self, took: Duration, stored: Leases) {
         self.commits.rotate_left(1);
         self.commits[COMMITS - 1] = took;
         if self
@@ -85,7 +85,7 @@ impl LeaseControl {
     }
 
     /// Changes the leases as far as that is safe. Returns leases that have to be proposed.
-    pub(crate) fn adapt(&mut self, round_trip: Duration, now: Instant) -> Option<Leases> {
+    pub fn adapt(&mut self, round_trip: Duration, now: Instant) -> Option<Leases> {
         let commit = self.commits.into_iter().min().unwrap_or_default();
         let needed = Leases::needed(round_trip, commit);
         self.peak = self.peak.max(needed);

@@ -7,12 +7,11 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_partition_client::millis;
 use abide_rpc::proto::partition as wire;
+use abide_scheduler::keeper::{Keeper, LEASES, LeaseControl, Leases, Need};
 use abide_state_machine::KEEPER_LEASES_SINCE;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{Epoch, PartitionId};
 
-use super::keeper::{Keeper, Need};
-use super::leases::{LEASES, LeaseControl, Leases};
 use crate::leader::announcement::propose_announcement;
 use crate::leader::deadlines::Deadline;
 use crate::leader::proposals::Callback;
@@ -27,7 +26,7 @@ const LOST_AFTER: Duration = Duration::from_millis(200);
 
 /// When [`ask`] has something to send.
 pub(crate) fn next_request(state: &LeaderState<'_>, now: Instant) -> Option<Instant> {
-    if state.attempts.queues.wants_to_ask() {
+    if state.attempts.scheduler.wants_to_ask() {
         return Some(now);
     }
     next_report(state)
@@ -36,7 +35,7 @@ pub(crate) fn next_request(state: &LeaderState<'_>, now: Instant) -> Option<Inst
 /// When this leader has to report all running attempts, if there are limits on the concurrency of services. Otherwise a report
 /// is not due.
 fn next_report(state: &LeaderState<'_>) -> Option<Instant> {
-    let is_needed = state.attempts.queues.has_shared_concurrency();
+    let is_needed = state.attempts.scheduler.has_shared_concurrency();
     state.requests.report_at.filter(|_| is_needed)
 }
 
@@ -59,7 +58,7 @@ pub(crate) fn on_rules(state: &mut LeaderState<'_>) {
 pub(crate) fn ask(state: &mut LeaderState<'_>) {
     let is_due = |at: Instant| at <= abide_clock::now();
     let complete = next_report(state).is_some_and(is_due);
-    if !complete && !state.attempts.queues.wants_to_ask() {
+    if !complete && !state.attempts.scheduler.wants_to_ask() {
         return;
     }
     let now = abide_clock::now();
@@ -70,7 +69,7 @@ pub(crate) fn ask(state: &mut LeaderState<'_>) {
         requests.report_at = Some(lost_at);
         requests.report = requests.last;
     }
-    let asked = (state.attempts.queues).ask(requests.last, complete, now, lost_at);
+    let asked = (state.attempts.scheduler).ask_keeper(requests.last, complete, now, lost_at);
     let subjects = (asked.into_iter()).map(|(subject, wanted, running)| wire::WantedStarts {
         subject,
         wanted,
@@ -82,7 +81,7 @@ pub(crate) fn ask(state: &mut LeaderState<'_>) {
         subjects: subjects.collect(),
         complete,
         keeper: requests.heard,
-        rules: state.attempts.queues.book().version(),
+        rules: state.attempts.scheduler.book().version(),
     };
     (state.context).post(KEEPER, wire::post::Kind::AskForStarts(ask));
 }
@@ -121,7 +120,7 @@ pub(crate) fn answer(state: &mut LeaderState<'_>, ask: wire::AskForStarts) {
     let now = abide_clock::now();
     adapt_leases(state, now);
     let (context, epoch) = (state.context, state.epoch.0);
-    let book = state.attempts.queues.book();
+    let book = state.attempts.scheduler.book();
     let Some((keeper, leases)) = &mut state.keeper else {
         return;
     };
@@ -201,10 +200,10 @@ pub(crate) fn accept(state: &mut LeaderState<'_>, answer: &wire::GrantStarts) {
     state.deadlines.touch(Deadline::Attempts);
     state.deadlines.touch(Deadline::Keeper);
     let now = abide_clock::now();
-    let queues = &mut state.attempts.queues;
+    let scheduler = &mut state.attempts.scheduler;
     if answer.number == 0 {
         for granted in &answer.subjects {
-            queues.ask_now(&granted.subject, now);
+            scheduler.ask_now(&granted.subject, now);
         }
         return;
     }
@@ -212,7 +211,7 @@ pub(crate) fn accept(state: &mut LeaderState<'_>, answer: &wire::GrantStarts) {
     for granted in &answer.subjects {
         let ask_again = Duration::from_millis(granted.ask_again_ms);
         let granted = (granted.subject.as_str(), granted.starts);
-        queues.grant(answer.number, granted, (lease, ask_again), now);
+        scheduler.grant(answer.number, granted, (lease, ask_again), now);
     }
     let requests = &mut state.requests;
     if answer.keeper > 0 {

@@ -1,7 +1,7 @@
 //! Grants starts of attempts for subjects that all partitions run, such as services.
 //!
 //! The leader of partition 0 is the *keeper*: it has the only counters of such a subject. The other leaders ask it when
-//! invocations wait, and use the granted starts at once. `budgets` has their side. Start at [`Keeper::answer`].
+//! invocations wait, and use the granted starts at once. The `rules` have their side. Start at [`Keeper::answer`].
 //!
 //! **Invariant:** whatever fails, no more attempts start than the rate and the burst allow, and no more run than the limit on
 //! concurrency allows.
@@ -19,6 +19,7 @@
 
 #[cfg(test)]
 mod concurrency_model;
+mod leases;
 #[cfg(test)]
 mod model;
 
@@ -31,7 +32,7 @@ use abide_clock::{Bucket, Instant};
 use abide_schema::{Limits, Rate};
 use abide_types::PartitionId;
 
-use super::leases::{LEASES, Leases};
+pub use self::leases::{LEASES, LeaseControl, Leases};
 
 /// The shortest and the longest time between two requests of a leader for the same subject.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
@@ -44,11 +45,11 @@ const PATIENCE: Duration = Duration::from_millis(200);
 
 /// The answer to a leader that asks for starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Grant {
+pub struct Grant {
     /// The number of attempts that can start.
-    pub(crate) starts: u32,
+    pub starts: u32,
     /// When the leader should ask for more.
-    pub(crate) ask_again: Duration,
+    pub ask_again: Duration,
 }
 
 /// A leader that waits for starts.
@@ -61,13 +62,13 @@ struct Place {
 
 /// What a leader needs for a subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Need {
+pub struct Need {
     /// The partition that it leads.
-    pub(crate) from: PartitionId,
+    pub from: PartitionId,
     /// The number of attempts that wait.
-    pub(crate) wanted: u32,
+    pub wanted: u32,
     /// The number of attempts that run.
-    pub(crate) running: u32,
+    pub running: u32,
 }
 
 /// The starts of one subject.
@@ -92,7 +93,7 @@ struct Known {
 
 /// The counters of all subjects.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Keeper {
+pub struct Keeper {
     leases: Leases,
     /// Former keepers have stopped at this time.
     begun: Instant,
@@ -112,7 +113,7 @@ pub(crate) struct Keeper {
 impl Keeper {
     /// A keeper whose first record was appended at `appended` and is committed at `now`. Former keepers have used at most
     /// these `leases`.
-    pub(crate) fn new(leases: Leases, appended: Instant, now: Instant) -> Self {
+    pub fn new(leases: Leases, appended: Instant, now: Instant) -> Self {
         Self {
             leases,
             begun: now + leases.keeper,
@@ -127,7 +128,7 @@ impl Keeper {
     }
 
     /// Grants with other leases from now on.
-    pub(crate) fn set_leases(&mut self, leases: Leases, now: Instant) {
+    pub fn set_leases(&mut self, leases: Leases, now: Instant) {
         if self.leases == leases {
             return;
         }
@@ -140,14 +141,14 @@ impl Keeper {
     }
 
     /// A record that this leader appended at `appended` is committed.
-    pub(crate) fn confirm(&mut self, appended: Instant) {
+    pub fn confirm(&mut self, appended: Instant) {
         self.confirmed = self.confirmed.max(appended);
         self.proposed = false;
     }
 
     /// Whether to propose a record, because without it the keeper will soon be unable to grant anything. Returns true once for
     /// each record.
-    pub(crate) fn needs_record(&mut self, now: Instant) -> bool {
+    pub fn needs_record(&mut self, now: Instant) -> bool {
         let needs = !self.proposed && self.confirmed + self.leases.keeper / 2 <= now;
         self.proposed |= needs;
         needs
@@ -155,12 +156,12 @@ impl Keeper {
 
     /// How long starts that former keepers have granted can still be used. Reports about running attempts count if they are
     /// sent later.
-    pub(crate) fn former_starts(&self, now: Instant) -> Duration {
+    pub fn former_starts(&self, now: Instant) -> Duration {
         self.former_starts_end.saturating_duration_since(now)
     }
 
     /// Handles the number of a request from the leader of a partition. Returns false if the request is outdated.
-    pub(crate) fn hear(&mut self, from: PartitionId, number: u64) -> bool {
+    pub fn hear(&mut self, from: PartitionId, number: u64) -> bool {
         let known = self.leaders.entry(from).or_default();
         let is_new = known.number <= number;
         known.number = known.number.max(number);
@@ -169,7 +170,7 @@ impl Keeper {
 
     /// A leader reports all its running attempts under this version of the rules: those that follow in [`Self::answer`], and no
     /// others. `is_late` tells whether it did so after [`Self::former_starts`].
-    pub(crate) fn hear_all(&mut self, from: PartitionId, rules: u64, is_late: bool) {
+    pub fn hear_all(&mut self, from: PartitionId, rules: u64, is_late: bool) {
         for subject in self.subjects.values_mut() {
             subject.running.remove(&from);
         }
@@ -181,7 +182,7 @@ impl Keeper {
 
     /// The version of the rules under which all of these leaders have reported their running attempts. `None` if one of them
     /// has not.
-    pub(crate) fn reported(&self, leaders: impl Iterator<Item = PartitionId>) -> Option<u64> {
+    pub fn reported(&self, leaders: impl Iterator<Item = PartitionId>) -> Option<u64> {
         let reported = leaders.map(|leader| self.leaders.get(&leader)?.reported);
         reported.min().flatten()
     }
@@ -189,7 +190,7 @@ impl Keeper {
     /// Answers a leader that wants to start attempts of a subject, or has ended some. `knows_all` tells whether all leaders have
     /// [reported](Self::reported) their running attempts since the rule has changed. Returns the grant, and the leaders that
     /// should ask because attempts have ended.
-    pub(crate) fn answer(
+    pub fn answer(
         &mut self,
         subject: &str,
         limits: &Limits,

@@ -1,0 +1,198 @@
+//! Moves waiting invocations to the disk and reads them again, as the scheduler asks.
+//!
+//! Start at [`Attempts::propose_deferrals`] and [`Attempts::read_backlog`].
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
+use abide_partition_store::PartitionStore;
+use abide_scheduler::{Read, Unread};
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::{self as state, command::Kind};
+use abide_state_machine::{LaneId, StoreError, read_lanes};
+use abide_types::{InvocationId, Timestamp};
+use bytes::Bytes;
+
+use super::Attempts;
+use crate::context::CLOCK_SKEW_MAX;
+use crate::leader::proposals::{Callback, Proposals};
+use crate::leader::rows::{preload_invocation, read_invocation};
+
+impl Attempts {
+    /// Proposes the commands that move invocations to the backlog. `now` and `time` are the same moment.
+    pub(crate) fn propose_deferrals(
+        &mut self,
+        proposals: &mut Proposals<'_>,
+        now: Instant,
+        time: Timestamp,
+    ) {
+        // Rounded up, so that no retry is early.
+        let wait = |due: Instant| due.saturating_duration_since(now) + Duration::from_millis(1);
+        for deferral in self.scheduler.take_deferrals() {
+            let running = &self.running[&deferral.id];
+            let defer = state::Defer {
+                id: Bytes::from(deferral.id),
+                incarnation: running.start.incarnation,
+                start: running.start.number,
+                lane: Some(deferral.description),
+                due: deferral.due.map_or(0, |due| time.plus(wait(due)).0),
+                attempts: running.past(now, time),
+            };
+            let callback = Callback::Effects(deferral.id, running.start);
+            proposals.propose(Kind::Defer(Box::new(defer)), callback);
+        }
+    }
+
+    /// An invocation has entered the backlog under the key `from`.
+    pub(crate) fn on_deferred(
+        &mut self,
+        id: &InvocationId,
+        from: Bytes,
+        stored: state::StoredLane,
+        time: Timestamp,
+    ) {
+        probe::reached(Probe::InvocationDeferred);
+        let is_retry = stored.lane.as_ref().is_some_and(|lane| lane.retries);
+        let due = keys::parse_backlog(&from).filter(|_| is_retry);
+        let wait = due.map_or(Duration::ZERO, |(due, _)| Timestamp(due).since(time));
+        let due = abide_clock::now() + wait;
+        let lane = self.scheduler.add_rows(stored, Unread { from, due });
+        if self.scheduler.on_deferred(id, lane)
+            && let Some(demand) = self.running.remove(id).and_then(|it| it.demand)
+        {
+            self.demands.insert(lane, demand);
+        }
+    }
+
+    /// An invocation has left the backlog.
+    pub(crate) fn on_undeferred(&mut self, id: &InvocationId, lane: LaneId) {
+        self.scheduler.on_undeferred(id, lane);
+        if !self.scheduler.has_rows(lane) {
+            self.demands.remove(&lane);
+        }
+    }
+
+    pub(super) fn load_lanes(
+        &mut self,
+        store: &PartitionStore,
+        due: Instant,
+    ) -> Result<(), StoreError> {
+        for stored in read_lanes(store)? {
+            let id = stored.lane.as_ref().map_or(LaneId(0), state::Lane::id);
+            let from = keys::lane(Table::Backlog, id);
+            self.scheduler.add_rows(stored, Unread { from, due });
+        }
+        Ok(())
+    }
+
+    /// A client has begun or stopped to wait for an invocation.
+    pub(crate) fn note_awaited(&mut self, id: InvocationId) {
+        self.awaited_changes.push(id);
+    }
+
+    /// Tells the scheduler for which invocations clients wait now, and reads those that are on disk. This is not done at once,
+    /// because the store can be ahead of the memory while a record is applied.
+    pub(crate) fn update_awaited(
+        &mut self,
+        is_awaited: impl Fn(&InvocationId) -> bool,
+        store: &PartitionStore,
+        now: Instant,
+        time: Timestamp,
+    ) -> Result<(), StoreError> {
+        for id in std::mem::take(&mut self.awaited_changes) {
+            let may_be_on_disk = 0 < self.scheduler.on_disk() && !self.running.contains_key(&id);
+            if may_be_on_disk
+                && is_awaited(&id)
+                && let Some(row) = read_invocation(store, &id)?
+                && (row.deferred.as_ref())
+                    .is_some_and(|it| !self.scheduler.keeps_order(it.lane_id()))
+            {
+                self.recall(id, row, now, time);
+            }
+            self.scheduler.set_awaited(&id, is_awaited(&id));
+        }
+        Ok(())
+    }
+
+    /// Reads the rows that have room in memory, and returns whether there were any. `now` and `time` are the same moment.
+    pub(crate) fn read_backlog(
+        &mut self,
+        store: &PartitionStore,
+        now: Instant,
+        time: Timestamp,
+    ) -> Result<bool, StoreError> {
+        let before = self.running.len();
+        while let Some(read) = self.scheduler.next_read(now) {
+            let (found, unread) = self.scan(&read, store, now, time)?;
+            for id in found {
+                if let Some(row) = preload_invocation(store, &id)? {
+                    self.recall(id, row, now, time);
+                }
+            }
+            self.scheduler.on_read(read.lane, unread);
+        }
+        Ok(before < self.running.len())
+    }
+
+    /// The next invocations of a lane that are due, and the rest of the lane.
+    fn scan(
+        &self,
+        read: &Read,
+        store: &PartitionStore,
+        now: Instant,
+        time: Timestamp,
+    ) -> Result<(Vec<InvocationId>, Option<Unread>), StoreError> {
+        // After a wrong clock, retries that seem to be far away are due.
+        let has_times =
+            (read.retries_deferred_at).is_some_and(|at| at.since(time) <= CLOCK_SKEW_MAX);
+        let (mut found, mut unread) = (Vec::new(), None);
+        let end = keys::prefix_end(&keys::lane(Table::Backlog, read.lane));
+        store.scan(&read.from, &end, &mut |key, _| {
+            let entry = keys::parse_backlog(key).filter(|(_, id)| !self.running.contains_key(id));
+            let Some((order, id)) = entry else {
+                return ControlFlow::Continue(());
+            };
+            let wait = match has_times {
+                true => Timestamp(order).since(time),
+                false => Duration::ZERO,
+            };
+            if wait.is_zero() && found.len() < read.count {
+                found.push(id);
+                return ControlFlow::Continue(());
+            }
+            let (from, due) = (Bytes::copy_from_slice(key), now + wait);
+            unread = Some(Unread { from, due });
+            ControlFlow::Break(())
+        })?;
+        Ok((found, unread))
+    }
+
+    /// Takes an invocation of the backlog into memory.
+    fn recall(
+        &mut self,
+        id: InvocationId,
+        mut row: state::Invocation,
+        now: Instant,
+        time: Timestamp,
+    ) {
+        probe::reached(Probe::BacklogRead);
+        let Some(deferred) = row.deferred.take() else {
+            return;
+        };
+        let lane = deferred.lane_id();
+        let running = self.insert_row(id, &row, deferred.attempts.is_some() || 1 < row.starts, now);
+        if let Some(past) = deferred.attempts {
+            running.restore(past, now, time);
+        }
+        // The rest of the delay of a retry, unless a wrong clock has chosen it.
+        let is_wrong = CLOCK_SKEW_MAX < Timestamp(deferred.at).since(time);
+        let due = if is_wrong {
+            time
+        } else {
+            Timestamp(deferred.order)
+        };
+        self.scheduler.recall(&id, lane, due.since(time));
+    }
+}

@@ -1,0 +1,179 @@
+//! The two gates of each handler: its service has to keep up, and its retries have a budget while many of them fail.
+//!
+//! Start at [`Handler::opens_at`].
+
+use std::ops::{Index, IndexMut};
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::random::HashMap;
+use abide_clock::{Bucket, Instant, Pace};
+use abide_state_machine::LaneId;
+use abide_state_machine::proto as state;
+
+use crate::limits::Limits;
+use crate::pressure::{Policy, Pressure};
+use crate::shared::{NodeLoad, Part, Total};
+use crate::turns::Turns;
+
+/// The time until a service begins its response.
+const ANSWERS: Policy = Policy {
+    target: Duration::from_millis(250),
+    step: Duration::from_millis(100),
+    // At once: some SDKs answer only with the first action of a handler, which can take any time.
+    adopt_steps: 1,
+};
+/// When to look again whether a service has answered. An answer wakes no leader, because its effects usually follow.
+const ANSWERED_WITHIN: Duration = Duration::from_millis(20);
+/// A retry that makes progress pays for this many others. Above one, so that the rate grows exponentially after a recovery.
+const RETRIES_A_SUCCESS: u32 = 5;
+
+/// Identifies a handler in one scheduler.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct HandlerId(usize);
+
+/// A gate of a handler.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Gate {
+    /// Attempts pass it while the service begins them promptly.
+    Service,
+    /// Retries of a failing handler pass it at a low rate.
+    Retries,
+}
+
+/// One handler in one partition.
+#[derive(Debug)]
+pub(crate) struct Handler {
+    pub(crate) service: String,
+    pub(crate) name: String,
+    /// The id of its lane without a scope or a rule, which nearly each invocation needs.
+    pub(crate) plain_lane: LaneId,
+    pub(crate) running: usize,
+    /// Its invocations in memory that are in lanes of retries, and those of them that are due.
+    pub(crate) retrying: usize,
+    pub(crate) due: usize,
+    /// Attempts that the service has not begun to answer.
+    pub(crate) unanswered: usize,
+    pub(crate) answers: Pressure,
+    budget: Bucket,
+    /// One while retries are due.
+    pub(crate) budget_share: Part,
+    /// The number of shares for which `budget` has its pace.
+    shares: usize,
+    pub(crate) node_calls: Total,
+    /// The lanes that wait at each gate.
+    pub(crate) parked: [Turns; 2],
+}
+
+impl Handler {
+    /// When to try a gate again. `None` if it is open.
+    pub(crate) fn opens_at(&mut self, gate: Gate, now: Instant) -> Option<Instant> {
+        match gate {
+            Gate::Service => {
+                self.answers.adjust(self.unanswered, now);
+                (self.answers.limit() <= self.unanswered).then(|| now + ANSWERED_WITHIN)
+            }
+            Gate::Retries => Some(self.budget.opens_at()).filter(|at| now < *at),
+        }
+    }
+
+    pub(crate) fn take_retry(&mut self, limits: &Limits, now: Instant) {
+        let shares = self.budget_share.total.get().max(1);
+        if std::mem::replace(&mut self.shares, shares) != shares {
+            self.budget = self.budget.adjusted(retry_pace(limits, shares), now);
+        }
+        self.budget.take(now);
+    }
+
+    pub(crate) fn on_retry_succeeded(&mut self) {
+        (0..RETRIES_A_SUCCESS).for_each(|_| self.budget.give_back());
+    }
+}
+
+/// The retries of one of the leaders that share them.
+fn retry_pace(limits: &Limits, shares: usize) -> Pace {
+    let interval = Duration::from_secs(shares as u64) / limits.failing_retries_rate.get();
+    Pace::with_starts(interval, limits.failing_retries_burst)
+}
+
+/// The handlers that have had invocations in this term.
+#[derive(Debug)]
+pub(crate) struct Handlers {
+    all: Vec<Handler>,
+    /// By `service/handler`.
+    ids: HashMap<String, HandlerId>,
+    limits: Limits,
+    partitions: usize,
+    node: Arc<NodeLoad>,
+    begun: Instant,
+}
+
+impl Handlers {
+    pub(crate) fn new(
+        limits: Limits,
+        partitions: usize,
+        node: Arc<NodeLoad>,
+        now: Instant,
+    ) -> Self {
+        Self {
+            all: Vec::new(),
+            ids: HashMap::default(),
+            limits,
+            partitions,
+            node,
+            begun: now,
+        }
+    }
+
+    /// The handler with the name `service/handler`.
+    pub(crate) fn id(&mut self, name: &str) -> HandlerId {
+        if let Some(id) = self.ids.get(name) {
+            return *id;
+        }
+        let (id, load) = (HandlerId(self.all.len()), self.node.of(name));
+        let (service, handler) = name.split_once('/').unwrap_or((name, ""));
+        let plain = state::Lane {
+            service: service.to_owned(),
+            handler: handler.to_owned(),
+            ..Default::default()
+        };
+        let unanswered = self.limits.unanswered_min;
+        let unanswered_min = unanswered.div_ceil(self.partitions);
+        self.all.push(Handler {
+            plain_lane: plain.id(),
+            service: plain.service,
+            name: plain.handler,
+            running: 0,
+            retrying: 0,
+            due: 0,
+            unanswered: 0,
+            answers: Pressure::new(ANSWERS, unanswered, unanswered_min, self.begun),
+            // The former leader may have used the burst, and a new one has more urgent work.
+            budget: Bucket::empty(retry_pace(&self.limits, 1), self.begun),
+            budget_share: load.retrying.part(),
+            shares: 1,
+            node_calls: load.calls,
+            parked: Default::default(),
+        });
+        self.ids.insert(name.to_owned(), id);
+        id
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (HandlerId, &Handler)> {
+        (self.all.iter().enumerate()).map(|(index, handler)| (HandlerId(index), handler))
+    }
+}
+
+impl Index<HandlerId> for Handlers {
+    type Output = Handler;
+
+    fn index(&self, id: HandlerId) -> &Handler {
+        &self.all[id.0]
+    }
+}
+
+impl IndexMut<HandlerId> for Handlers {
+    fn index_mut(&mut self, id: HandlerId) -> &mut Handler {
+        &mut self.all[id.0]
+    }
+}

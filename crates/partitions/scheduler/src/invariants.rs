@@ -1,0 +1,111 @@
+//! What holds for a scheduler whenever its leader is about to wait. Only tests and the simulation check it.
+
+use std::collections::BTreeMap;
+
+use abide_state_machine::LaneId;
+use abide_types::InvocationId;
+
+use crate::entry::Stage;
+use crate::handlers::Gate;
+use crate::lane::{Lane, Position};
+use crate::scheduler::Scheduler;
+use crate::turns::Turns;
+
+impl Scheduler {
+    /// Checks that the counts are right, and that nothing waits which could start.
+    ///
+    /// # Panics
+    /// If an invariant does not hold.
+    pub fn check_invariants(&self) {
+        assert!(
+            !self.wants_slot() || self.lacks_slots,
+            "nothing waits for its turn while capacity is free"
+        );
+        let mut levels = BTreeMap::<&str, u32>::new();
+        let mut members = BTreeMap::<LaneId, Vec<Stage>>::new();
+        for (id, entry) in &self.entries {
+            let Some((lane, stage)) = entry.seat else {
+                continue;
+            };
+            members.entry(lane).or_default().push(stage);
+            let lane = &self.lanes[lane];
+            let is_right = match stage {
+                Stage::Ready(age) => entry.holds == 0 && lane.head.get(&age) == Some(id),
+                Stage::Held(_) | Stage::Deferring(_) => 0 < entry.holds,
+                Stage::BackingOff(at) => self.backing_off.contains(&(at, *id)),
+                Stage::Running(_) => {
+                    (lane.levels.iter()).for_each(|it| *levels.entry(it).or_default() += 1);
+                    true
+                }
+            };
+            assert!(
+                is_right,
+                "{id} waits for something that will come: {entry:?}"
+            );
+        }
+        let counted = self.rules.levels.iter().filter(|(_, it)| 0 < it.running);
+        let counted = counted.map(|(name, level)| (name.as_str(), level.running));
+        assert_eq!(
+            levels,
+            counted.collect(),
+            "the levels count the running attempts"
+        );
+        let is_running = |stage: &&Stage| matches!(stage, Stage::Running(_));
+        assert_eq!(
+            self.running,
+            members.values().flatten().filter(is_running).count()
+        );
+        assert_eq!(self.running, self.running_of.values().sum::<usize>());
+        for (id, lane) in self.lanes.iter() {
+            let stages = members.remove(&id).unwrap_or_default();
+            let ready = stages.iter().filter(|it| matches!(it, Stage::Ready(_)));
+            assert_eq!(
+                (lane.members, lane.head.len()),
+                (stages.len(), ready.count())
+            );
+            assert!(!lane.can_be_forgotten(), "empty lanes are forgotten");
+            assert!(self.has_reason(lane), "a lane waits for a reason: {lane:?}");
+        }
+    }
+
+    fn has_reason(&self, lane: &Lane) -> bool {
+        let has = |turns: &Turns, turn| turns.iter().any(|it| it == turn);
+        let in_turn = || self.turns.iter().map(|turn| &self.lanes[turn.lane]);
+        match &lane.position {
+            Position::Aside => lane.head.is_empty() || self.is_queue_paused(lane),
+            _ if lane.head.is_empty() => false,
+            Position::InTurn(turn) => has(&self.turns, *turn),
+            Position::AtGate(turn, gate) => {
+                let passes = |it: &Lane| *gate == Gate::Service || it.description.retries;
+                has(&self.handlers[lane.handler].parked[*gate as usize], *turn)
+                    && (self.gates.contains_key(&(lane.handler, *gate))
+                        || in_turn().any(|it| it.handler == lane.handler && passes(it)))
+            }
+            Position::AtLevel(turn, level, _) => {
+                has(&self.rules.levels[level].blocked, *turn)
+                    && (!self.rules.has_room(level, self.tickets.now)
+                        || in_turn().any(|it| it.levels.contains(level)))
+            }
+        }
+    }
+
+    /// Checks that an invocation is in memory or will be read. `row` has its lane and its key there, if it is stored in one.
+    ///
+    /// # Panics
+    /// If it is forgotten.
+    pub fn check_invocation(&self, id: &InvocationId, row: Option<(LaneId, &[u8])>) {
+        if let Some(entry) = self.entries.get(id) {
+            return assert_eq!(entry.stored, row.map(|(lane, _)| lane), "the lane of {id}");
+        }
+        let will_be_read = row.is_some_and(|(lane, key)| {
+            let unread = self.lanes.get(lane).and_then(|it| it.rows.unread.as_ref());
+            unread.is_some_and(|unread| unread.from[..] <= *key)
+        });
+        assert!(will_be_read, "{id} is in memory or will be read");
+    }
+
+    /// The accepted calls that count as waiting for their start.
+    pub fn waiting_calls(&self) -> impl Iterator<Item = &InvocationId> {
+        self.callers.ids()
+    }
+}

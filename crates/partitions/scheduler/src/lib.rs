@@ -1,0 +1,49 @@
+//! Decides what a partition's leader admits, what it starts next, and why something waits.
+//!
+//! It has no I/O and no clock. The leader tells it what has happened and what time it is, and carries out its answers.
+//! `docs/scheduling.md` has its rules.
+//!
+//! | question | start at | module |
+//! | --- | --- | --- |
+//! | Is a call refused? | [`Scheduler::admit`] | `refusals` |
+//! | What starts next? | [`Scheduler::next`] | `next` |
+//! | Why does an invocation wait? | [`Scheduler::why`] | `why` |
+//! | What waits on disk? | [`Scheduler::next_read`] | `backlog` |
+//!
+//! Each invocation (`entry`) waits in a `lane`, the only kind of queue. Lanes take `turns`. A lane whose turn comes has to pass
+//! the `pace` of the partition, the gates of its handler (`handlers`), and the `rules` of operators, some of which the
+//! [`keeper`] counts. The pace and the handlers estimate their load with `pressure`.
+
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests need a first instant")
+)]
+
+mod backlog;
+mod entry;
+mod handlers;
+mod invariants;
+pub mod keeper;
+mod lane;
+mod limits;
+mod next;
+mod pace;
+mod pressure;
+mod refusals;
+pub mod report;
+mod rule_changes;
+mod rules;
+mod scheduler;
+mod shared;
+mod turns;
+mod why;
+
+pub use self::backlog::{Deferral, Read};
+pub use self::entry::NewEntry;
+pub use self::handlers::HandlerId;
+pub use self::lane::Unread;
+pub use self::limits::Limits;
+pub use self::refusals::{Admitted, Call, Refusal};
+pub use self::scheduler::Scheduler;
+pub use self::shared::NodeLoad;
+pub use self::why::{Blocked, Waiting};

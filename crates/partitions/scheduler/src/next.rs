@@ -1,0 +1,186 @@
+//! Decides what starts next. Start at [`Scheduler::next`].
+//!
+//! **Invariant:** if a gate or a level is open and lanes wait for it, one of its lanes takes turns. If it opens at a known time,
+//! [`Scheduler::next_wake`] is no later.
+
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
+use abide_types::InvocationId;
+
+use crate::entry::Stage;
+use crate::handlers::{Gate, HandlerId};
+use crate::lane::{Lane, Position};
+use crate::pace::COMMITS;
+use crate::scheduler::Scheduler;
+use crate::turns::Turn;
+
+impl Scheduler {
+    /// Whether [`Self::next`] is worth a slot.
+    pub fn wants_slot(&self) -> bool {
+        self.has_turns() && self.pace.has_room()
+    }
+
+    fn has_turns(&self) -> bool {
+        !self.is_paused && !self.turns.is_empty()
+    }
+
+    /// The next invocation that may start. It counts as running from now on.
+    pub fn next(&mut self, now: Instant) -> Option<InvocationId> {
+        self.tickets.advance(now);
+        let largest = (self.lacks_slots).then(|| self.running_of.values().max().copied());
+        while self.wants_slot() {
+            let has_slot = |turn: &Turn| match largest {
+                Some(largest) => self.is_modest(&self.lanes[turn.lane], largest.unwrap_or(0)),
+                None => true,
+            };
+            let turn = self.turns.iter().find(has_slot)?;
+            if let Some(position) = self.obstacle(turn) {
+                self.turns.remove(turn);
+                self.leave_turn(turn.lane, position);
+            } else if let Some(id) = self.serve(turn) {
+                return Some(id);
+            }
+        }
+        None
+    }
+
+    /// Whether a lane may use a reserved slot: its party has at most a quarter of the running attempts. So has its handler,
+    /// apart from those that the `largest` party explains.
+    fn is_modest(&self, lane: &Lane, largest: usize) -> bool {
+        let of_party = self.running_of.get(&lane.party).copied().unwrap_or(0);
+        let of_handler = self.handlers[lane.handler].running.saturating_sub(largest);
+        of_party.max(of_handler) <= self.running / 4
+    }
+
+    /// Makes a lane wait for the first thing that keeps its head from starting, and returns that.
+    fn obstacle(&mut self, turn: Turn) -> Option<Position> {
+        let (lane, now) = (&self.lanes[turn.lane], self.tickets.now);
+        if self.is_queue_paused(lane) {
+            return Some(Position::Aside);
+        }
+        if let Some(level) = self.rules.block(&lane.levels, turn, now) {
+            return Some(Position::AtLevel(turn, level, now));
+        }
+        let handler = &mut self.handlers[lane.handler];
+        let gates = [Gate::Retries, Gate::Service].into_iter();
+        let mut gates = gates.filter(|gate| lane.description.retries || *gate == Gate::Service);
+        let gate = gates.find(|gate| handler.opens_at(*gate, now).is_some())?;
+        if gate == Gate::Retries {
+            probe::reached(Probe::RetriesLimited);
+        }
+        handler.parked[gate as usize].insert(turn);
+        Some(Position::AtGate(turn, gate))
+    }
+
+    /// Gives a lane its turn. Returns the invocation that starts. A retry only moves to the lane in which it meets the rules.
+    fn serve(&mut self, turn: Turn) -> Option<InvocationId> {
+        let (lane, now) = (&self.lanes[turn.lane], self.tickets.now);
+        let id = *lane
+            .head
+            .values()
+            .next()
+            .expect("a lane in turn has a head");
+        let is_retry = lane.description.retries;
+        match is_retry {
+            true => self.handlers[lane.handler].take_retry(&self.limits, now),
+            false => self.rules.enter(&lane.levels, now),
+        }
+        self.turns.served(turn, &mut self.tickets);
+        self.leave_turn(turn.lane, Position::Aside);
+        if is_retry {
+            self.enqueue(&id);
+            return None;
+        }
+        self.seat(&id, Some((turn.lane, Stage::Running(self.pace.period))));
+        Some(id)
+    }
+
+    /// Whether an invocation that [`Self::next`] returned may start. `subjects` are those with a rule that it belongs to now.
+    /// If they have changed, it waits in their lane instead.
+    pub fn confirm(&mut self, id: &InvocationId, subjects: Vec<String>) -> bool {
+        let Some(lane) = self.lane_of(id).map(|lane| &self.lanes[lane]) else {
+            return false;
+        };
+        if lane.description.subjects == subjects {
+            return true;
+        }
+        self.rules.refund(&lane.levels);
+        self.change(id, |entry| entry.subjects = subjects);
+        self.enqueue(id);
+        false
+    }
+
+    /// The attempt of an invocation was sent. [`Self::answered`] follows with the returned handler.
+    pub fn began(&mut self, id: &InvocationId) -> Option<HandlerId> {
+        let handler = self.lanes[self.lane_of(id)?].handler;
+        self.change(id, |entry| entry.has_run = true);
+        self.callers.leave(id);
+        self.handlers[handler].unanswered += 1;
+        Some(handler)
+    }
+
+    /// A service has begun its response after `delay`, or is no longer expected to do so soon.
+    pub fn answered(&mut self, handler: HandlerId, delay: Duration) {
+        self.handlers[handler].unanswered -= 1;
+        self.handlers[handler].answers.observe(delay);
+        self.try_gate(handler, Gate::Service);
+    }
+
+    /// Whether a running attempt counts toward a limit on concurrency. It then has to give up its place while it only waits for
+    /// its callees, which may need that place.
+    pub fn has_limited_place(&self, id: &InvocationId) -> bool {
+        (self.lane_of(id))
+            .is_some_and(|lane| self.rules.limits_concurrency(&self.lanes[lane].levels))
+    }
+
+    /// A record was applied `waited` after it was appended. `is_full` tells whether the queue of commands is full.
+    pub fn on_commit(&mut self, waited: Duration, is_full: bool, now: Instant) {
+        self.tickets.advance(now);
+        self.pace.on_commit(waited, is_full, now);
+    }
+
+    /// When [`Self::wake`] has something to do, or a lane has to be read.
+    pub fn next_wake(&self) -> Option<Instant> {
+        let is_paced = self.has_turns() && !self.pace.has_room();
+        let wakes = [
+            self.backing_off.first().map(|(at, _)| *at),
+            self.gates.values().min().copied(),
+            self.rules.next_wake(),
+            self.lanes.next_to_read().map(|(at, _)| at),
+            is_paced.then(|| self.tickets.now + COMMITS.step),
+        ];
+        wakes.into_iter().flatten().min()
+    }
+
+    /// Does what is due because time has passed. `is_idle` tells that no command is on its way into the log.
+    pub fn wake(&mut self, is_idle: bool, now: Instant) {
+        self.tickets.advance(now);
+        self.pace.advance(is_idle, now);
+        self.rules.wake(&mut self.tickets);
+        self.take_freed();
+        let due: Vec<_> = self.gates.extract_if(.., |_, at| *at <= now).collect();
+        for ((handler, gate), _) in due {
+            self.try_gate(handler, gate);
+        }
+        while let Some(&(at, id)) = self.backing_off.first()
+            && at <= now
+        {
+            self.end_back_off(&id);
+        }
+    }
+
+    fn end_back_off(&mut self, id: &InvocationId) {
+        let entry = &self.entries[id];
+        let (lane, _) = entry.seat.expect("it backs off in a lane");
+        let is_failing = self.limits.failing_min <= self.handlers[entry.handler].retrying
+            || 0 < self.lanes[lane].rows.length;
+        if entry.is_retry && is_failing {
+            let stage = entry.ready((0, self.tickets.number()));
+            self.seat(id, Some((lane, stage)));
+        } else {
+            self.enqueue(id);
+        }
+    }
+}

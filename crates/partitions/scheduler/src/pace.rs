@@ -1,0 +1,130 @@
+//! Starts only as many attempts as the partition can carry.
+//!
+//! More attempts than that add delay and memory, and no throughput. The sign is the time until a record is applied, which
+//! grows when CPUs, disks or links are saturated. The limit applies to recent attempts only, so that slow handlers do not use
+//! it up. Start at [`Pace::has_room`].
+
+use std::time::Duration;
+
+use abide_clock::Instant;
+
+use crate::pressure::{Policy, Pressure};
+
+pub(crate) const COMMITS: Policy = Policy {
+    target: Duration::from_millis(50),
+    step: Duration::from_millis(20),
+    // Slowly, because the attempts of other partitions can be the cause.
+    adopt_steps: 128,
+};
+/// An attempt is recent in the period of its start and in the next one. A period has at least this length.
+const PERIOD: Duration = Duration::from_millis(500);
+/// It also lasts for this many commits, up to [`PERIOD_MAX`]. Otherwise a slow partition would make all handlers look slow.
+const COMMITS_A_PERIOD: u32 = 8;
+const PERIOD_MAX: Duration = Duration::from_secs(5);
+
+/// The number of a period.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Period(u64);
+
+/// The limit on the recent attempts of a partition.
+#[derive(Debug)]
+pub(crate) struct Pace {
+    pressure: Pressure,
+    pub(crate) period: Period,
+    period_begun: Instant,
+    /// The running attempts that have started in this period, and in the one before.
+    recent: [usize; 2],
+    /// The time that the last record has needed. Zero if the log has been idle since.
+    waited: Duration,
+}
+
+impl Pace {
+    pub(crate) fn new(limit_min: usize, now: Instant) -> Self {
+        Self {
+            pressure: Pressure::new(COMMITS, limit_min, limit_min, now),
+            period: Period::default(),
+            period_begun: now,
+            recent: [0; 2],
+            waited: Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.recent() < self.pressure.limit()
+    }
+
+    /// A record was applied `waited` after it was appended. `is_full` tells whether the queue of commands is full.
+    pub(crate) fn on_commit(&mut self, waited: Duration, is_full: bool, now: Instant) {
+        self.waited = waited;
+        self.pressure.observe(match is_full {
+            true => waited.max(self.pressure.late()),
+            false => waited,
+        });
+        self.advance(false, now);
+        self.pressure.adjust(self.recent(), now);
+    }
+
+    /// Begins the next period if the current one is over. `is_idle` tells that no command is on its way into the log.
+    pub(crate) fn advance(&mut self, is_idle: bool, now: Instant) {
+        let length = (self.waited * COMMITS_A_PERIOD).clamp(PERIOD, PERIOD_MAX);
+        let periods =
+            now.saturating_duration_since(self.period_begun).as_nanos() / length.as_nanos();
+        if 0 < periods {
+            self.recent = [0, if periods == 1 { self.recent[0] } else { 0 }];
+            self.period.0 += periods.min(2) as u64;
+            self.period_begun = now;
+            self.waited = if is_idle { Duration::ZERO } else { self.waited };
+        }
+        if is_idle && !self.has_room() {
+            self.pressure.adjust(self.recent(), now);
+        }
+    }
+
+    /// An attempt starts in the current period.
+    pub(crate) fn on_start(&mut self) {
+        self.recent[0] += 1;
+    }
+
+    pub(crate) fn on_end(&mut self, started_in: Period) {
+        let age = usize::try_from(self.period.0 - started_in.0).unwrap_or(usize::MAX);
+        if let Some(count) = self.recent.get_mut(age) {
+            *count -= 1;
+        }
+    }
+
+    fn recent(&self) -> usize {
+        self.recent.iter().sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_handlers_do_not_use_up_the_limit() {
+        let now = abide_clock::now();
+        let mut pace = Pace::new(1, now);
+        let period = pace.period;
+        pace.on_start();
+        pace.advance(false, now + PERIOD);
+        assert!(!pace.has_room());
+        pace.advance(false, now + 2 * PERIOD);
+        assert!(pace.has_room());
+        pace.on_start();
+        pace.on_end(period);
+        assert!(!pace.has_room());
+    }
+
+    #[test]
+    fn attempts_that_wait_for_slow_commits_stay_recent() {
+        let now = abide_clock::now();
+        let mut pace = Pace::new(1, now);
+        pace.on_commit(Duration::from_millis(1), false, now);
+        pace.on_start();
+        for commits in 1..=COMMITS_A_PERIOD {
+            pace.on_commit(PERIOD, false, now + PERIOD * commits);
+        }
+        assert!(!pace.has_room());
+    }
+}

@@ -1,0 +1,162 @@
+//! The only estimator of load: how much can be in progress before it begins to queue.
+//!
+//! It follows delay-based congestion control. As in CoDel (RFC 8289), only the least delay of an interval counts, because a queue
+//! that empties is harmless. As in TCP (RFC 5681), the limit doubles until there is a queue, then falls by a factor, and grows
+//! slowly for a while. Start at [`Pressure::adjust`].
+
+use std::time::Duration;
+
+use abide_clock::Instant;
+
+/// The limit grows slowly for this long after a queue, and for four of its delays up to this long each.
+const CAREFUL_FOR: Duration = Duration::from_secs(1);
+
+/// How to judge one kind of delay.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Policy {
+    /// There is a queue if delays exceed twice the usual one by this.
+    pub(crate) target: Duration,
+    /// The pause between two changes of the limit.
+    pub(crate) step: Duration,
+    /// A delay that remains at the lowest limit becomes the usual one in about this many steps.
+    pub(crate) adopt_steps: u32,
+}
+
+/// A limit that follows the delays of what it limits.
+#[derive(Debug)]
+pub(crate) struct Pressure {
+    policy: Policy,
+    limit: usize,
+    limit_min: usize,
+    /// The delay without a queue.
+    usual: Option<Duration>,
+    /// The least delay since the last step.
+    least: Option<Duration>,
+    next_step: Instant,
+    careful_until: Instant,
+}
+
+impl Pressure {
+    pub(crate) fn new(policy: Policy, limit: usize, limit_min: usize, now: Instant) -> Self {
+        Self {
+            policy,
+            limit: limit.max(limit_min),
+            limit_min,
+            usual: None,
+            least: None,
+            next_step: now,
+            careful_until: now,
+        }
+    }
+
+    pub(crate) fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// The shortest delay that shows a queue.
+    pub(crate) fn late(&self) -> Duration {
+        2 * self.usual.unwrap_or_default() + self.policy.target
+    }
+
+    pub(crate) fn observe(&mut self, delay: Duration) {
+        for least in [&mut self.usual, &mut self.least] {
+            *least = Some(least.map_or(delay, |least| least.min(delay)));
+        }
+    }
+
+    /// Changes the limit if a step is over. `used` are in progress. Without a delay to judge, it grows unless there was a queue
+    /// recently: what is only slow must not be held back.
+    pub(crate) fn adjust(&mut self, used: usize, now: Instant) {
+        let is_careful = now < self.careful_until;
+        if now < self.next_step || is_careful && self.least.is_none() {
+            return;
+        }
+        let usual = self.usual.unwrap_or_default();
+        let delay = self.least.take().unwrap_or(usual);
+        let (excess, excess_max) = (delay.saturating_sub(usual), self.late() - usual);
+        self.next_step = now + self.policy.step;
+        if excess_max <= excess {
+            if used.max(self.limit) < 2 * self.limit_min {
+                // So few cannot be the cause. Perhaps a disk, a link or the handler has become slower.
+                self.usual = Some(usual + excess / self.policy.adopt_steps);
+            }
+            self.limit = (self.limit.min(used) * 7 / 8).max(self.limit_min);
+            self.careful_until = now + CAREFUL_FOR + 4 * delay.min(CAREFUL_FOR);
+        // A limit that is far from being used says nothing about the capacity.
+        } else if self.limit <= 2 * used {
+            let has_room = !is_careful && excess < excess_max / 4;
+            self.limit += self.limit.div_ceil(if has_room { 1 } else { 8 });
+            if !has_room {
+                // The effect shows only after a delay.
+                self.next_step = self.next_step.max(now + delay);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    fn pressure(now: Instant) -> Pressure {
+        let policy = Policy {
+            target: 50 * MS,
+            step: 20 * MS,
+            adopt_steps: 128,
+        };
+        Pressure::new(policy, 8, 8, now)
+    }
+
+    /// The limit after a minute, if each delay is `base` and a millisecond for every ten in progress.
+    fn settled(base: Duration) -> usize {
+        let begun = abide_clock::now();
+        let mut pressure = pressure(begun);
+        pressure.observe(MS);
+        for step in 0..3000 {
+            let used = pressure.limit();
+            pressure.observe(base + MS * (used as u32 / 10));
+            pressure.adjust(used, begun + 20 * step * MS);
+        }
+        pressure.limit()
+    }
+
+    #[test]
+    fn the_limit_settles_where_a_queue_begins() {
+        assert!((400..=600).contains(&settled(MS)));
+    }
+
+    #[test]
+    fn a_link_that_has_become_slower_does_not_keep_the_limit_at_its_minimum() {
+        assert!(12 <= settled(300 * MS));
+    }
+
+    #[test]
+    fn one_quick_delay_in_a_step_shows_that_there_is_no_queue() {
+        let now = abide_clock::now();
+        let mut pressure = pressure(now);
+        for delay in [900, 1, 900] {
+            pressure.observe(delay * MS);
+        }
+        pressure.adjust(8, now);
+        assert_eq!(pressure.limit(), 16);
+    }
+
+    #[test]
+    fn silence_raises_the_limit_unless_there_was_a_queue_recently() {
+        let now = abide_clock::now();
+        let mut pressure = pressure(now);
+        pressure.observe(MS);
+        pressure.adjust(8, now);
+        pressure.adjust(16, now + 20 * MS);
+        assert_eq!(pressure.limit(), 32);
+        pressure.observe(100 * MS);
+        for at in [40, 1400] {
+            pressure.adjust(32, now + at * MS);
+            assert_eq!(pressure.limit(), 28);
+        }
+        pressure.adjust(28, now + 1440 * MS);
+        assert_eq!(pressure.limit(), 56);
+    }
+}

@@ -1,0 +1,140 @@
+//! Describes the queues and counters under the rules, for operators. Start at [`Scheduler::report`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_schema::Pattern;
+use abide_types::{ConcurrencyScope, InvocationId, PartitionId, QueueId};
+
+use crate::lane::{Lane, Position};
+use crate::scheduler::Scheduler;
+
+/// The scopes of one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConcurrencyState {
+    /// The partition.
+    pub partition: PartitionId,
+    /// Subjects of rules that have running or waiting invocations.
+    pub levels: Vec<LevelState>,
+    /// Queues that are not empty.
+    pub queues: Vec<QueueState>,
+    /// Paused queues.
+    pub paused: Vec<QueueId>,
+}
+
+/// The counters of a subject: a scope or a limit key in it, or a service, handler, key or deployment with a rule.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LevelState {
+    /// The scope and the levels of the limit key, separated by slashes; or a name such as `service:S`.
+    pub name: String,
+    /// Number of running attempts.
+    pub running: u32,
+    /// The maximum number of running attempts.
+    pub limit: Option<u32>,
+    /// The pattern of the rule that applies.
+    pub rule: Option<String>,
+    /// Number of queues whose head waits for this level.
+    pub blocked: u32,
+    /// Number of invocations in these queues.
+    pub waiting: u64,
+    /// How long the first of them has been waiting.
+    pub since: Option<Duration>,
+}
+
+/// One queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueState {
+    /// Its id.
+    pub id: QueueId,
+    /// The service.
+    pub service: String,
+    /// Scope and limit key.
+    pub flow: ConcurrencyScope,
+    /// Number of waiting invocations.
+    pub waiting: u64,
+    /// The invocation that starts next.
+    pub head: Option<InvocationId>,
+    /// The level that the head waits for.
+    pub blocked: Option<FullLevel>,
+}
+
+/// Why the head of a queue cannot start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FullLevel {
+    /// The [`LevelState::name`] of the level that is full.
+    pub level: String,
+    /// The pattern of the rule.
+    pub rule: Option<String>,
+    /// How long it has been waiting.
+    pub since: Duration,
+}
+
+impl Scheduler {
+    /// Describes all queues and levels.
+    pub fn report(&self, partition: PartitionId, now: Instant) -> ConcurrencyState {
+        ConcurrencyState {
+            partition,
+            levels: self.level_states(now),
+            queues: self.queue_states(now),
+            paused: self.rules.paused.iter().copied().collect(),
+        }
+    }
+
+    fn level_states(&self, now: Instant) -> Vec<LevelState> {
+        let levels = self.rules.levels.iter().map(|(name, level)| {
+            let lanes = level.blocked.iter().map(|turn| &self.lanes[turn.lane]);
+            let full = lanes.clone().filter_map(|lane| self.full_level(lane, now));
+            LevelState {
+                name: name.clone(),
+                running: level.running,
+                limit: level.concurrency(),
+                rule: level.pattern().map(Pattern::to_string),
+                blocked: u32::try_from(lanes.clone().count()).unwrap_or(u32::MAX),
+                waiting: lanes.map(Lane::waiting).sum(),
+                since: full.map(|full| full.since).max(),
+            }
+        });
+        levels.collect()
+    }
+
+    /// The queues of scopes that are not empty. A queue can have several lanes, and the oldest head speaks for it.
+    fn queue_states(&self, now: Instant) -> Vec<QueueState> {
+        let mut states = BTreeMap::new();
+        for (_, lane) in self.lanes.iter().filter(|(_, lane)| 0 < lane.waiting()) {
+            let (Some(id), Some(flow)) = (lane.queue, &lane.description.flow) else {
+                continue;
+            };
+            let (oldest, state) = states.entry(id).or_insert_with(|| {
+                let state = QueueState {
+                    id,
+                    service: lane.description.service.clone(),
+                    flow: flow.clone().into(),
+                    waiting: 0,
+                    head: None,
+                    blocked: None,
+                };
+                (None, state)
+            });
+            state.waiting += lane.waiting();
+            if let Some((age, head)) = lane.head.first_key_value()
+                && oldest.is_none_or(|oldest| *age < oldest)
+            {
+                (*oldest, state.head) = (Some(*age), Some(*head));
+                state.blocked = self.full_level(lane, now);
+            }
+        }
+        states.into_values().map(|(_, state)| state).collect()
+    }
+
+    fn full_level(&self, lane: &Lane, now: Instant) -> Option<FullLevel> {
+        let Position::AtLevel(_, level, since) = &lane.position else {
+            return None;
+        };
+        Some(FullLevel {
+            level: level.clone(),
+            rule: self.rules.pattern(level),
+            since: now.saturating_duration_since(*since),
+        })
+    }
+}

@@ -1,0 +1,284 @@
+//! Counts attempts under the rules of operators: pauses, concurrency and rates.
+//!
+//! A *level* is a subject of the rule book. A lane starts its head when all its levels have room, and otherwise waits at the
+//! first full one. Only attempts of this leader count, so that a new leader has to restore nothing. Start at [`Rules::block`].
+
+mod level;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_clock::random::HashMap;
+use abide_schema::RuleBook;
+use abide_types::{ConcurrencyScope, QueueId, Timestamp};
+
+use self::level::{Context, Level, Room};
+use crate::lane::levels_of;
+use crate::turns::{Tickets, Turn};
+
+/// Attempts that a request to the keeper asks for at most.
+const WANTED_MAX: usize = 10_000;
+
+/// The counters of one partition.
+#[derive(Debug)]
+pub(crate) struct Rules {
+    context: Context,
+    pub(crate) levels: HashMap<String, Level>,
+    pub(crate) paused: BTreeSet<QueueId>,
+    /// The lanes that levels have let through, and that do not take turns yet.
+    pub(crate) freed: Vec<Turn>,
+    /// When levels get room or can be forgotten.
+    alarms: BTreeSet<(Instant, String)>,
+    /// Levels for which the keeper should be asked for starts, or should learn that attempts have ended.
+    asking: BTreeSet<String>,
+    pub(crate) has_subjects: bool,
+    pub(crate) has_shared_concurrency: bool,
+    has_priorities: bool,
+}
+
+impl Rules {
+    /// No rules. Other leaders may have started attempts until `now`.
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            context: Context {
+                book: Arc::default(),
+                clock: (now, Timestamp::default()),
+                begun: now,
+            },
+            levels: HashMap::default(),
+            paused: BTreeSet::new(),
+            freed: Vec::new(),
+            alarms: BTreeSet::new(),
+            asking: BTreeSet::new(),
+            has_subjects: false,
+            has_shared_concurrency: false,
+            has_priorities: false,
+        }
+    }
+
+    pub(crate) fn book(&self) -> &RuleBook {
+        &self.context.book
+    }
+
+    /// Replaces the rules, and lets all lanes try again.
+    pub(crate) fn set_book(&mut self, book: Arc<RuleBook>, time: Timestamp, tickets: &mut Tickets) {
+        self.has_subjects |= book.has_subjects();
+        self.has_shared_concurrency = book.rules().any(|(pattern, rule)| {
+            !rule.disabled && pattern.kind().spans_partitions() && rule.limits.concurrency.is_some()
+        });
+        self.has_priorities = book.rules().any(|(_, rule)| rule.limits.priority > 0);
+        (self.context.book, self.context.clock) = (book, (tickets.now, time));
+        for (name, level) in &mut self.levels {
+            level.set_rules(name, &self.context);
+            self.freed.extend(std::mem::take(&mut level.blocked).iter());
+        }
+        self.alarms.clear();
+        self.asking.clear();
+        for name in self.levels.keys().cloned().collect::<Vec<_>>() {
+            self.wake_one(&name, tickets);
+        }
+    }
+
+    /// Lets pauses end at their dates after the time of day has jumped.
+    pub(crate) fn set_time(&mut self, time: Timestamp, tickets: &mut Tickets) {
+        self.context.clock = (tickets.now, time);
+        let moved = (self.levels.iter_mut())
+            .filter_map(|(name, level)| level.set_time(name, &self.context).then(|| name.clone()));
+        for name in moved.collect::<BTreeSet<_>>() {
+            self.wake_one(&name, tickets);
+        }
+    }
+
+    pub(crate) fn pause(&mut self, queue: QueueId, is_paused: bool) {
+        match is_paused {
+            true => self.paused.insert(queue),
+            false => self.paused.remove(&queue),
+        };
+    }
+
+    pub(crate) fn is_paused(&self, queue: Option<QueueId>) -> bool {
+        queue.is_some_and(|queue| self.paused.contains(&queue))
+    }
+
+    /// Whether a queue is paused, or a rule applies to one of the levels.
+    pub(crate) fn restricts(&self, queue: Option<QueueId>, levels: &[String]) -> bool {
+        self.is_paused(queue) || levels.iter().any(|it| self.book().rule(it).is_some())
+    }
+
+    /// Like [`Self::restricts`], for the scope and limit key alone.
+    pub(crate) fn restricts_scope(&self, service: &str, flow: &ConcurrencyScope) -> bool {
+        let levels: Vec<_> = levels_of(flow).collect();
+        self.restricts(Some(flow.queue(service)), &levels)
+    }
+
+    pub(crate) fn limits_concurrency(&self, levels: &[String]) -> bool {
+        let mut levels = levels.iter().filter_map(|name| self.levels.get(name));
+        levels.any(|level| level.concurrency().is_some())
+    }
+
+    /// The highest priority of the levels.
+    pub(crate) fn head_start(&self, levels: &[String]) -> Duration {
+        let levels = levels.iter().filter(|_| self.has_priorities);
+        let priorities = levels.filter_map(|it| Some(self.book().rule(it)?.1.limits.priority));
+        Duration::from_secs(priorities.max().unwrap_or(0).into())
+    }
+
+    /// The pattern of the rule that applies to a level.
+    pub(crate) fn pattern(&self, level: &str) -> Option<String> {
+        Some(self.levels.get(level)?.pattern()?.to_string())
+    }
+
+    /// Whether the first lane that waits at a level could pass it, and no alarm is due to say so.
+    pub(crate) fn has_room(&self, name: &str, now: Instant) -> bool {
+        let level = &self.levels[name];
+        let first = level.blocked.iter().next();
+        first.is_some_and(|first| level.room(first, now) == Room::Free)
+            && self.next_wake().is_none_or(|at| now < at)
+    }
+
+    /// Makes a lane wait at the first of its levels without room, and returns that.
+    pub(crate) fn block(&mut self, levels: &[String], turn: Turn, now: Instant) -> Option<String> {
+        let mut levels = levels.iter();
+        let full = levels.find(|name| self.level(name).room(turn, now) != Room::Free)?;
+        self.level(full).blocked.insert(turn);
+        Some(full.clone())
+    }
+
+    /// A lane that waits at a level has become empty.
+    pub(crate) fn unblock(&mut self, level: &str, turn: Turn) {
+        self.level(level).blocked.remove(turn);
+    }
+
+    /// Counts an attempt that starts now.
+    pub(crate) fn enter(&mut self, levels: &[String], now: Instant) {
+        levels.iter().for_each(|name| self.level(name).enter(now));
+    }
+
+    /// Counts an attempt that has started earlier.
+    pub(crate) fn join(&mut self, levels: &[String]) {
+        levels.iter().for_each(|name| self.level(name).join());
+    }
+
+    /// Returns the start of an attempt that did not happen. It still has to [leave](Self::leave).
+    pub(crate) fn refund(&mut self, levels: &[String]) {
+        levels.iter().for_each(|name| self.level(name).refund());
+    }
+
+    /// Stops counting an attempt.
+    pub(crate) fn leave(&mut self, levels: &[String], tickets: &mut Tickets) {
+        levels.iter().for_each(|name| self.level(name).leave());
+        self.pass_on(levels, tickets);
+    }
+
+    /// Lets one lane through at each level that has room.
+    pub(crate) fn pass_on(&mut self, levels: &[String], tickets: &mut Tickets) {
+        for name in levels.iter().rev() {
+            self.wake_one(name, tickets);
+        }
+    }
+
+    pub(crate) fn next_wake(&self) -> Option<Instant> {
+        self.alarms.first().map(|(at, _)| *at)
+    }
+
+    /// Lets lanes through at levels that have room again because time has passed.
+    pub(crate) fn wake(&mut self, tickets: &mut Tickets) {
+        while self.next_wake().is_some_and(|at| at <= tickets.now)
+            && let Some((_, name)) = self.alarms.pop_first()
+        {
+            self.wake_one(&name, tickets);
+        }
+    }
+
+    pub(crate) fn wants_to_ask(&self) -> bool {
+        !self.asking.is_empty()
+    }
+
+    /// See `Scheduler::ask_keeper`. `wanted` returns the number of invocations that a lane could start.
+    pub(crate) fn ask(
+        &mut self,
+        number: u64,
+        is_complete: bool,
+        wanted: impl Fn(Turn) -> usize,
+        now: Instant,
+        lost_at: Instant,
+    ) -> Vec<(String, u32, u32)> {
+        let mut asked = Vec::new();
+        if is_complete {
+            let counted = (self.levels.iter()).filter(|(_, level)| level.is_counted_by_keeper());
+            (self.asking).extend(counted.map(|(name, _)| name.clone()));
+        }
+        for name in std::mem::take(&mut self.asking) {
+            let Some(level) = self.levels.get_mut(&name) else {
+                continue;
+            };
+            let lanes = (level.blocked.iter()).filter(|turn| level.pause(*turn, now).is_none());
+            let wanted = lanes.map(&wanted).sum::<usize>().min(WANTED_MAX);
+            level.ask(number, now, lost_at);
+            self.alarms.insert((lost_at, name.clone()));
+            asked.push((name, wanted as u32, level.running));
+        }
+        asked
+    }
+
+    /// See `Scheduler::grant`.
+    pub(crate) fn grant(
+        &mut self,
+        number: u64,
+        (name, starts): (&str, u32),
+        (lease, ask_again): (Duration, Duration),
+        tickets: &mut Tickets,
+    ) {
+        if let Some(level) = self.levels.get_mut(name) {
+            level.grant(number, starts, lease, tickets.now + ask_again);
+            // The keeper has to learn which starts were not used.
+            self.alarms.insert((tickets.now + lease, name.to_owned()));
+            self.wake_one(name, tickets);
+        }
+    }
+
+    /// See `Scheduler::ask_now`.
+    pub(crate) fn ask_now(&mut self, name: &str, tickets: &mut Tickets) {
+        if let Some(level) = self.levels.get_mut(name) {
+            level.ask_now(tickets.now);
+            self.wake_one(name, tickets);
+        }
+    }
+
+    fn level(&mut self, name: &str) -> &mut Level {
+        if !self.levels.contains_key(name) {
+            let level = Level::new(name, &self.context);
+            self.levels.insert(name.to_owned(), level);
+        }
+        self.levels.get_mut(name).expect("it was just inserted")
+    }
+
+    /// Lets the first lane through that waits for a level if the level has room. Forgets a level that is not in use.
+    fn wake_one(&mut self, name: &str, tickets: &mut Tickets) {
+        let (Some(level), now) = (self.levels.get_mut(name), tickets.now) else {
+            return;
+        };
+        if level.should_report(now) {
+            self.asking.insert(name.to_owned());
+        }
+        match level.unused_at(now) {
+            Some(at) if at <= now => return drop(self.levels.remove(name)),
+            Some(at) => {
+                self.alarms.insert((at, name.to_owned()));
+                return;
+            }
+            None => {}
+        }
+        let Some(first) = level.blocked.iter().next() else {
+            return;
+        };
+        match level.room(first, now) {
+            Room::Free => self.freed.extend(level.blocked.pop(tickets)),
+            Room::Ask(at) if at <= now => _ = self.asking.insert(name.to_owned()),
+            Room::At(at) | Room::Ask(at) => _ = self.alarms.insert((at, name.to_owned())),
+            Room::Full => {}
+        }
+    }
+}

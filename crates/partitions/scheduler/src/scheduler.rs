@@ -1,0 +1,417 @@
+//! The state of a scheduler, and how an invocation moves between lanes.
+//!
+//! All moves go through [`Scheduler::seat`], which keeps the counts. Start at [`Scheduler::add`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use abide_clock::Instant;
+use abide_clock::probe::{self, Probe};
+use abide_clock::random::HashMap;
+use abide_state_machine::LaneId;
+use abide_state_machine::proto as state;
+use abide_types::InvocationId;
+
+use crate::entry::{Entry, NewEntry, Stage};
+use crate::handlers::{Gate, HandlerId, Handlers};
+use crate::lane::{Lane, Lanes, Position, lane_id};
+use crate::limits::Limits;
+use crate::pace::Pace;
+use crate::refusals::Callers;
+use crate::rules::Rules;
+use crate::shared::NodeLoad;
+use crate::turns::{Party, Precedence, Tickets, Turn, Turns};
+
+/// From this number of lanes on, retries of further scopes share the lane of their handler. Each lane needs memory, and a
+/// scope can be a single user.
+const LANES_MAX: usize = 4096;
+
+/// The scheduler of one partition's leader.
+#[derive(Debug)]
+pub struct Scheduler {
+    pub(crate) limits: Limits,
+    pub(crate) tickets: Tickets,
+    pub(crate) entries: HashMap<InvocationId, Entry>,
+    pub(crate) lanes: Lanes,
+    /// The lanes that wait for nothing but the pace and a slot.
+    pub(crate) turns: Turns,
+    pub(crate) backing_off: BTreeSet<(Instant, InvocationId)>,
+    /// Those whose command for the backlog is not proposed yet.
+    pub(crate) deferring: Vec<InvocationId>,
+    pub(crate) handlers: Handlers,
+    /// When to try the closed gates again at which lanes wait.
+    pub(crate) gates: BTreeMap<(HandlerId, Gate), Instant>,
+    pub(crate) rules: Rules,
+    pub(crate) pace: Pace,
+    pub(crate) callers: Callers,
+    /// The number of running attempts, in all and for each party that has any.
+    pub(crate) running: usize,
+    pub(crate) running_of: HashMap<Party, usize>,
+    /// Whether the state machine has a backlog. Otherwise all invocations stay in memory.
+    pub can_defer: bool,
+    /// Whether the whole cluster is paused, so that nothing starts.
+    pub is_paused: bool,
+    /// Whether the node has only reserved slots left.
+    pub lacks_slots: bool,
+}
+
+impl Scheduler {
+    /// The scheduler of a new leader, in a cluster with this number of `partitions`.
+    pub fn new(limits: Limits, partitions: u16, node: &Arc<NodeLoad>, now: Instant) -> Self {
+        Self {
+            limits,
+            tickets: Tickets::new(now),
+            entries: HashMap::default(),
+            lanes: Lanes::default(),
+            turns: Turns::default(),
+            backing_off: BTreeSet::new(),
+            deferring: Vec::new(),
+            handlers: Handlers::new(limits, partitions.into(), node.clone(), now),
+            gates: BTreeMap::new(),
+            rules: Rules::new(now),
+            pace: Pace::new(limits.recent_min.div_ceil(partitions.into()), now),
+            callers: Callers::new(node),
+            running: 0,
+            running_of: HashMap::default(),
+            can_defer: false,
+            is_paused: false,
+            lacks_slots: false,
+        }
+    }
+
+    /// The handler with the name `service/handler`.
+    pub fn handler(&mut self, name: &str) -> HandlerId {
+        self.handlers.id(name)
+    }
+
+    /// The names of a handler's service and of the handler.
+    pub fn names(&self, handler: HandlerId) -> (&str, &str) {
+        let handler = &self.handlers[handler];
+        (&handler.service, &handler.name)
+    }
+
+    /// Adds an invocation that is not in memory. [`Self::enqueue`], [`Self::resume_retry`] or [`Self::recall`] follows.
+    pub fn add(&mut self, mut new: NewEntry) {
+        let id = new.id;
+        new.is_awaited |= self.callers.has_key(&id, &self.tickets, &self.handlers);
+        let former = (self.entries).insert(id, Entry::new(new, self.tickets.number()));
+        debug_assert!(former.is_none(), "{id} is added once");
+    }
+
+    /// Forgets an invocation.
+    pub fn remove(&mut self, id: &InvocationId) {
+        self.seat(id, None);
+        self.set_stored(id, None);
+        self.entries.remove(id);
+        self.callers.leave(id);
+    }
+
+    /// Lets an invocation wait for its turn: in the head of its lane, or on disk if that is full.
+    pub fn enqueue(&mut self, id: &InvocationId) {
+        let Some(lane) = self.lane_for(id, false) else {
+            return;
+        };
+        let (entry, found) = (&self.entries[id], &self.lanes[lane]);
+        let stage = match self.overflows(entry, found) {
+            true => Stage::Deferring(None),
+            false => entry.ready(entry.age),
+        };
+        if self.rules.restricts(found.queue, &found.levels) {
+            // Such a wait does not show an overload.
+            self.callers.leave(id);
+        }
+        self.seat(id, Some((lane, stage)));
+    }
+
+    /// The attempt has ended, and the invocation needs no further one.
+    pub fn ended(&mut self, id: &InvocationId) {
+        self.seat(id, None);
+    }
+
+    /// The next attempt is due `at` that time, and needs no budget unless it follows a failure.
+    pub fn delay(&mut self, id: &InvocationId, at: Instant) {
+        if let Some(lane) = self.lane_for(id, true) {
+            self.seat(id, Some((lane, Stage::BackingOff(at))));
+        }
+    }
+
+    /// Continues a back-off that has begun earlier.
+    pub fn resume_retry(&mut self, id: &InvocationId, at: Instant) {
+        self.change(id, |entry| entry.is_retry = true);
+        self.delay(id, at);
+    }
+
+    /// The attempt has failed, and the next one is due `at` that time.
+    pub fn retry(&mut self, id: &InvocationId, at: Instant) {
+        self.change(id, |entry| entry.is_retry = true);
+        let Some(lane) = self.lane_for(id, true) else {
+            return;
+        };
+        let stage = match self.overflows(&self.entries[id], &self.lanes[lane]) {
+            true => Stage::Deferring(Some(at)),
+            false => Stage::BackingOff(at),
+        };
+        self.seat(id, Some((lane, stage)));
+    }
+
+    /// An attempt has stored an entry, or has ended without a failure.
+    pub fn progressed(&mut self, id: &InvocationId) {
+        if let Some(entry) = self.entries.get_mut(id)
+            && std::mem::take(&mut entry.is_retry)
+        {
+            let handler = entry.handler;
+            self.handlers[handler].on_retry_succeeded();
+            self.try_gate(handler, Gate::Retries);
+        }
+    }
+
+    /// Lets an invocation react to its cancellation: its back-off ends, and pauses no longer apply to it.
+    pub fn cancel(&mut self, id: &InvocationId) {
+        self.change(id, |entry| entry.is_cancelled = true);
+        if !matches!(self.stage(id), None | Some(Stage::Running(_))) {
+            self.enqueue(id);
+        }
+    }
+
+    /// The first client has begun to wait for an invocation, or the last one has stopped.
+    pub fn set_awaited(&mut self, id: &InvocationId, is_awaited: bool) {
+        let Some(entry) = self.entries.get_mut(id) else {
+            return;
+        };
+        if std::mem::replace(&mut entry.is_awaited, is_awaited) == is_awaited {
+            return;
+        }
+        let is_retry = entry.is_retry;
+        match (self.stage(id), self.retry_at(id)) {
+            (None | Some(Stage::Running(_)), _) => {}
+            (_, Some(at)) if is_retry => self.retry(id, at),
+            (_, Some(at)) => self.delay(id, at),
+            // It keeps its place where clients do not change the order.
+            (_, None) if self.lane_for(id, false) == self.lane_of(id) => {}
+            (_, None) => self.enqueue(id),
+        }
+    }
+
+    /// A command of the invocation is on its way into the log. No attempt starts before [`Self::release`].
+    pub fn hold(&mut self, id: &InvocationId) {
+        self.set_holds(id, |holds| holds + 1);
+    }
+
+    /// That command is applied.
+    pub fn release(&mut self, id: &InvocationId) {
+        self.set_holds(id, |holds| holds.saturating_sub(1));
+    }
+
+    /// The number of its commands that are not applied.
+    pub fn holds(&self, id: &InvocationId) -> u32 {
+        self.entries.get(id).map_or(0, |entry| entry.holds)
+    }
+
+    fn set_holds(&mut self, id: &InvocationId, change: impl FnOnce(u32) -> u32) {
+        let Some(entry) = self.entries.get_mut(id) else {
+            return;
+        };
+        entry.holds = change(entry.holds);
+        if let Some((lane, stage @ (Stage::Ready(age) | Stage::Held(age)))) = entry.seat
+            && stage != entry.ready(age)
+        {
+            let stage = entry.ready(age);
+            self.seat(id, Some((lane, stage)));
+        }
+    }
+
+    pub(crate) fn change(&mut self, id: &InvocationId, change: impl FnOnce(&mut Entry)) {
+        if let Some(entry) = self.entries.get_mut(id) {
+            change(entry);
+        }
+    }
+
+    pub(crate) fn stage(&self, id: &InvocationId) -> Option<Stage> {
+        Some(self.entries.get(id)?.seat?.1)
+    }
+
+    pub(crate) fn lane_of(&self, id: &InvocationId) -> Option<LaneId> {
+        Some(self.entries.get(id)?.seat?.0)
+    }
+
+    /// Opens the lane in which an invocation waits for its turn, or for its retry.
+    pub(crate) fn lane_for(&mut self, id: &InvocationId, retries: bool) -> Option<LaneId> {
+        let entry = self.entries.get(id)?;
+        let (handler, mut is_awaited) = (&self.handlers[entry.handler], entry.is_awaited);
+        let plain = lane_id(handler.plain_lane, is_awaited);
+        let is_plain = entry.flow.is_none() && entry.subjects.is_empty() && !entry.is_cancelled;
+        if is_plain && !retries && self.lanes.get(plain).is_some() {
+            return Some(plain);
+        }
+        let mut description = state::Lane {
+            service: handler.service.clone(),
+            handler: handler.name.clone(),
+            flow: entry.flow.as_deref().cloned().map(Into::into),
+            retries,
+            ..Default::default()
+        };
+        if retries {
+            let own = || self.lanes.get(lane_id(description.id(), is_awaited));
+            if LANES_MAX <= self.lanes.len() && own().is_none() {
+                description.flow = None;
+            }
+            return Some(self.open(description, is_awaited));
+        }
+        description.subjects.clone_from(&entry.subjects);
+        description.cancelled = entry.is_cancelled;
+        // Applications rely on the order of a limited scope, whichever handlers they call and however they wait.
+        let flow = entry.flow.as_deref();
+        if flow.is_some_and(|flow| self.rules.restricts_scope(&description.service, flow)) {
+            (description.handler, is_awaited) = (String::new(), false);
+        }
+        Some(self.open(description, is_awaited))
+    }
+
+    /// Adds a lane unless it exists.
+    pub(crate) fn open(&mut self, description: state::Lane, is_awaited: bool) -> LaneId {
+        let id = lane_id(description.id(), is_awaited);
+        if self.lanes.get(id).is_none() {
+            let name = [&*description.service, &*description.handler].join("/");
+            let handler = self.handlers.id(&name);
+            (self.lanes).insert(id, Lane::new(description, is_awaited, handler));
+        }
+        id
+    }
+
+    /// Moves an invocation to another lane or stage.
+    pub(crate) fn seat(&mut self, id: &InvocationId, seat: Option<(LaneId, Stage)>) {
+        let Some(entry) = self.entries.get_mut(id) else {
+            return;
+        };
+        let former = std::mem::replace(&mut entry.seat, seat);
+        if let Some((lane, stage)) = former {
+            self.count(*id, lane, stage, false);
+        }
+        if let Some((lane, stage)) = seat {
+            self.count(*id, lane, stage, true);
+        }
+        // The former lane first: those that have waited for what it frees come before the new one.
+        for (lane, _) in former.into_iter().chain(seat) {
+            self.settle(lane);
+        }
+    }
+
+    /// Adds an invocation to all that count it, or takes it away. The levels of the rules are entered in `next`.
+    fn count(&mut self, id: InvocationId, lane: LaneId, stage: Stage, enters: bool) {
+        let count = |count: &mut usize| *count = if enters { *count + 1 } else { *count - 1 };
+        self.lanes.change(lane, |lane| {
+            count(&mut lane.members);
+            match stage {
+                Stage::Ready(age) if enters => _ = lane.head.insert(age, id),
+                Stage::Ready(age) => _ = lane.head.remove(&age),
+                Stage::BackingOff(_) => count(&mut lane.backing_off),
+                Stage::Deferring(_) => count(&mut lane.deferring),
+                Stage::Held(_) | Stage::Running(_) => {}
+            }
+        });
+        let lane = &self.lanes[lane];
+        let handler = &mut self.handlers[lane.handler];
+        if lane.description.retries {
+            count(&mut handler.retrying);
+        }
+        match stage {
+            Stage::Ready(_) if lane.description.retries => {
+                count(&mut handler.due);
+                handler.budget_share.set(handler.due.min(1));
+            }
+            Stage::Held(_) if enters => probe::reached(Probe::WaitedForEffects),
+            Stage::BackingOff(at) if enters => _ = self.backing_off.insert((at, id)),
+            Stage::BackingOff(at) => _ = self.backing_off.remove(&(at, id)),
+            Stage::Deferring(_) if enters => self.deferring.push(id),
+            Stage::Running(period) => {
+                let of_party = self.running_of.entry(lane.party).or_default();
+                [&mut self.running, &mut handler.running, of_party]
+                    .into_iter()
+                    .for_each(count);
+                if enters {
+                    return self.pace.on_start();
+                }
+                if self.running_of[&lane.party] == 0 {
+                    self.running_of.remove(&lane.party);
+                }
+                self.pace.on_end(period);
+                self.rules.leave(&lane.levels, &mut self.tickets);
+                self.take_freed();
+            }
+            Stage::Ready(_) | Stage::Held(_) | Stage::Deferring(_) => {}
+        }
+    }
+
+    /// Lets a lane take turns exactly while it has a head, and forgets it when it is empty.
+    pub(crate) fn settle(&mut self, id: LaneId) {
+        let Some(lane) = self.lanes.get(id) else {
+            return;
+        };
+        match (&lane.position, lane.head.is_empty()) {
+            (Position::Aside, false) if !self.is_queue_paused(lane) => {
+                let precedence = match lane.description.cancelled {
+                    true => Precedence::Cancelled,
+                    false => Precedence::Normal,
+                };
+                let place = (self.tickets).place(precedence, self.rules.head_start(&lane.levels));
+                let (party, lane) = (lane.party, id);
+                return self.give_turn(Turn { place, party, lane });
+            }
+            (_, false) => return,
+            (Position::Aside, true) => {}
+            (Position::InTurn(turn), true) => self.turns.remove(*turn),
+            (Position::AtGate(turn, gate), true) => {
+                self.handlers[lane.handler].parked[*gate as usize].remove(*turn);
+            }
+            (Position::AtLevel(turn, level, _), true) => self.rules.unblock(level, *turn),
+        }
+        if lane.position != Position::Aside {
+            self.leave_turn(id, Position::Aside);
+        }
+        if self.lanes[id].can_be_forgotten() {
+            self.lanes.forget(id);
+        }
+    }
+
+    pub(crate) fn is_queue_paused(&self, lane: &Lane) -> bool {
+        !lane.description.cancelled && self.rules.is_paused(lane.queue)
+    }
+
+    pub(crate) fn give_turn(&mut self, turn: Turn) {
+        self.turns.insert(turn);
+        (self.lanes).change(turn.lane, |lane| lane.position = Position::InTurn(turn));
+    }
+
+    /// Notes that a lane no longer takes turns. It may be the one that an open gate or level had let through, so each of these
+    /// lets the next one through.
+    pub(crate) fn leave_turn(&mut self, id: LaneId, position: Position) {
+        self.lanes.change(id, |lane| lane.position = position);
+        let lane = &self.lanes[id];
+        self.rules.pass_on(&lane.levels, &mut self.tickets);
+        let handler = lane.handler;
+        self.take_freed();
+        self.try_gate(handler, Gate::Service);
+        self.try_gate(handler, Gate::Retries);
+    }
+
+    /// Lets the lanes take turns that the rules have let through.
+    pub(crate) fn take_freed(&mut self) {
+        while let Some(turn) = self.rules.freed.pop() {
+            self.give_turn(turn);
+        }
+    }
+
+    /// Lets the first lane through that waits at a gate, or notes when to try again.
+    pub(crate) fn try_gate(&mut self, of: HandlerId, gate: Gate) {
+        let handler = &mut self.handlers[of];
+        if handler.parked[gate as usize].is_empty() {
+            return;
+        }
+        if let Some(at) = handler.opens_at(gate, self.tickets.now) {
+            let known = self.gates.entry((of, gate)).or_insert(at);
+            *known = at.min(*known);
+        } else if let Some(turn) = handler.parked[gate as usize].pop(&mut self.tickets) {
+            self.give_turn(turn);
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! The only order: cancelled lanes first, then those that have waited longest for their turn. A priority counts as an earlier
+//! arrival.
+//!
+//! Turns have two levels. Parties take turns, and so do the lanes of a party. A scope therefore gets no more turns by using many
+//! limit keys, and a handler none by using many keys. Start at [`Turns::served`].
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_state_machine::LaneId;
+
+/// A scope, or a handler for invocations without a scope.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct Party(pub(crate) u64);
+
+/// A hash that identifies a value, and is the same in each run.
+pub(crate) fn identify(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Which lanes come first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Precedence {
+    /// Those of cancelled invocations. Pauses do not apply to them, so that the others must not be ahead.
+    Cancelled,
+    Normal,
+}
+
+/// A place in the order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    pub(crate) precedence: Precedence,
+    since: Instant,
+    /// Distinguishes places that were taken at the same time.
+    number: u64,
+    head_start: Duration,
+}
+
+/// A lane that waits for its turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Turn {
+    pub(crate) place: Place,
+    pub(crate) party: Party,
+    pub(crate) lane: LaneId,
+}
+
+/// The latest time that the scheduler was told, and a number for each event at that time.
+#[derive(Debug)]
+pub(crate) struct Tickets {
+    pub(crate) now: Instant,
+    number: u64,
+}
+
+impl Tickets {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self { now, number: 0 }
+    }
+
+    pub(crate) fn advance(&mut self, now: Instant) {
+        self.now = self.now.max(now);
+    }
+
+    pub(crate) fn number(&mut self) -> u64 {
+        self.number += 1;
+        self.number
+    }
+
+    /// The last place of its kind.
+    pub(crate) fn place(&mut self, precedence: Precedence, head_start: Duration) -> Place {
+        Place {
+            precedence,
+            since: self.now.checked_sub(head_start).unwrap_or(self.now),
+            number: self.number(),
+            head_start,
+        }
+    }
+}
+
+/// Lanes that wait for the same thing.
+#[derive(Debug, Default)]
+pub(crate) struct Turns {
+    order: BTreeSet<(Place, Party)>,
+    /// The place of each party in `order`, and its lanes. None is empty.
+    parties: BTreeMap<Party, (Place, BTreeSet<Turn>)>,
+}
+
+impl Turns {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
+    /// All lanes, beginning with the one whose turn it is.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Turn> + Clone {
+        let lanes = self.order.iter().map(|(_, party)| &self.parties[party].1);
+        lanes.flatten().copied()
+    }
+
+    pub(crate) fn insert(&mut self, turn: Turn) {
+        let new = || (turn.place, BTreeSet::new());
+        let (place, lanes) = self.parties.entry(turn.party).or_insert_with(new);
+        lanes.insert(turn);
+        if turn.place < *place {
+            self.order.remove(&(*place, turn.party));
+            *place = turn.place;
+        }
+        self.order.insert((*place, turn.party));
+    }
+
+    /// Removes a lane that has not had its turn. Its party keeps its place, unless it owed it to this lane.
+    pub(crate) fn remove(&mut self, turn: Turn) {
+        self.take(turn, Ord::max);
+    }
+
+    /// Removes a lane that has had its turn. Its party goes to the end.
+    pub(crate) fn served(&mut self, turn: Turn, tickets: &mut Tickets) {
+        self.take(turn, |_, next| {
+            tickets.place(next.precedence, next.head_start)
+        });
+    }
+
+    /// Removes and returns the lane whose turn it is.
+    pub(crate) fn pop(&mut self, tickets: &mut Tickets) -> Option<Turn> {
+        let first = self.iter().next()?;
+        self.served(first, tickets);
+        Some(first)
+    }
+
+    /// `new_place` gets the place of the party and that of its next lane.
+    fn take(&mut self, turn: Turn, new_place: impl FnOnce(Place, Place) -> Place) {
+        let Entry::Occupied(mut party) = self.parties.entry(turn.party) else {
+            return;
+        };
+        let (place, lanes) = party.get_mut();
+        lanes.remove(&turn);
+        self.order.remove(&(*place, turn.party));
+        let Some(next) = lanes.first() else {
+            return drop(party.remove());
+        };
+        *place = new_place(*place, next.place);
+        self.order.insert((*place, turn.party));
+    }
+}

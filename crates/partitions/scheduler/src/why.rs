@@ -1,0 +1,150 @@
+//! Says why an invocation waits. `why`, SQL and the metrics all report this answer. Start at [`Scheduler::why`].
+
+use abide_clock::Instant;
+use abide_state_machine::LaneId;
+use abide_state_machine::proto as state;
+use abide_types::InvocationId;
+
+use crate::entry::Stage;
+use crate::handlers::Gate;
+use crate::lane::{Lane, Position};
+use crate::scheduler::Scheduler;
+
+/// What keeps the next attempt of an invocation from starting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Blocked {
+    /// The whole cluster is paused.
+    ClusterPaused,
+    /// An operator has paused the queue of its scope and limit key.
+    QueuePaused,
+    /// A pause, a concurrency or a rate of a rule.
+    Rule,
+    /// The delay of its retry policy.
+    BackOff,
+    /// Many invocations of its handler fail, so that their retries have a budget.
+    RetryBudget,
+    /// Its service is slow to begin the attempts that it has.
+    Service,
+    /// Commits are slow, because the node is at its capacity.
+    Capacity,
+    /// The node runs as many attempts as it may, or has no memory for their journals.
+    Slots,
+    /// Nothing but a commit that is on its way.
+    Commit,
+}
+
+impl Blocked {
+    /// All variants, in their order.
+    pub const ALL: [Self; 9] = [
+        Self::ClusterPaused,
+        Self::QueuePaused,
+        Self::Rule,
+        Self::BackOff,
+        Self::RetryBudget,
+        Self::Service,
+        Self::Capacity,
+        Self::Slots,
+        Self::Commit,
+    ];
+
+    /// Its name in the admin API, in SQL, in metrics and between nodes.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::ClusterPaused => "cluster-paused",
+            Self::QueuePaused => "queue-paused",
+            Self::Rule => "rule",
+            Self::BackOff => "back-off",
+            Self::RetryBudget => "retry-budget",
+            Self::Service => "service",
+            Self::Capacity => "capacity",
+            Self::Slots => "slots",
+            Self::Commit => "commit",
+        }
+    }
+}
+
+/// An invocation that waits for an attempt.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Waiting<'a> {
+    /// What it waits for.
+    pub blocked: Blocked,
+    /// With [`Blocked::Rule`], the pattern of the rule.
+    pub rule: Option<String>,
+    /// Whether it is a retry, and due retries of its handler wait for their budget.
+    pub is_retry_late: bool,
+    /// The description of its lane.
+    pub lane: &'a state::Lane,
+}
+
+impl Scheduler {
+    /// Why an invocation in memory waits. `None` if it needs no attempt, or has one.
+    pub fn why(&self, id: &InvocationId) -> Option<Waiting<'_>> {
+        let (lane, stage) = self.entries.get(id)?.seat?;
+        match stage {
+            Stage::Running(_) => None,
+            Stage::BackingOff(_) | Stage::Deferring(Some(_)) => self.why_in(lane, false),
+            Stage::Ready(_) | Stage::Held(_) | Stage::Deferring(None) => self.why_in(lane, true),
+        }
+    }
+
+    /// Why an invocation in a lane waits. `is_due` tells whether its back-off has ended, if it is a retry.
+    pub fn why_in(&self, lane: LaneId, is_due: bool) -> Option<Waiting<'_>> {
+        let lane = self.lanes.get(lane)?;
+        let retries = lane.description.retries;
+        let blocked = match retries && !is_due {
+            true => Blocked::BackOff,
+            false => self.blocked(lane),
+        };
+        let rule = match &lane.position {
+            Position::AtLevel(_, level, _) => self.rules.pattern(level),
+            _ => None,
+        };
+        let parked = &self.handlers[lane.handler].parked[Gate::Retries as usize];
+        Some(Waiting {
+            blocked,
+            rule: rule.filter(|_| blocked == Blocked::Rule),
+            is_retry_late: retries && !parked.is_empty(),
+            lane: &lane.description,
+        })
+    }
+
+    fn blocked(&self, lane: &Lane) -> Blocked {
+        match lane.position {
+            _ if self.is_paused => Blocked::ClusterPaused,
+            _ if self.is_queue_paused(lane) => Blocked::QueuePaused,
+            Position::AtLevel(..) => Blocked::Rule,
+            Position::AtGate(_, Gate::Retries) => Blocked::RetryBudget,
+            Position::AtGate(_, Gate::Service) => Blocked::Service,
+            Position::InTurn(_) if !self.pace.has_room() => Blocked::Capacity,
+            Position::InTurn(_) if self.lacks_slots => Blocked::Slots,
+            Position::InTurn(_) | Position::Aside => Blocked::Commit,
+        }
+    }
+
+    /// When the next attempt of an invocation in memory is due, if it waits for a retry. That can be in the past.
+    pub fn retry_at(&self, id: &InvocationId) -> Option<Instant> {
+        match self.entries.get(id)?.seat? {
+            (_, Stage::BackingOff(at) | Stage::Deferring(Some(at))) => Some(at),
+            (lane, _) => (self.lanes[lane].description.retries).then_some(self.tickets.now),
+        }
+    }
+
+    /// Whether an invocation is on its way to the disk.
+    pub fn is_deferring(&self, id: &InvocationId) -> bool {
+        matches!(self.stage(id), Some(Stage::Deferring(_)))
+    }
+
+    /// The number of invocations that wait for each of [`Blocked::ALL`]. Retries on disk count like the head of their lane.
+    pub fn waiting(&self) -> [u64; Blocked::ALL.len()] {
+        let mut counts = [0; _];
+        for (_, lane) in self.lanes.iter() {
+            let blocked = match lane.description.retries && lane.head.is_empty() {
+                true => Blocked::BackOff,
+                false => self.blocked(lane),
+            };
+            counts[blocked as usize] += lane.waiting();
+            counts[Blocked::BackOff as usize] += lane.backing_off as u64;
+        }
+        counts
+    }
+}

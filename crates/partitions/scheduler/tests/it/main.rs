@@ -1,0 +1,9 @@
+//! The rules of `docs/scheduling.md`, with a leader whose log, disk and services answer at once.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod leader;
+mod properties;
+mod refusals;
+mod retries;
+mod rules;

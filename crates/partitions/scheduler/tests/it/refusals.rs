@@ -1,0 +1,194 @@
+//! Which calls are refused.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use abide_clock::Instant;
+use abide_scheduler::{Call, Limits, NewEntry, Refusal, Scheduler};
+use proptest::prelude::*;
+
+use crate::leader::{at_most, first_instant, flow, id, limits, ms};
+
+/// Calls of one handler in steps of 100 ms.
+struct Callers {
+    scheduler: Scheduler,
+    now: Instant,
+    count: u64,
+}
+
+impl Callers {
+    fn new(limits: Limits) -> Self {
+        let now = first_instant();
+        let scheduler = Scheduler::new(limits, 1, &Arc::default(), now);
+        Self {
+            scheduler,
+            now,
+            count: 0,
+        }
+    }
+
+    fn call(&mut self, (scope, key): Target) -> Result<u64, Refusal> {
+        let handler = self.scheduler.handler("S/h");
+        let admitted = self.scheduler.admit(
+            Call {
+                handler,
+                scope,
+                key,
+            },
+            self.now,
+        )?;
+        self.count += 1;
+        self.scheduler.accept(id(self.count), admitted);
+        Ok(self.count)
+    }
+
+    /// In each step, calls arrive and up to `served` start. Returns the step and the reason of each refusal, and the number
+    /// of calls that still wait.
+    fn run(
+        &mut self,
+        target: Target,
+        arrivals: &[usize],
+        served: usize,
+    ) -> (Vec<(usize, Refusal)>, usize) {
+        let (mut waiting, mut refusals) = (VecDeque::new(), Vec::new());
+        for (step, count) in arrivals.iter().enumerate() {
+            self.now += ms(100);
+            for _ in 0..*count {
+                match self.call(target) {
+                    Ok(number) => waiting.push_back(number),
+                    Err(refusal) => refusals.push((step, refusal)),
+                }
+            }
+            for number in waiting.drain(..served.min(waiting.len())) {
+                self.scheduler.remove(&id(number));
+            }
+        }
+        (refusals, waiting.len())
+    }
+}
+
+/// A scope and a key.
+type Target = (Option<&'static str>, Option<&'static str>);
+
+const HANDLER: Target = (None, None);
+const KEY: Target = (None, Some("k"));
+const SCOPE: Target = (Some("s"), None);
+
+fn targets() -> impl Strategy<Value = Target> {
+    prop::sample::select(vec![HANDLER, KEY, SCOPE])
+}
+
+proptest! {
+    #[test]
+    fn a_burst_that_can_finish_within_30_seconds_is_accepted_whole(
+        target in targets(),
+        served in 1..20usize,
+        shares in prop::collection::vec(0..100usize, 1..250),
+    ) {
+        let all = shares.iter().sum::<usize>().max(1);
+        let arrivals: Vec<_> = shares.iter().map(|share| share * served * 299 / all).collect();
+        prop_assert_eq!(Callers::new(limits()).run(target, &arrivals, served).0, []);
+    }
+
+    #[test]
+    fn what_is_stuck_or_flooded_causes_no_refusal_of_others(
+        stuck in prop::sample::select(vec![KEY, SCOPE]),
+        other in prop::sample::select(vec![(None, Some("other")), (Some("other"), None), HANDLER]),
+        flood in 10..60usize,
+        node_calls_max in prop::sample::select(vec![3000, 50_000]),
+    ) {
+        let mut callers = Callers::new(Limits { node_calls_max, ..limits() });
+        prop_assert!(!callers.run(stuck, &[flood; 120], 0).0.is_empty());
+        prop_assert_eq!(callers.run(other, &[15; 30], 5).0, []);
+    }
+}
+
+#[test]
+fn the_excess_of_a_lasting_overload_is_refused_and_the_queue_becomes_short() {
+    let (refusals, waiting) = Callers::new(limits()).run(HANDLER, &[60; 1000], 20);
+    assert_eq!(
+        refusals[0],
+        (149, Refusal::Handler),
+        "30 seconds of work wait"
+    );
+    assert!(
+        (39_000..40_000).contains(&refusals.len()),
+        "{}",
+        refusals.len()
+    );
+    assert!(waiting <= 600, "{waiting}");
+}
+
+#[test]
+fn a_key_that_does_not_advance_refuses_calls_after_ten_seconds() {
+    let (refusals, _) = Callers::new(limits()).run(KEY, &[6; 110], 0);
+    assert_eq!((refusals[0], refusals.len()), ((100, Refusal::Key), 60));
+    assert_eq!(Callers::new(limits()).run(KEY, &[1; 512], 0), (vec![], 512));
+}
+
+#[test]
+fn a_flooded_key_leaves_half_of_the_connections_and_a_quick_one_can_use_all() {
+    let limits = Limits {
+        connections_max: 4000,
+        ..limits()
+    };
+    let (refusals, waiting) = Callers::new(limits).run(KEY, &[100; 40], 0);
+    assert_eq!((refusals[0], waiting), ((20, Refusal::Key), 2000));
+    assert_eq!(
+        Callers::new(limits).run(KEY, &[100; 50], 20),
+        (vec![], 4000)
+    );
+}
+
+#[test]
+fn a_configured_limit_refuses_after_a_second() {
+    let limits = Limits {
+        calls_min: 8,
+        call_wait_max: ms(1000),
+        ..limits()
+    };
+    let (refusals, _) = Callers::new(limits).run(KEY, &[6; 20], 2);
+    assert_eq!(refusals[0], (14, Refusal::Key));
+}
+
+#[test]
+fn a_queue_takes_at_most_two_thirds_of_the_memory() {
+    let limits = Limits {
+        node_calls_max: 3000,
+        ..limits()
+    };
+    let (refusals, waiting) = Callers::new(limits).run(HANDLER, &[100; 21], 0);
+    assert_eq!((refusals[0], waiting), ((20, Refusal::Memory), 2000));
+}
+
+#[test]
+fn calls_that_wait_for_a_rule_are_not_an_overload() {
+    let mut leader = crate::leader::Leader::new(limits());
+    leader.set_rules(&[("s/*", at_most(1))]);
+    let handler = leader.scheduler.handler("S/h");
+    for (number, reference, counts) in [(1, "s/a/x", false), (2, "other/a", true)] {
+        let flow = flow(reference);
+        let call = Call {
+            handler,
+            scope: Some(&flow.scope),
+            key: None,
+        };
+        let admitted = leader.scheduler.admit(call, leader.now).unwrap();
+        leader.scheduler.accept(id(number), admitted);
+        leader.scheduler.add(NewEntry {
+            id: id(number),
+            age: number,
+            handler,
+            flow: Some(flow),
+            subjects: Vec::new(),
+            is_cancelled: false,
+            is_awaited: false,
+            has_run: false,
+        });
+        leader.scheduler.enqueue(&id(number));
+        assert_eq!(
+            leader.scheduler.waiting_calls().any(|it| *it == id(number)),
+            counts
+        );
+    }
+}

@@ -1,0 +1,251 @@
+//! Pauses, limits, rates and priorities.
+
+use std::num::NonZeroU32;
+
+use abide_scheduler::Blocked;
+use abide_schema::Limits;
+use abide_types::{PartitionId, Timestamp};
+
+use crate::leader::{Leader, at_most, flow, id, limits, ms};
+
+const NONE: [u64; 0] = [];
+
+fn leader(rules: &[(&str, Limits)]) -> Leader {
+    let mut leader = Leader::new(limits());
+    leader.set_rules(rules);
+    leader
+}
+
+fn paused() -> Limits {
+    Limits {
+        paused: true,
+        ..Limits::default()
+    }
+}
+
+fn closed_until(millis: u64) -> Limits {
+    Limits {
+        closed_until: Some(millis),
+        ..Limits::default()
+    }
+}
+
+fn assert_all_forgotten(leader: &Leader) {
+    let report = leader.scheduler.report(PartitionId(0), leader.now);
+    assert_eq!((report.levels, report.queues), (vec![], vec![]));
+    assert_eq!(leader.scheduler.next_wake(), None);
+}
+
+#[test]
+fn no_more_run_than_the_deepest_and_the_widest_level_allow() {
+    let rules = [("s", 3), ("s/*", 2), ("s/a", 1), ("s/*/*", 1)];
+    let mut leader = leader(&rules.map(|(pattern, count)| (pattern, at_most(count))));
+    for reference in ["s/a", "s/a", "s/b", "s/b/x", "s/b/x", "s/b", "s/c", "s"] {
+        leader.send(&format!("S/h in {reference}"));
+    }
+    assert_eq!(leader.start(), [0, 2, 3]);
+    let levels = leader.scheduler.report(PartitionId(0), leader.now).levels;
+    let mut blocked: Vec<_> = levels.iter().map(|it| (&*it.name, it.blocked)).collect();
+    blocked.sort_unstable();
+    assert_eq!(blocked, [("s", 2), ("s/a", 1), ("s/b", 1), ("s/b/x", 1)]);
+    leader.end(0);
+    assert_eq!(leader.start(), [6], "c waited for the scope longest");
+    leader.end(6);
+    assert_eq!(leader.start(), [7], "then who has no limit key");
+    leader.end(7);
+    assert_eq!(leader.start(), [1]);
+    leader.end(2);
+    leader.end(3);
+    assert_eq!(leader.start().len(), 2);
+}
+
+#[test]
+fn the_oldest_of_a_service_goes_first_and_services_take_turns() {
+    let mut leader = leader(&[("s", at_most(1))]);
+    for target in ["One/h in s", "One/h in s", "One/h in s", "Two/h in s"] {
+        leader.send(target);
+    }
+    assert_eq!(leader.drain(), [0, 3, 1, 2]);
+    assert_all_forgotten(&leader);
+}
+
+#[test]
+fn only_a_limited_scope_keeps_its_order_across_handlers_and_calls() {
+    for (pattern, order) in [("s", [0, 1, 2, 3, 4]), ("other", [0, 3, 4, 1, 2])] {
+        let mut leader = leader(&[(pattern, at_most(1))]);
+        leader.slots = 1;
+        for handler in ["a", "a", "a", "b", "a"] {
+            leader.send(&format!("S/{handler} in s"));
+        }
+        leader.set_awaited(4, true);
+        assert_eq!(leader.drain(), order, "{pattern}");
+    }
+}
+
+#[test]
+fn new_rules_count_at_once() {
+    let mut leader = leader(&[("*", at_most(1))]);
+    (0..6).for_each(|_| _ = leader.send("S/h in s"));
+    assert_eq!(leader.start(), [0]);
+    leader.set_rules(&[("*", at_most(1)), ("s", at_most(3))]);
+    assert_eq!(leader.start(), [1, 2]);
+    leader.set_rules(&[("s", at_most(2))]);
+    leader.end(0);
+    assert_eq!(leader.start(), NONE, "still as many as allowed");
+    leader.set_rules(&[]);
+    assert_eq!(leader.start(), [3, 4, 5]);
+}
+
+#[test]
+fn a_paused_queue_starts_nothing() {
+    let (mut leader, queue) = (leader(&[]), flow("s").queue("One"));
+    leader.scheduler.pause_queue(queue, true);
+    leader.send("One/h in s");
+    leader.send("Two/h in s");
+    assert_eq!(leader.start(), [1]);
+    assert_eq!(leader.why(0), Some(Blocked::QueuePaused));
+    leader.scheduler.pause_queue(queue, false);
+    assert_eq!(leader.start(), [0]);
+}
+
+#[test]
+fn a_paused_or_closed_service_starts_nothing() {
+    let mut leader = leader(&[("service:S", paused())]);
+    (0..2).for_each(|_| _ = leader.send("S/h for service:S"));
+    assert_eq!(leader.after(ms(10)), NONE);
+    let rule = leader.scheduler.why(&id(1)).unwrap().rule;
+    assert_eq!(rule.as_deref(), Some("service:S"));
+    leader.set_rules(&[("service:S", closed_until(70))]);
+    assert_eq!(leader.after(ms(59)), NONE);
+    assert_eq!(leader.scheduler.next_wake(), Some(leader.now + ms(1)));
+    assert_eq!(leader.after(ms(1)), [0, 1]);
+    leader.drain();
+    assert_all_forgotten(&leader);
+}
+
+#[test]
+fn a_pause_ends_at_its_date_whichever_way_the_clock_jumps() {
+    let mut leader = leader(&[("s", closed_until(10_000))]);
+    leader.send("S/h in s");
+    assert_eq!(leader.after(ms(9000)), NONE);
+    leader.scheduler.set_time(leader.now, Timestamp(1000));
+    assert_eq!(leader.after(ms(2000)), NONE);
+    assert_eq!(leader.scheduler.next_wake(), Some(leader.now + ms(7000)));
+    leader.scheduler.set_time(leader.now, Timestamp(10_000));
+    assert_eq!(leader.start(), [0]);
+}
+
+#[test]
+fn cancelled_invocations_pass_a_pause_but_no_other_limit() {
+    let limits = Limits {
+        paused: true,
+        ..at_most(1)
+    };
+    let mut leader = leader(&[("key:S/k", limits)]);
+    (0..3).for_each(|_| _ = leader.send("S/h for key:S/k"));
+    leader.cancel(1);
+    leader.cancel(2);
+    assert_eq!(leader.start(), [1]);
+    assert_eq!(leader.drain(), [2]);
+    // Killed while it waits.
+    leader.end(0);
+    assert_all_forgotten(&leader);
+}
+
+#[test]
+fn a_rate_spaces_starts_and_returned_starts_do_not_count() {
+    let limits = Limits {
+        rate: Some("10/s".parse().unwrap()),
+        burst: NonZeroU32::new(2),
+        ..Limits::default()
+    };
+    let mut leader = leader(&[("key:S/k", limits)]);
+    (0..9).for_each(|_| _ = leader.send("S/h for key:S/k"));
+    leader.now += ms(1000);
+    assert_eq!(leader.scheduler.next(leader.now), Some(id(0)));
+    assert!(!leader.scheduler.confirm(&id(0), Vec::new()));
+    leader.end(0);
+    assert_eq!(leader.start(), [1, 2]);
+    for next in [3, 4] {
+        assert_eq!(leader.scheduler.next_wake(), Some(leader.now + ms(100)));
+        assert_eq!(leader.after(ms(100)), [next]);
+    }
+}
+
+#[test]
+fn a_priority_is_a_head_start() {
+    let limits = Limits {
+        priority: 10,
+        ..Limits::default()
+    };
+    let mut leader = leader(&[("vip", limits)]);
+    leader.slots = 0;
+    leader.send("S/h in normal");
+    leader.after(ms(9000));
+    (0..3).for_each(|_| _ = leader.send("S/h in vip"));
+    let order = [0, 2000, 1000, 1000].map(|millis| {
+        leader.slots += 1;
+        leader.after(ms(millis))[0]
+    });
+    assert_eq!(
+        order,
+        [1, 2, 0, 3],
+        "after ten seconds, the others are first"
+    );
+}
+
+#[test]
+fn only_an_attempt_under_a_limit_on_concurrency_has_to_yield_to_its_callees() {
+    let rate = Limits {
+        rate: Some("10/s".parse().unwrap()),
+        ..Limits::default()
+    };
+    let mut leader = leader(&[("few/*", at_most(1)), ("slow", rate)]);
+    let targets = ["S/h in few/a", "S/h in slow", "S/h"].map(|it| leader.send(it));
+    leader.after(ms(1000));
+    let yields = targets.map(|it| leader.scheduler.has_limited_place(&id(it)));
+    assert_eq!(yields, [true, false, false]);
+}
+
+#[test]
+fn reserved_slots_are_for_those_with_few_attempts() {
+    // One scope has the attempts, or a handler has them in many scopes.
+    for (scopes, passes) in [(1, vec![1, 2]), (40, vec![2])] {
+        let mut leader = leader(&[]);
+        (0..40).for_each(|number| _ = leader.send(&format!("S/hang in s{}", number % scopes)));
+        leader.start();
+        let sent = ["S/hang in s0", "S/hang in new", "S/other"].map(|it| leader.send(it));
+        leader.scheduler.lacks_slots = true;
+        let started = std::iter::from_fn(|| leader.scheduler.next(leader.now));
+        let expected: Vec<_> = passes.iter().map(|it| id(sent[*it])).collect();
+        assert_eq!(started.collect::<Vec<_>>(), expected, "{scopes} scopes");
+        assert_eq!(leader.why(sent[0]), Some(Blocked::Slots));
+    }
+}
+
+#[test]
+fn each_wait_for_capacity_has_its_reason() {
+    let mut leader = Leader::new(abide_scheduler::Limits {
+        recent_min: 3,
+        unanswered_min: 1,
+        ..limits()
+    });
+    leader.answers = false;
+    let sent = ["S/a", "S/a", "S/a", "S/b", "S/c"].map(|it| leader.send(it));
+    leader.scheduler.is_paused = true;
+    assert_eq!(
+        (leader.start(), leader.why(0)),
+        (vec![], Some(Blocked::ClusterPaused))
+    );
+    leader.scheduler.is_paused = false;
+    assert_eq!(leader.start(), [0, 3, 4]);
+    assert_eq!(leader.why(sent[2]), Some(Blocked::Capacity));
+    leader.end(3);
+    leader.end(4);
+    assert_eq!(
+        (leader.start(), leader.why(sent[2])),
+        (vec![], Some(Blocked::Service))
+    );
+    // The limit for a service that is only silent doubles ten times a second.
+    assert_eq!([100, 100].map(|it| leader.after(ms(it))), [[1], [2]]);
+}

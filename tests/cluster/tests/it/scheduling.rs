@@ -1,0 +1,203 @@
+//! What the scheduler promises to clients and tenants, with default options.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::{Cluster, Options};
+use futures::future::join_all;
+use http::Method;
+use restate_sdk::prelude::*;
+use serde_json::json;
+use tokio::net::TcpListener;
+
+use crate::backlog::wait_for;
+
+/// The tenant of each attempt of `deliver`.
+#[derive(Clone, Default)]
+struct Job(Arc<Mutex<Vec<String>>>);
+
+#[allow(
+    missing_docs,
+    reason = "the SDK's macros generate methods without documentation"
+)]
+mod services {
+    use super::*;
+
+    #[service]
+    impl Job {
+        #[handler]
+        async fn walk(&self, ctx: Context<'_>, depth: u64) -> HandlerResult<u64> {
+            let Some(below) = depth.checked_sub(1) else {
+                return Ok(0);
+            };
+            Ok(1 + ctx.service_client::<JobClient>().walk(below).call().await?)
+        }
+
+        /// Always fails for the tenant `broken`, and once for the others.
+        #[handler]
+        async fn deliver(&self, _ctx: Context<'_>, tenant: String) -> HandlerResult<()> {
+            let mut attempts = self.0.lock().unwrap();
+            let fails = tenant == "broken" || !attempts.contains(&tenant);
+            attempts.push(tenant);
+            match fails {
+                true => Err(std::io::Error::other("no connection").into()),
+                false => Ok(()),
+            }
+        }
+    }
+
+    pub(super) struct Stock;
+
+    #[object]
+    impl Stock {
+        #[handler]
+        async fn reserve(&self, ctx: ObjectContext<'_>, millis: u64) -> HandlerResult<()> {
+            Ok(ctx.sleep(Duration::from_millis(millis)).await?)
+        }
+    }
+}
+
+async fn start(partitions: u16) -> (Cluster, Job) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let uri = format!("http://{}", listener.local_addr().unwrap());
+    let job = Job::default();
+    let endpoint = Endpoint::builder().bind(job.clone()).bind(services::Stock);
+    tokio::spawn(HttpServer::new(endpoint.build()).serve(listener));
+    let options = Options {
+        partitions: Some(partitions),
+        config: "default-retry-policy = { initial-interval = \"10ms\", max-interval = \"10ms\" }\n\
+                 worker.invoker.inactivity-timeout = \"1h\""
+            .to_owned(),
+        ..Options::small()
+    };
+    let cluster = Cluster::start(1, options).await;
+    cluster.register(&uri).await;
+    // A new cluster enables rules, the backlog and refusals shortly after it starts.
+    limit(&cluster, "unused").await;
+    (cluster, job)
+}
+
+/// Lets one attempt of a subject run at a time.
+async fn limit(cluster: &Cluster, pattern: &str) {
+    let url = format!("{}/limits/rules", cluster.admin(0));
+    let rules =
+        [pattern, "service:Unused"].map(|it| json!({"pattern": it, "limits": {"concurrency": 1}}));
+    eventually("the rule is set", async || {
+        let headers = [("content-type", "application/json")];
+        let set = (cluster.api()).request(Method::PATCH, &url, &headers, json!(rules).to_string());
+        let set = set.await.map_err(|error| error.to_string())?;
+        require(set.status.is_success(), set.text())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_is_accepted_whole() {
+    let (cluster, _) = start(2).await;
+    let call = async |number: u64| {
+        tokio::time::sleep(Duration::from_millis(2 * number)).await;
+        let target = format!("Stock/{}/reserve", number % 10);
+        cluster
+            .call(0, &target, &json!(50))
+            .await
+            .expect_status(200);
+    };
+    join_all((0..900).map(call)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stuck_key_refuses_its_own_calls_of_any_size_and_no_others() {
+    let (cluster, _) = start(1).await;
+    let holder = cluster
+        .send(0, "Stock/stuck/reserve", &json!(3_600_000))
+        .await;
+    let url = format!("{}/Stock/stuck/reserve", cluster.ingress(0));
+    // The client leaves if its call is accepted.
+    let call = async |padding: usize| {
+        let (headers, body) = (
+            [("content-type", "application/json")],
+            " ".repeat(padding) + "0",
+        );
+        let answer = cluster.api().request(Method::POST, &url, &headers, body);
+        let answer = tokio::time::timeout(Duration::from_secs(1), answer).await;
+        answer.ok().map(Result::unwrap)
+    };
+    let queued = "select count(*) > 512 as found from sys_invocation where status = 'pending'";
+    assert!(
+        join_all((0..600).map(|_| call(0)))
+            .await
+            .iter()
+            .all(Option::is_none)
+    );
+    wait_for(&cluster, 0, queued, json!(true)).await;
+    for padding in [0, 200_000] {
+        let refused = eventually("a refusal", async || {
+            call(padding).await.ok_or_else(String::new)
+        })
+        .await;
+        assert!(
+            refused
+                .expect_status(429)
+                .headers
+                .contains_key("retry-after")
+        );
+        assert!(refused.text().contains("too many calls wait for this key"));
+    }
+    let other = async |_| cluster.call(0, "Stock/other/reserve", &json!(100)).await;
+    for answer in join_all((0..5).map(other)).await {
+        answer.expect_status(200);
+    }
+    cluster.send(0, "Stock/stuck/reserve", &json!(0)).await;
+    let metrics = format!("http://{}/metrics", cluster.node_address(0));
+    let metrics = cluster.api().get(&metrics).await.text();
+    let refused =
+        |line: &&str| line.starts_with("abide_calls_refused_total") && line.contains("\"key\"");
+    assert!(!metrics.lines().find(refused).unwrap().ends_with(" 0"));
+    cluster.operate(0, &holder, "kill").await;
+    let open = "select count(*) as found from sys_invocation where status != 'completed'";
+    wait_for(&cluster, 0, open, json!(0)).await;
+    cluster
+        .call(0, "Stock/stuck/reserve", &json!(0))
+        .await
+        .expect_status(200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_does_not_wait_behind_those_of_another_scope() {
+    let (cluster, job) = start(1).await;
+    let send = async |tenant: &str| {
+        let target = format!("restate/scope/{tenant}/send/Job/deliver");
+        cluster
+            .call(0, &target, &json!(tenant))
+            .await
+            .expect_success();
+    };
+    join_all((0..400).map(|_| send("broken"))).await;
+    let late =
+        "select count(*) > 390 as found from sys_invocation where blocked_by = 'retry-budget'";
+    wait_for(&cluster, 0, late, json!(true)).await;
+    send("other").await;
+    let between = eventually("the retry", async || {
+        let attempts = job.0.lock().unwrap();
+        let parts: Vec<_> = attempts.split(|tenant| tenant == "other").collect();
+        require(parts.len() == 3, "no second attempt").map(|()| parts[1].len())
+    })
+    .await;
+    assert!(between < 100, "{between} retries came first");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_parent_that_awaits_its_child_gives_up_its_place() {
+    let (cluster, _) = start(2).await;
+    limit(&cluster, "service:Job").await;
+    let known = "select count(*) as found from sys_rules where pattern = 'service:Job'";
+    wait_for(&cluster, 0, known, json!(1)).await;
+    let walk = async |_| {
+        cluster
+            .call(0, "Job/walk", &json!(2))
+            .await
+            .expect_success()
+    };
+    assert_eq!(join_all((0..3).map(walk)).await, [2; 3].map(|it| json!(it)));
+}
