@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use abide_metadata::keys;
-use abide_schema::{Schema, TRAFFIC_FEATURE};
+use abide_schema::Schema;
+use abide_types::Feature;
 
 use crate::context::Context;
 use crate::engine::{StoreError, WriteOutcome};
@@ -69,7 +70,7 @@ impl Context {
         let changed = self.change_document(keys::SCHEMA, |stored| {
             let SchemaChange { next, answer } = change(&self.parse_schema(stored)?)?;
             if next.as_ref().is_some_and(Schema::needs_traffic_feature)
-                && !self.engine.has_feature(TRAFFIC_FEATURE)
+                && !self.engine.has(Feature::Traffic)
             {
                 return Err(ReleaseError::Unsupported.into());
             }

@@ -15,10 +15,10 @@ use abide_partition_client::api::{
 };
 use abide_partition_client::rows::{JournalPayload, StateSummary};
 use abide_partition_client::scan::ScanError;
-use abide_partition_client::schedules::{Change, SCHEDULES_SINCE, Schedule};
+use abide_partition_client::schedules::{Change, Schedule};
 use abide_partition_client::summary::{Summary, SummaryFilter};
 use abide_service_protocol::replay::{Recording, Verdict};
-use abide_types::{DeploymentId, InvocationId, QueueId, Role};
+use abide_types::{DeploymentId, Feature, InvocationId, QueueId, Role};
 use async_trait::async_trait;
 use bytes::Bytes;
 
@@ -129,9 +129,7 @@ pub(crate) trait Engine: Send + Sync {
     /// `None` before the cluster is provisioned.
     fn membership(&self) -> Option<Membership>;
     /// Whether all nodes support a feature.
-    fn has_feature(&self, name: &str) -> bool;
-    /// The version of the state machine that all nodes support.
-    fn state_machine(&self) -> u32;
+    fn has(&self, feature: Feature) -> bool;
 }
 
 /// The engine of the cluster that this node belongs to.
@@ -261,7 +259,7 @@ impl Engine for ClusterEngine {
         change: Change,
     ) -> Result<ScheduleOutcome, RouteError> {
         // Leaders of an older version do not understand the request.
-        if self.state_machine() < SCHEDULES_SINCE {
+        if !self.has(Feature::Schedules) {
             return Ok(ScheduleOutcome::Unsupported);
         }
         let changed = self
@@ -307,12 +305,7 @@ impl Engine for ClusterEngine {
         })
     }
 
-    fn has_feature(&self, name: &str) -> bool {
-        let view = self.metadata.view();
-        (view.cluster.as_ref()).is_some_and(|cluster| cluster.features.contains(name))
-    }
-
-    fn state_machine(&self) -> u32 {
-        self.metadata.view().state_machine_in_force()
+    fn has(&self, feature: Feature) -> bool {
+        self.metadata.view().has(feature)
     }
 }

@@ -8,12 +8,12 @@ use std::time::Instant;
 
 use abide_access::{Action, Denied, Sender, Target};
 use abide_listener::{BodyError, ByteBudget, ClientInfo, Reservation, read_body};
+use abide_partition_client::PartitionClient;
 use abide_partition_client::api::{AttachOutcome, Finished, NewInvocation, Outcome, RouteError};
 use abide_partition_client::instance_directory::InstanceDirectory;
-use abide_partition_client::{ORDERED_IDS_SINCE, PartitionClient};
 use abide_schema::Schema;
 use abide_service_protocol::{Failure, invocation_code};
-use abide_types::{AwakeableId, InvocationId, InvocationTarget, Timestamp, with_mark};
+use abide_types::{AwakeableId, Feature, InvocationId, InvocationTarget, Timestamp, with_mark};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, header};
@@ -514,7 +514,7 @@ fn arrival(state_machine: u32) -> Arrival {
     let ulid = u128::from(at.0) << RANDOM_BITS | random;
     Arrival {
         at,
-        unique: with_mark(ulid, ORDERED_IDS_SINCE <= state_machine),
+        unique: with_mark(ulid, Feature::OrderedIds.is_in(state_machine)),
     }
 }
 
@@ -529,7 +529,7 @@ mod tests {
         let is_marked = |version| {
             parse_generated_key(generated_key(arrival(version).unique, &mut [0; 26])).is_some()
         };
-        assert!(!is_marked(ORDERED_IDS_SINCE - 1));
-        assert!(is_marked(ORDERED_IDS_SINCE));
+        assert!(!is_marked(5));
+        assert!(is_marked(6));
     }
 }

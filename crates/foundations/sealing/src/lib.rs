@@ -18,11 +18,6 @@ pub use backup_key::BackupKey;
 use sealer::PREFIX;
 pub use sealer::{HeaderSealer, KEY_BYTES, generate_key};
 
-/// The name of the cluster feature. Older nodes would send sealed values to handlers.
-pub const SEALED_HEADERS_FEATURE: &str = "sealed-headers";
-/// The feature of sealed headers in calls. Older nodes do not open them, so that a replay would differ.
-pub const SEALED_CALLS_FEATURE: &str = "sealed-calls";
-
 /// Headers are at the start of an input. The rest is not searched for sealed values.
 const SEARCHED_BYTES_MAX: usize = 64 << 10;
 /// The start of what clients see instead of a sealed value.

@@ -1,4 +1,4 @@
-//! Types shared by all crates: IDs, keys, log positions, epochs and times.
+//! Types shared by all crates: IDs, keys, log positions, epochs, times and features.
 //!
 //! These are plain values. Except for the parsers, nothing here can fail, wait or log. Start at
 //! [`InvocationId`] for the IDs that clients see, and at [`Lsn`] for log positions.
@@ -6,6 +6,7 @@
 mod codec;
 mod concurrency_scope;
 mod error_chain;
+mod feature;
 mod generated_key;
 mod ids;
 mod partitioning;
@@ -21,6 +22,7 @@ pub use concurrency_scope::{
     ConcurrencyScope, LimitKeyError, NameError, check_name, parse_limit_key,
 };
 pub use error_chain::error_chain;
+pub use feature::Feature;
 pub use generated_key::{generated_key, parse_generated_key, with_mark};
 pub use ids::{
     AwakeableId, DeploymentId, InvocationId, LegacyAwakeableId, QueueId, RunTag, SubscriptionId,

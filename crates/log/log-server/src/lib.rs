@@ -31,6 +31,6 @@ pub use platform::{
     Database, DatabaseError, Disk, DiskFile, Entry, Join, Platform, Threads, Visitor,
 };
 pub use request_check::GrantedEpoch;
-pub use server::{LogServer, LogServerOptions, LogServerStatus, SALTED_JOURNAL_FEATURE};
+pub use server::{LogServer, LogServerOptions, LogServerStatus};
 pub use service::LogService;
 pub use store::StoreError;

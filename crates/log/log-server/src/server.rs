@@ -24,10 +24,6 @@ use crate::store::{DiskRead, Opened, Reader, Store, StoreError, StoreOptions};
 use crate::view::{Lookup, Views};
 use crate::writer::{Job, PeerReplies, Queue, ReplyTo, Writer, WriterLimits};
 
-/// The feature that members announce if they can read journals with salted checksums. A node does
-/// not write them earlier, so that the previous version can still be started.
-pub const SALTED_JOURNAL_FEATURE: &str = "log-journal-2";
-
 /// Options of a log server.
 #[derive(Clone)]
 pub struct LogServerOptions {
@@ -197,7 +193,7 @@ impl LogServer {
         self.storage
     }
 
-    /// Writes the journal in the format of [`SALTED_JOURNAL_FEATURE`] from now on.
+    /// Writes the journal in the format of `Feature::SaltedJournal` from now on.
     pub fn salt_journal(&self) {
         self.salted_journal.store(true, Ordering::Relaxed);
     }

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_types::{Epoch, Generation, NodeId, NodeIncarnation, PartitionId, Role, partition_of};
+use abide_types::{
+    Epoch, Feature, Generation, NodeId, NodeIncarnation, PartitionId, Role, partition_of,
+};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -136,6 +138,14 @@ impl ClusterDocument {
     /// The active version of the state machine.
     pub fn state_machine_in_force(&self) -> u32 {
         self.state_machine.max(1)
+    }
+
+    /// Whether all nodes support a feature.
+    pub fn has(&self, feature: Feature) -> bool {
+        feature.is_in(self.state_machine_in_force())
+            || feature
+                .name()
+                .is_some_and(|name| self.features.contains(name))
     }
 }
 

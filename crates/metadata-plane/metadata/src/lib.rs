@@ -37,6 +37,6 @@ pub use errors::{
 };
 pub use metadata_server::MetadataServer;
 pub use options::{MetadataOptions, NodeDescription, ProvisionSettings};
-pub use server::{BINCODE_FEATURE, Conflicts, Holdings, LogPosition, ServerState, ServerStatus};
+pub use server::{Conflicts, Holdings, LogPosition, ServerState, ServerStatus};
 pub use txn::Txn;
 pub use view::View;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use abide_types::Feature;
+
 use crate::documents::{
     ClusterDocument, Document, Nodes, PartitionRules, PartitionTable, Versioned,
 };
@@ -27,6 +29,11 @@ impl View {
     /// The active version of the state machine, or the first one while the cluster is unknown.
     pub fn state_machine_in_force(&self) -> u32 {
         (self.cluster.as_ref()).map_or(1, |cluster| cluster.state_machine_in_force())
+    }
+
+    /// Whether all nodes are known to support a feature.
+    pub fn has(&self, feature: Feature) -> bool {
+        (self.cluster.as_ref()).is_some_and(|cluster| cluster.has(feature))
     }
 
     /// The value of `key`.

@@ -33,8 +33,8 @@ pub use id_token::IdToken;
 pub use judgement::Judgement;
 pub use kafka::{KafkaCluster, KafkaProperties, Subscription, is_secret_property};
 pub use limits::{
-    EXTENDED_RULES_FEATURE, Limits, Pattern, PatternError, Precondition, PreconditionFailed,
-    RATE_PERIODS_FEATURE, Rule, RuleBook, RuleBookError, RuleChange, SubjectKind,
+    Limits, Pattern, PatternError, Precondition, PreconditionFailed, Rule, RuleBook, RuleBookError,
+    RuleChange, SubjectKind,
 };
 pub use notes::Note;
 pub use object_state::{StateExpiry, StateLimits};
@@ -58,4 +58,4 @@ pub use settings::{
     RetryPolicy,
 };
 pub use subscriptions::{KafkaClusterError, SubscriptionError};
-pub use traffic::{RAMP_EVIDENCE_FEATURE, Release, ReleaseKind, TRAFFIC_FEATURE};
+pub use traffic::{Release, ReleaseKind};

@@ -9,16 +9,11 @@ mod settings;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use abide_types::Timestamp;
+use abide_types::{Feature, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use self::pattern::{Pattern, PatternError, SubjectKind};
 pub use self::settings::Limits;
-
-/// The cluster feature of rules for other subjects than scopes, and of other limits than concurrency.
-pub const EXTENDED_RULES_FEATURE: &str = "extended-rules";
-/// The feature that members announce if they can read rates with [any period](abide_input::Rate::has_usual_period).
-pub const RATE_PERIODS_FEATURE: &str = "rate-periods";
 
 /// One rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -204,7 +199,7 @@ impl RuleBook {
     }
 
     /// The features without which a program cannot read or apply the rules.
-    pub fn features(&self) -> impl Iterator<Item = &'static str> {
+    pub fn features(&self) -> impl Iterator<Item = Feature> {
         self.rules.iter().flat_map(|(pattern, rule)| {
             let plain = Limits {
                 concurrency: rule.limits.concurrency,
@@ -212,10 +207,10 @@ impl RuleBook {
             };
             let is_extended = pattern.kind() != SubjectKind::Scope || rule.limits != plain;
             let has_period = (rule.limits.rate).is_some_and(|rate| !rate.has_usual_period());
-            let extended = is_extended.then_some(EXTENDED_RULES_FEATURE);
+            let extended = is_extended.then_some(Feature::ExtendedRules);
             extended
                 .into_iter()
-                .chain(has_period.then_some(RATE_PERIODS_FEATURE))
+                .chain(has_period.then_some(Feature::RatePeriods))
         })
     }
 
@@ -397,7 +392,7 @@ mod tests {
         for (subject, expected) in table {
             assert_eq!(found(subject).as_deref(), expected, "{subject}");
         }
-        assert!(book.has_subjects() && book.features().any(|it| it == EXTENDED_RULES_FEATURE));
+        assert!(book.has_subjects() && book.features().any(|it| it == Feature::ExtendedRules));
         assert!(!RuleBook::default().has_subjects());
     }
 

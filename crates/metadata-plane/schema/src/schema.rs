@@ -405,7 +405,7 @@ impl Schema {
             || services.any(|name| self.is_current(deployment.id, name))
     }
 
-    /// Whether only nodes with [`TRAFFIC_FEATURE`](crate::TRAFFIC_FEATURE) can read this schema.
+    /// Whether only nodes with `Feature::Traffic` can read this schema.
     pub fn needs_traffic_feature(&self) -> bool {
         !self.traffic.standby.is_empty()
     }

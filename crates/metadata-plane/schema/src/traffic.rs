@@ -9,10 +9,6 @@ use abide_types::{DeploymentId, Timestamp};
 
 use crate::ramp::Ramp;
 
-/// The cluster feature that standby and ramps need.
-pub const TRAFFIC_FEATURE: &str = "traffic";
-/// The cluster feature of nodes that judge a ramp by handler, and keep its minimum of invocations.
-pub const RAMP_EVIDENCE_FEATURE: &str = "ramp-evidence";
 /// The number of releases that are remembered, besides the last one of each deployment on standby.
 const RELEASES_MAX: usize = 50;
 

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_metadata::{Metadata, Txn, View, keys};
-use abide_sealing::{
-    HeaderSealer, KEY_BYTES, SEALED_CALLS_FEATURE, SEALED_HEADERS_FEATURE, generate_key,
-};
+use abide_sealing::{HeaderSealer, KEY_BYTES, generate_key};
+use abide_types::Feature;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -32,7 +31,7 @@ pub(crate) async fn follow(metadata: Metadata, sealer: Arc<HeaderSealer>, stop: 
         if set_if_known(&sealer, &view) {
             break;
         }
-        let creates = has_feature(&view, SEALED_HEADERS_FEATURE);
+        let creates = view.has(Feature::SealedHeaders);
         if creates {
             create(&metadata).await;
         }
@@ -49,18 +48,12 @@ pub(crate) async fn follow(metadata: Metadata, sealer: Arc<HeaderSealer>, stop: 
         }
     }
     sealer.enable();
-    let opens_calls = |view: &Arc<View>| has_feature(view, SEALED_CALLS_FEATURE);
+    let opens_calls = |view: &Arc<View>| view.has(Feature::SealedCalls);
     let enabled = async { views.wait_for(opens_calls).await.is_ok() };
     tokio::select! {
         () = stop.cancelled() => {}
         is_enabled = enabled => if is_enabled { sealer.enable_for_calls() },
     }
-}
-
-/// Whether all nodes support a feature.
-fn has_feature(view: &View, feature: &str) -> bool {
-    let cluster = view.cluster.as_ref();
-    cluster.is_some_and(|cluster| cluster.features.contains(feature))
 }
 
 /// Another node can create the key at the same time. The first one wins.

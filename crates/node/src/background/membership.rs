@@ -3,18 +3,12 @@
 //! The entry lists the features that this version supports. The node stops when the entry is removed or belongs to
 //! a later start, or when the cluster requires a feature that it lacks. Start at [`run`].
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use abide_log_server::SALTED_JOURNAL_FEATURE;
 use abide_metadata::{NodeState as MembershipState, Nodes, Supports, View};
-use abide_partition_store::BLOB_FILES_FEATURE;
 use abide_processor::STATE_MACHINE_VERSION;
-use abide_schema::{
-    EXTENDED_RULES_FEATURE, RAMP_EVIDENCE_FEATURE, RATE_PERIODS_FEATURE, TRAFFIC_FEATURE,
-};
-use abide_sealing::{SEALED_CALLS_FEATURE, SEALED_HEADERS_FEATURE};
+use abide_types::Feature;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -24,18 +18,6 @@ use crate::state::{Member, NodeState};
 
 /// Pause after a failed attempt to write the entry.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The names of optional cluster features that this version supports.
-const FEATURES: [&str; 9] = [
-    abide_metadata::BINCODE_FEATURE,
-    SALTED_JOURNAL_FEATURE,
-    SEALED_HEADERS_FEATURE,
-    SEALED_CALLS_FEATURE,
-    EXTENDED_RULES_FEATURE,
-    BLOB_FILES_FEATURE,
-    RATE_PERIODS_FEATURE,
-    TRAFFIC_FEATURE,
-    RAMP_EVIDENCE_FEATURE,
-];
 
 /// Checks the entry whenever the metadata changes.
 pub(crate) async fn run(state: Arc<NodeState>, fatal: FatalSender, stop: CancellationToken) {
@@ -82,7 +64,7 @@ fn check_membership(view: &View, member: &Member) -> Option<NodeError> {
     let unknown = cluster
         .features
         .iter()
-        .find(|feature| !FEATURES.contains(&feature.as_str()))?;
+        .find(|feature| Feature::names().all(|name| name != *feature))?;
     Some(NodeError::TooOld {
         required: format!("the feature '{unknown}'"),
     })
@@ -90,14 +72,13 @@ fn check_membership(view: &View, member: &Member) -> Option<NodeError> {
 
 /// Starts to write the formats that the cluster has enabled.
 fn use_features(view: &View, member: &Member) {
-    let features = view.cluster.as_ref().map(|cluster| &cluster.features);
     if let Some(server) = &member.log_server
-        && features.is_some_and(|features| features.contains(SALTED_JOURNAL_FEATURE))
+        && view.has(Feature::SaltedJournal)
     {
         server.salt_journal();
     }
     if let Some(stores) = member.stores.as_ref().and_then(Weak::upgrade)
-        && features.is_some_and(|features| features.contains(BLOB_FILES_FEATURE))
+        && view.has(Feature::BlobFiles)
     {
         stores.allow_blobs();
     }
@@ -116,10 +97,7 @@ fn supports() -> Supports {
     Supports {
         program: env!("CARGO_PKG_VERSION").to_owned(),
         state_machine: STATE_MACHINE_VERSION,
-        features: FEATURES
-            .iter()
-            .map(|feature| (*feature).to_owned())
-            .collect::<BTreeSet<_>>(),
+        features: Feature::names().map(str::to_owned).collect(),
     }
 }
 

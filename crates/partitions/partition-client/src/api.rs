@@ -5,9 +5,7 @@ use std::time::Duration;
 use abide_schema::Retention;
 pub use abide_service_protocol::Outcome;
 use abide_state_machine::proto as state;
-pub use abide_state_machine::{
-    OperateOutcome, RestartOutcome, STATE_LIMITS_SINCE, ScheduleOutcome,
-};
+pub use abide_state_machine::{OperateOutcome, RestartOutcome, ScheduleOutcome};
 use abide_types::{
     ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, ServiceKind,
     SubscriptionId, Timestamp, TraceContext,

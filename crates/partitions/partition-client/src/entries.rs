@@ -103,7 +103,7 @@ impl PartitionClient {
         Ok(page)
     }
 
-    /// Sets or deletes one entry. Needs [`ENTRY_CHANGES_SINCE`](crate::ENTRY_CHANGES_SINCE). If the
+    /// Sets or deletes one entry. Needs `Feature::EntryChanges`. If the
     /// leader fails before it answers, a change without a version may be applied twice.
     pub async fn change_entry(&self, change: EntryChange) -> Result<EntryOutcome, RouteError> {
         let partition = self.partition_of_key(&change.key);

@@ -41,9 +41,7 @@ pub mod summary;
 pub mod troubles;
 
 pub use abide_scheduler::{Blocked, Refusal, report as concurrency};
-pub use abide_state_machine::{
-    ENTRY_CHANGES_SINCE, MOVES_SINCE, ORDERED_IDS_SINCE, entry_version, state_version,
-};
+pub use abide_state_machine::{entry_version, state_version};
 pub use cause::cause_of;
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};

@@ -11,7 +11,6 @@ pub use abide_state_machine::proto::{
     Backfill, Empty, Overlap, Pair, Schedule, ScheduleDefinition, ScheduleRun, ScheduleTimes,
     SkipReason,
 };
-pub use abide_state_machine::{BACKFILL_QUEUE_SINCE, SCHEDULES_SINCE};
 use abide_state_machine::{proto as state, schedule_id};
 use abide_types::{HandlerKind, InvocationId, InvocationTarget, PartitionId};
 use bytes::Bytes;

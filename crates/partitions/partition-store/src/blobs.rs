@@ -9,9 +9,6 @@ use rocksdb::{AsColumnFamilyRef, DB};
 
 use crate::engine::Db;
 
-/// The feature that members announce if their exports include blob files.
-pub const BLOB_FILES_FEATURE: &str = "blob-files";
-
 /// The options of a column family that change while it is open.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Blobs {

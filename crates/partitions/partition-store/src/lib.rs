@@ -26,7 +26,6 @@ mod stores;
 mod verify;
 mod writers;
 
-pub use blobs::BLOB_FILES_FEATURE;
 pub use error::{OpenError, is_corruption, needs_reopening};
 pub use export::{Export, ExportError, Exported};
 pub use partition::PartitionStore;

@@ -149,7 +149,7 @@ impl PartitionStores {
         }))
     }
 
-    /// Writes large values in the format of [`crate::BLOB_FILES_FEATURE`] from now on.
+    /// Writes large values in the format of `Feature::BlobFiles` from now on.
     pub fn allow_blobs(&self) {
         self.allows_blobs.store(true, Ordering::Relaxed);
     }

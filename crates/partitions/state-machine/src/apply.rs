@@ -9,7 +9,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 
-use abide_types::{InvocationId, Lsn, PartitionId, Timestamp, partition_of};
+use abide_types::{Feature, InvocationId, Lsn, PartitionId, Timestamp, partition_of};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -18,10 +18,7 @@ use crate::keys::{self, Table};
 use crate::position::OutboxPosition;
 use crate::proto::{self, command::Kind};
 use crate::store::{Store, StoreError};
-use crate::term::{
-    BACKLOG_SINCE, EXPIRY_SINCE, RULES_SINCE, SAFEGUARDS_SINCE, SCHEDULES_SINCE,
-    STATE_LIMITS_SINCE, TERMS_SINCE, Term, VERSION,
-};
+use crate::term::{Term, VERSION};
 use crate::waits::Waits;
 
 /// Why a record could not be applied. The partition stops at this record; other partitions
@@ -217,49 +214,21 @@ impl Transaction<'_> {
         self.begin_names()
     }
 
-    /// Whether the behaviour of [`TERMS_SINCE`] is in force.
-    pub(crate) fn has_terms(&self) -> bool {
-        TERMS_SINCE <= self.term.version
-    }
-
-    /// Whether schedules are in force.
-    pub(crate) fn has_schedules(&self) -> bool {
-        SCHEDULES_SINCE <= self.term.version
-    }
-
-    /// Whether limits for state are in force.
-    pub(crate) fn has_state_limits(&self) -> bool {
-        STATE_LIMITS_SINCE <= self.term.version
-    }
-
-    /// Whether rules for invocations without a scope are in force.
-    pub(crate) fn has_rules(&self) -> bool {
-        RULES_SINCE <= self.term.version
-    }
-
-    /// Whether the backlog is in force.
-    pub(crate) fn has_backlog(&self) -> bool {
-        BACKLOG_SINCE <= self.term.version
-    }
-
-    /// Whether the behaviour of [`EXPIRY_SINCE`] is in force.
-    pub(crate) fn has_expiry(&self) -> bool {
-        EXPIRY_SINCE <= self.term.version
-    }
-
-    /// Whether the behaviour of [`SAFEGUARDS_SINCE`] is in force.
-    pub(crate) fn has_safeguards(&self) -> bool {
-        SAFEGUARDS_SINCE <= self.term.version
+    /// Whether a feature is in force.
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        feature.is_in(self.term.version)
     }
 
     /// The time by which retention is measured. Earlier than `at` while the clock is in doubt.
     pub(crate) fn expiry(&self) -> Timestamp {
-        self.expiry.filter(|_| self.has_expiry()).unwrap_or(self.at)
+        self.expiry
+            .filter(|_| self.has(Feature::Expiry))
+            .unwrap_or(self.at)
     }
 
     /// When the retention of what is written now starts, if that is after `at` because the clock is in doubt.
     pub(crate) fn latest(&self) -> Option<Timestamp> {
-        self.latest.filter(|_| self.has_expiry())
+        self.latest.filter(|_| self.has(Feature::Expiry))
     }
 
     /// Returns a number that is unique within this partition, except among rows that a recovery of

@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -35,7 +35,7 @@ impl Transaction<'_> {
     pub(crate) fn defer(&mut self, defer: proto::Defer) -> Result<(), StoreError> {
         let found = self.invoked(&defer.id, defer.incarnation, defer.start)?;
         let (Some((id, mut invocation)), Some(lane), true) =
-            (found, defer.lane, self.has_backlog())
+            (found, defer.lane, self.has(Feature::Backlog))
         else {
             return Ok(());
         };
@@ -96,7 +96,7 @@ impl Transaction<'_> {
         let Some(deferred) = &mut invocation.deferred else {
             return Ok(None);
         };
-        if deferred.attempts.is_some() && self.has_safeguards() {
+        if deferred.attempts.is_some() && self.has(Feature::Safeguards) {
             invocation.retry = Some(Box::new(proto::Retry {
                 attempts: deferred.attempts.take(),
                 ..Default::default()

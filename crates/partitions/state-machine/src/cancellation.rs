@@ -4,7 +4,7 @@
 //! named for the second time. Start at [`Transaction::cancel`].
 
 use abide_service_protocol::Notification;
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 
 use crate::action::OperateOutcome;
@@ -39,7 +39,7 @@ impl Transaction<'_> {
             return Ok(OperateOutcome::NotFound);
         };
         let is_completed = invocation.status() == Status::Completed;
-        let was_cancelled = invocation.cancelled && self.has_safeguards();
+        let was_cancelled = invocation.cancelled && self.has(Feature::Safeguards);
         // In a bulk cancellation, its caller can have been faster.
         if has_request(&invocation, &request)
             || is_completed && was_cancelled && origin == Origin::Bulk
@@ -55,16 +55,17 @@ impl Transaction<'_> {
         if is_completed {
             return Ok(OperateOutcome::AlreadyCompleted);
         }
-        if self.has_terms() {
+        if self.has(Feature::Terms) {
             remember_request(&mut invocation, request);
         }
         if self.has_not_started(&invocation, waits) {
             return self.end_unstarted(id, invocation);
         }
         let is_named_again = origin == Origin::Direct && invocation.cancelled_directly;
-        invocation.cancelled_directly |= origin != Origin::Inherited && self.has_safeguards();
+        invocation.cancelled_directly |=
+            origin != Origin::Inherited && self.has(Feature::Safeguards);
         if !was_cancelled || is_named_again {
-            invocation.cancelled = self.has_rules();
+            invocation.cancelled = self.has(Feature::Rules);
             if let Some(retry) = &mut invocation.retry {
                 retry.delay_ms = 0;
             }
@@ -96,7 +97,7 @@ impl Transaction<'_> {
         id: &InvocationId,
         mut invocation: Invocation,
     ) -> Result<OperateOutcome, StoreError> {
-        invocation.cancelled |= self.has_safeguards();
+        invocation.cancelled |= self.has(Feature::Safeguards);
         disable_retention(&mut invocation);
         self.complete(id, invocation, proto::Outcome::failed(409, "canceled"))?;
         Ok(OperateOutcome::Done)
@@ -112,7 +113,7 @@ impl Transaction<'_> {
     ) -> Result<OperateOutcome, StoreError> {
         // The id in the caller's journal can belong to a later run by now.
         let is_meant = |row: &Invocation| {
-            caller.is_empty() || !self.has_safeguards() || works_for(row, caller)
+            caller.is_empty() || !self.has(Feature::Safeguards) || works_for(row, caller)
         };
         let Some(mut invocation) = self.load_retained(id)?.filter(is_meant) else {
             return Ok(OperateOutcome::NotFound);
@@ -127,7 +128,7 @@ impl Transaction<'_> {
             let kill = proto::Operate {
                 id: Bytes::from(callee),
                 operation: Operation::Kill as i32,
-                caller: match self.has_safeguards() {
+                caller: match self.has(Feature::Safeguards) {
                     true => Bytes::from(id),
                     false => Bytes::new(),
                 },

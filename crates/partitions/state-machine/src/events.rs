@@ -1,7 +1,7 @@
 //! The events of an invocation: failed attempts, pauses and suspensions. They are stored beside the
 //! journal and help users to find out what went wrong.
 
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -86,7 +86,7 @@ impl Transaction<'_> {
         if let Some(kind) = record.event.and_then(|event| event.kind) {
             self.append_event(&id, &mut invocation, kind)?;
         }
-        if let Some(retry) = record.retry.filter(|_| self.has_safeguards()) {
+        if let Some(retry) = record.retry.filter(|_| self.has(Feature::Safeguards)) {
             self.back_off(&id, &mut invocation, retry)?;
         }
         self.save_unmodified(&id, &invocation);

@@ -3,17 +3,16 @@
 //! The id of a workflow's run follows from its key, and that of an idempotent request from its idempotency key. Both keys
 //! can be used again when their retention has passed.
 
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::apply::Transaction;
 use crate::proto::{HandlerKind, Invocation};
-use crate::term::ORDERED_IDS_SINCE;
 
 impl Transaction<'_> {
     /// Sets the random seed and the tag of a new invocation. The seed is never 0, which older SDKs read as absent.
     pub(crate) fn identify(&self, id: &InvocationId, invocation: &mut Invocation) {
-        if !self.has_safeguards() {
+        if !self.has(Feature::Safeguards) {
             invocation.random_seed = seed_of_id(id, self.term.version).max(1);
             return;
         }
@@ -35,7 +34,7 @@ impl Transaction<'_> {
 /// The seed before version 7.
 fn seed_of_id(id: &InvocationId, version: u32) -> u64 {
     // The first bytes of a UUID can be a time.
-    if ORDERED_IDS_SINCE <= version {
+    if Feature::OrderedIds.is_in(version) {
         return xxh3_64(&id.to_bytes());
     }
     let [a, b, c, d, e, f, g, h, ..] = id.uuid();

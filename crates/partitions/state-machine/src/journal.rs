@@ -3,7 +3,7 @@
 use abide_service_protocol::{
     Await, MessageClass, MessageType, Notification, NotificationId, RawEntry,
 };
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 
 use crate::action::Action;
@@ -70,7 +70,7 @@ impl Transaction<'_> {
         replayed: u32,
     ) -> Result<(), StoreError> {
         invocation.awaiting = awaiting.clone();
-        if self.has_safeguards() {
+        if self.has(Feature::Safeguards) {
             invocation.replayed = replayed;
             let last = Await::decode(awaiting.clone()).map_or(0, |tree| tree.last_awakeable());
             invocation.last_awakeable = invocation.last_awakeable.max(last);
@@ -137,7 +137,7 @@ impl Transaction<'_> {
         };
         if name == NotificationId::CANCEL {
             // Earlier versions ignored the id.
-            let request = match self.has_terms() {
+            let request = match self.has(Feature::Terms) {
                 true => signal.request_id,
                 false => Bytes::new(),
             };
@@ -150,8 +150,9 @@ impl Transaction<'_> {
         let Some(mut invocation) = self.load(&id)? else {
             return Ok(());
         };
-        let is_for_other_run =
-            name.awakeable().is_some() && signal.run != invocation.run && self.has_safeguards();
+        let is_for_other_run = name.awakeable().is_some()
+            && signal.run != invocation.run
+            && self.has(Feature::Safeguards);
         if invocation.status() == Status::Completed
             || is_for_other_run
             || !remember_request(&mut invocation, signal.request_id)

@@ -8,7 +8,8 @@ use abide_service_protocol::{
     Outcome, RawEntry, SignalId, SignalResult,
 };
 use abide_types::{
-    HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKind, Timestamp, parse_limit_key,
+    Feature, HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKind, Timestamp,
+    parse_limit_key,
 };
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
@@ -19,7 +20,6 @@ use crate::convert::outcome_to_stored;
 use crate::keys::{self, TimerKey, TimerKind};
 use crate::proto::{self, Invocation, Sink, SinkKind, attempt_effect};
 use crate::store::StoreError;
-use crate::term::ORDERED_IDS_SINCE;
 
 /// The first calls of a handler to plain services stay in the caller's partition, which avoids the
 /// outbox and a commit in another partition. Further calls are distributed over the cluster.
@@ -45,7 +45,7 @@ impl Transaction<'_> {
         self.undefer(&id, &mut invocation)?;
         self.span = effects.span;
         self.state_limits = (effects.state_limits)
-            .filter(|_| self.has_state_limits())
+            .filter(|_| self.has(Feature::StateLimits))
             .unwrap_or_default();
         for effect in effects.effects {
             use attempt_effect::Kind;
@@ -82,7 +82,7 @@ impl Transaction<'_> {
                 Some(Kind::ExpireState(used_before)) => {
                     self.expire_state_of(&id, &invocation, used_before)?;
                 }
-                Some(Kind::AwaitsAwakeable(index)) if self.has_safeguards() => {
+                Some(Kind::AwaitsAwakeable(index)) if self.has(Feature::Safeguards) => {
                     invocation.last_awakeable = invocation.last_awakeable.max(index);
                 }
                 Some(Kind::AwaitsAwakeable(_)) | None => {}
@@ -292,7 +292,7 @@ impl Transaction<'_> {
     ) {
         use proto::signal::Signal;
         let is_inherited =
-            signal == NotificationId::CANCEL && sender.cancelled && self.has_safeguards();
+            signal == NotificationId::CANCEL && sender.cancelled && self.has(Feature::Safeguards);
         let signal = match signal {
             NotificationId::Signal(index) => Signal::Index(index),
             NotificationId::NamedSignal(name) => Signal::Name(name),
@@ -460,7 +460,7 @@ fn id_in(
     idempotency_key: Option<&str>,
     random: u128,
 ) -> InvocationId {
-    match version < ORDERED_IDS_SINCE {
+    match !Feature::OrderedIds.is_in(version) {
         true => target.hashed_id(scope, idempotency_key, random),
         false => target.scoped_id(scope, idempotency_key, random),
     }

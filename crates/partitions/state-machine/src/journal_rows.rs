@@ -6,7 +6,7 @@
 use std::ops::{ControlFlow, Range};
 
 use abide_service_protocol::{MessageType, RawEntry};
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -15,7 +15,6 @@ use crate::keys;
 use crate::lifecycle::decode_row;
 use crate::proto::{Invocation, JournalEntry};
 use crate::store::{Store, StoreError};
-use crate::term::PACKED_SINCE;
 
 /// The highest index of an entry in row 0.
 pub const PACKED_ENTRIES_MAX: u32 = 31;
@@ -115,7 +114,7 @@ impl Transaction<'_> {
         // For a single last entry, reading row 0 from disk costs more than another row.
         let is_cold_end = ty == MessageType::Output.code()
             && invocation.modified_at.saturating_add(COLD_AFTER_MS) <= self.at.0;
-        let may_pack = PACKED_SINCE <= self.term.version
+        let may_pack = self.has(Feature::Packed)
             && !is_cold_end
             && index == invocation.packed_entries + 1
             && index <= PACKED_ENTRIES_MAX

@@ -87,9 +87,5 @@ pub use position::OutboxPosition;
 pub use retention::journal_expires_at;
 pub use schedules::schedule_id;
 pub use store::{Store, StoreError};
-pub use term::{
-    BACKFILL_QUEUE_SINCE, BACKLOG_SINCE, ENTRY_CHANGES_SINCE, EXPIRY_SINCE, INSTANCES_SINCE,
-    KEEPER_LEASES_SINCE, MOVES_SINCE, ORDERED_IDS_SINCE, RULES_SINCE, SAFEGUARDS_SINCE,
-    SCHEDULES_SINCE, STATE_LIMITS_SINCE, VERSION, WAITS_SINCE,
-};
+pub use term::VERSION;
 pub use trace::context_of;

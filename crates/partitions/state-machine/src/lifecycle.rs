@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use abide_service_protocol::MessageType;
-use abide_types::{HandlerKind, InvocationId, InvocationTarget, Timestamp};
+use abide_types::{Feature, HandlerKind, InvocationId, InvocationTarget, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -124,7 +124,7 @@ impl Transaction<'_> {
             subscription: invoke.producer.map(|producer| producer.subscription),
             flow: invoke.flow,
             trace: invoke.trace,
-            client: match self.has_rules() {
+            client: match self.has(Feature::Rules) {
                 true => invoke.client,
                 false => String::new(),
             },
@@ -199,7 +199,8 @@ impl Transaction<'_> {
                 .as_ref()
                 .is_some_and(|target| target.handler_kind() == proto::HandlerKind::Run);
             // A schedule asks for the result of a nominal time, also if that has run before.
-            let is_schedule = sink.kind() == proto::SinkKind::Schedule && self.has_safeguards();
+            let is_schedule =
+                sink.kind() == proto::SinkKind::Schedule && self.has(Feature::Safeguards);
             if is_run && !is_schedule {
                 let (code, message) = WORKFLOW_ALREADY_INVOKED;
                 self.respond(sink, Some(proto::Outcome::failed(code, message)));
@@ -264,7 +265,7 @@ impl Transaction<'_> {
         invocation.awaiting = Bytes::new();
         invocation.paused_by = None;
         invocation.last_failure = None;
-        if self.has_terms() {
+        if self.has(Feature::Terms) {
             invocation.starts = invocation.starts.wrapping_add(1);
         }
         if invocation.running_at == 0 {
@@ -404,7 +405,7 @@ impl Transaction<'_> {
             return Ok(());
         };
         let mut holder = next_id.to_bytes().to_vec();
-        if self.has_terms() {
+        if self.has(Feature::Terms) {
             // The next search begins here. Otherwise it would step over all entries that were
             // deleted before.
             holder.extend_from_slice(&place);
@@ -458,7 +459,7 @@ impl Transaction<'_> {
     /// Adds a waiter for the result. Only the first ones are in the row of the invocation, so that a
     /// further one does not rewrite all others.
     fn add_sink(&mut self, id: &InvocationId, invocation: &mut Invocation, sink: proto::Sink) {
-        if invocation.sinks.len() < SINKS_MAX || !self.has_terms() {
+        if invocation.sinks.len() < SINKS_MAX || !self.has(Feature::Terms) {
             invocation.sinks.push(sink);
             return;
         }

@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use abide_types::{HandlerKind, InvocationId, InvocationTarget, ServiceKind};
+use abide_types::{Feature, HandlerKind, InvocationId, InvocationTarget, ServiceKind};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -17,7 +17,6 @@ use crate::apply::Transaction;
 use crate::keys;
 use crate::proto::{self, MutateEntry, MutateState, Status};
 use crate::store::StoreError;
-use crate::term::ENTRY_CHANGES_SINCE;
 
 /// What an inbox value has instead of an id, for each kind of mutation.
 const STATE_TAG: [u8; InvocationId::LENGTH] = [0; InvocationId::LENGTH];
@@ -89,7 +88,7 @@ impl Transaction<'_> {
         change: &MutateEntry,
     ) -> Result<OperateOutcome, StoreError> {
         let (kind, service, key) = (change.service_kind(), &change.service, &change.key);
-        if self.term.version < ENTRY_CHANGES_SINCE
+        if !self.has(Feature::EntryChanges)
             || service.is_empty()
             || kind == proto::ServiceKind::Service
         {
@@ -206,7 +205,7 @@ impl Transaction<'_> {
                 Bytes::copy_from_slice(&entry.value),
             );
         }
-        if mutation.expires && self.has_state_limits() && !mutation.entries.is_empty() {
+        if mutation.expires && self.has(Feature::StateLimits) && !mutation.entries.is_empty() {
             self.put_state_use(&mutation.service, &mutation.key);
         }
         Ok(())

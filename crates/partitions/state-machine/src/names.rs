@@ -9,14 +9,13 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use abide_service_protocol::labels;
-use abide_types::{InvocationId, parse_generated_key};
+use abide_types::{Feature, InvocationId, parse_generated_key};
 use bytes::Bytes;
 
 use crate::apply::Transaction;
 use crate::keys::{self, Table};
 use crate::proto::{Invocation, Pair};
 use crate::store::StoreError;
-use crate::term::NAMES_SINCE;
 
 /// The first row of the table while it has all names, and while it does not.
 pub const NAMES_COMPLETE: &[u8] = &[1];
@@ -52,7 +51,7 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         input: &[u8],
     ) {
-        if self.term.version < NAMES_SINCE {
+        if !self.has(Feature::Names) {
             return;
         }
         let labels = labels::of_input(input).into_iter();
@@ -75,7 +74,7 @@ impl Transaction<'_> {
     /// Creates the table when its version is announced for the first time.
     pub(crate) fn begin_names(&mut self) -> Result<(), StoreError> {
         let key = keys::table_start(Table::Name);
-        if self.term.version < NAMES_SINCE || self.store.get(&key)?.is_some() {
+        if !self.has(Feature::Names) || self.store.get(&key)?.is_some() {
             return Ok(());
         }
         let mut state = NAMES_COMPLETE;
@@ -91,7 +90,7 @@ impl Transaction<'_> {
 
     /// Notes that the leader has found no invocation that [lacks its name](lacks_name).
     pub(crate) fn complete_names(&mut self) {
-        if NAMES_SINCE <= self.term.version {
+        if self.has(Feature::Names) {
             let key = keys::table_start(Table::Name);
             self.store.put(key, Bytes::from_static(NAMES_COMPLETE));
         }

@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use abide_types::{InvocationId, Timestamp};
+use abide_types::{Feature, InvocationId, Timestamp};
 use bytes::Bytes;
 
 use crate::action::Action;
@@ -117,7 +117,7 @@ impl Transaction<'_> {
 
     /// Deletes the state of unused objects. The leader read an earlier state, so each one is checked again.
     pub(crate) fn expire_state(&mut self, expire: &proto::ExpireState) -> Result<(), StoreError> {
-        if !self.has_state_limits() {
+        if !self.has(Feature::StateLimits) {
             return Ok(());
         }
         let mut rows = expire.rows_max as usize;
@@ -142,7 +142,7 @@ impl Transaction<'_> {
         invocation: &Invocation,
         used_before: u64,
     ) -> Result<(), StoreError> {
-        if self.has_expiry()
+        if self.has(Feature::Expiry)
             && has_expired_state(self.store, id, invocation, Timestamp(used_before))?
             && let Some(object) = object(invocation)
         {

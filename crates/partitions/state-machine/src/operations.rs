@@ -1,7 +1,7 @@
 //! Operations on invocations by operators and by the leader's retry policy: pause, resume, move,
 //! purge. See [`crate::cancellation`] for cancel and kill.
 
-use abide_types::{InvocationId, QueueId};
+use abide_types::{Feature, InvocationId, QueueId};
 use bytes::Bytes;
 
 use crate::action::{Action, OperateOutcome, Reply};
@@ -10,7 +10,6 @@ use crate::cancellation::Origin;
 use crate::keys;
 use crate::proto::{self, Invocation, Operation, Status};
 use crate::store::StoreError;
-use crate::term::MOVES_SINCE;
 
 impl Transaction<'_> {
     pub(crate) fn operate(&mut self, operate: proto::Operate) -> Result<Reply, StoreError> {
@@ -23,7 +22,7 @@ impl Transaction<'_> {
         };
         let operated = match operate.operation() {
             Operation::Cancel => self.cancel(&id, origin, operate.waits, operate.request_id)?,
-            Operation::EndCancelled if self.has_terms() => self.end_cancelled(&id)?,
+            Operation::EndCancelled if self.has(Feature::Terms) => self.end_cancelled(&id)?,
             Operation::EndCancelled => self.cancel(&id, origin, operate.waits, Bytes::new())?,
             Operation::Kill => self.kill(&id, operate.waits, &operate.caller)?,
             Operation::Resume => self.resume(&id, operate.deployment, operate.waits)?,
@@ -74,7 +73,7 @@ impl Transaction<'_> {
 
     /// Pins the invocation to another deployment. Answers `WrongState` if it has changed since its check.
     pub(crate) fn move_to(&mut self, order: proto::Move) -> Result<OperateOutcome, StoreError> {
-        let id = InvocationId::from_bytes(&order.id).filter(|_| MOVES_SINCE <= self.term.version);
+        let id = InvocationId::from_bytes(&order.id).filter(|_| self.has(Feature::Moves));
         let Some(id) = id else {
             return Ok(OperateOutcome::WrongState);
         };
@@ -125,7 +124,7 @@ impl Transaction<'_> {
             Status::Scheduled | Status::Inboxed => Ok(OperateOutcome::WrongState),
             Status::Paused => Ok(OperateOutcome::Done),
             Status::Invoked | Status::Suspended => {
-                if !self.has_safeguards() {
+                if !self.has(Feature::Safeguards) {
                     invocation.awaiting = Bytes::new();
                 } else if invocation.status() == Status::Invoked {
                     invocation.awaiting = pause.awaiting;
@@ -230,7 +229,7 @@ impl Transaction<'_> {
         match invocation.status() {
             Status::Scheduled | Status::Inboxed => true,
             Status::Invoked => {
-                let can_wait = invocation.flow.is_some() || self.has_rules();
+                let can_wait = invocation.flow.is_some() || self.has(Feature::Rules);
                 waits && can_wait && invocation.pinned.is_none()
             }
             Status::Suspended | Status::Paused | Status::Completed => false,

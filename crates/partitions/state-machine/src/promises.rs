@@ -4,7 +4,7 @@
 //! rewrite the others.
 
 use abide_service_protocol::{Failure, Notification, Outcome};
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use prost::Message as _;
 
 use crate::apply::Transaction;
@@ -56,7 +56,7 @@ impl Transaction<'_> {
             return self.notify(id, invocation, Notification::promise(completion, outcome));
         }
         let waiter = sink(id, invocation, completion, SinkKind::Promise);
-        if self.has_terms() {
+        if self.has(Feature::Terms) {
             self.add_waiter(invocation, name, &waiter);
             if is_new {
                 self.save_promise(invocation, name, &promise);
@@ -84,7 +84,7 @@ impl Transaction<'_> {
         invocation: &Invocation,
         name: &str,
     ) -> Result<Vec<Sink>, StoreError> {
-        let Some(object) = object(invocation).filter(|_| self.has_terms()) else {
+        let Some(object) = object(invocation).filter(|_| self.has(Feature::Terms)) else {
             return Ok(Vec::new());
         };
         let prefix = keys::promise_waiters_of(&object.service, &object.key, name);

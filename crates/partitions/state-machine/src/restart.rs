@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use abide_service_protocol::{Command, MessageType, Notification, NotificationId, RawEntry};
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 
 use crate::action::{Reply, RestartOutcome};
@@ -56,7 +56,7 @@ impl Transaction<'_> {
         let Some(copied) = prefix(journal, restart.from) else {
             return Ok(RestartOutcome::Incomplete);
         };
-        if self.has_safeguards() && !old.is_restarted {
+        if self.has(Feature::Safeguards) && !old.is_restarted {
             // It leaves its incident, so that a second repair does not repeat it.
             old.is_restarted = true;
             self.save_unmodified(id, &old);

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-use abide_types::{InvocationId, Timestamp};
+use abide_types::{Feature, InvocationId, Timestamp};
 use bytes::Bytes;
 
 use crate::apply::Transaction;
@@ -29,7 +29,7 @@ impl Transaction<'_> {
             self.complete_names();
         }
         let mut rows = match purge.rows_max {
-            rows if rows > 0 && self.has_terms() => rows as usize,
+            rows if rows > 0 && self.has(Feature::Terms) => rows as usize,
             _ => ALL,
         };
         for expired in &purge.expired {
@@ -110,7 +110,7 @@ impl Transaction<'_> {
     /// The timer that deletes the state and promises of a completed workflow, if they still belong to
     /// it.
     fn expiry_of_workflow(&self, id: &InvocationId, invocation: &Invocation) -> Option<TimerKey> {
-        workflow_of(invocation).filter(|_| self.has_terms())?;
+        workflow_of(invocation).filter(|_| self.has(Feature::Terms))?;
         Some(TimerKey {
             due: retained_until(invocation, invocation.completion_retention_ms),
             kind: TimerKind::Expire,
@@ -126,7 +126,7 @@ impl Transaction<'_> {
         mut invocation: Invocation,
     ) -> Result<(), StoreError> {
         // If the clock is in doubt, the rows remain until the invocation is purged.
-        let is_early = self.has_expiry() && self.expiry() < timer.due;
+        let is_early = self.has(Feature::Expiry) && self.expiry() < timer.due;
         if invocation.status() != Status::Completed || is_early {
             return Ok(());
         }

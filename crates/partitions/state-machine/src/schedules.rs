@@ -13,7 +13,7 @@
 mod history;
 
 use abide_service_protocol::RawEntry;
-use abide_types::{InvocationId, PartitionKey, Timestamp};
+use abide_types::{Feature, InvocationId, PartitionKey, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -27,7 +27,6 @@ use crate::proto::{
     self, Backfill, Operation, Overlap, Schedule, ScheduleRun, SkipReason, StepSchedule,
 };
 use crate::store::StoreError;
-use crate::term::BACKFILL_QUEUE_SINCE;
 
 /// The number of backfills that wait behind the one that runs. They are part of the row of the schedule.
 const QUEUED_BACKFILLS_MAX: usize = 100;
@@ -47,7 +46,7 @@ impl Transaction<'_> {
         &mut self,
         change: proto::ChangeSchedule,
     ) -> Result<Reply, StoreError> {
-        let outcome = if self.has_schedules() {
+        let outcome = if self.has(Feature::Schedules) {
             self.change_supported_schedule(change)?
         } else {
             ScheduleOutcome::Unsupported
@@ -112,7 +111,7 @@ impl Transaction<'_> {
                 schedule.done_until = self.at.0;
             }
             Some(Change::Backfill(wanted))
-                if schedule.backfill.is_some() && self.has_backfill_queue() =>
+                if schedule.backfill.is_some() && self.has(Feature::BackfillQueue) =>
             {
                 schedule.queued_backfills.push(Backfill {
                     running: 0,
@@ -141,10 +140,6 @@ impl Transaction<'_> {
         self.save_schedule(id, &schedule);
     }
 
-    fn has_backfill_queue(&self) -> bool {
-        BACKFILL_QUEUE_SINCE <= self.term.version
-    }
-
     /// The last nominal time that a new definition does not run. A time that is due and has not run
     /// yet is not lost, if the new definition contains it as well.
     fn done_before_change(&self, schedule: &Schedule) -> u64 {
@@ -167,7 +162,7 @@ impl Transaction<'_> {
         if schedule.position != step.position || schedule.paused {
             return Ok(());
         }
-        if step.rewinds && self.has_expiry() {
+        if step.rewinds && self.has(Feature::Expiry) {
             schedule.rewind(step.done_until);
         }
         schedule.done_until = step.done_until.max(schedule.done_until);
@@ -189,7 +184,7 @@ impl Transaction<'_> {
         if ended {
             schedule.queued = 0;
         }
-        let backfill_waits = self.has_backfill_queue()
+        let backfill_waits = self.has(Feature::BackfillQueue)
             && (schedule.backfill).is_some_and(|backfill| backfill.running == 0);
         let due = match (backfill_waits, schedule.problem.is_empty()) {
             (true, true) => self.at.0,

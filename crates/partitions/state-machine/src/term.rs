@@ -1,6 +1,6 @@
 //! What the current leader has announced: the version of the behaviour, and the number of its term.
 
-use abide_types::{Epoch, Lsn};
+use abide_types::{Epoch, Feature, Lsn};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use crate::keys::{self, Table};
@@ -10,62 +10,6 @@ use crate::store::{Store, StoreError};
 /// The version of the behaviour that this build implements. An announcement of a higher version
 /// stops the partition. The leader announces a version when all nodes support it.
 pub const VERSION: u32 = 7;
-
-/// Since this version, commands can state that an invocation waits for capacity in its scope
-/// (`waits`).
-pub const WAITS_SINCE: u32 = 2;
-
-/// Since this version, the announcement is stored, so that the behaviour can depend on it. Positions
-/// in the outbox have a term, starts have numbers, cancellations have request ids, waiters of
-/// promises have rows, and expired rows are deleted in steps.
-///
-/// Leaders need not know whether it is in force: older versions ignore the new fields of commands.
-pub(crate) const TERMS_SINCE: u32 = 3;
-
-/// Since this version, a partition has schedules.
-pub const SCHEDULES_SINCE: u32 = 4;
-
-/// Since this version, instances of services can register.
-pub const INSTANCES_SINCE: u32 = 5;
-
-/// Since this version, the state of objects can have limits.
-pub const STATE_LIMITS_SINCE: u32 = 5;
-
-/// Since this version, rules can limit invocations without a scope. Rows contain what the leader needs
-/// for this, and `waits` applies to these invocations too.
-pub const RULES_SINCE: u32 = 5;
-
-/// Since this version, retention is measured by `Batch.expiry`, schedules can be rewound, and expired
-/// state is deleted before a handler can read it.
-pub const EXPIRY_SINCE: u32 = 6;
-
-/// Since this version, a backfill waits for earlier ones instead of replacing them.
-pub const BACKFILL_QUEUE_SINCE: u32 = 6;
-
-/// Since this version, the leases of the keeper are stored with the term.
-pub const KEEPER_LEASES_SINCE: u32 = 6;
-
-/// Since this version, invocations can wait in the backlog, and leaders can refuse new ones.
-pub const BACKLOG_SINCE: u32 = 6;
-
-/// Since this version, the first entries of a journal share a row.
-pub(crate) const PACKED_SINCE: u32 = 6;
-
-/// Since this version, invocations can be found by their idempotency keys and labels.
-pub(crate) const NAMES_SINCE: u32 = 6;
-
-/// Since this version, the id for a generated idempotency key begins with its time, and random seeds depend on the whole id.
-pub const ORDERED_IDS_SINCE: u32 = 6;
-
-/// Since this version, invocations can be moved without being resumed.
-pub const MOVES_SINCE: u32 = 6;
-
-/// Since this version, each run of an id has its own seed and awakeables, a cancellation arrives once, and rows keep
-/// failed attempts and what a handler awaits.
-pub const SAFEGUARDS_SINCE: u32 = 7;
-
-/// Since this version, operators can change one entry of a state.
-pub const ENTRY_CHANGES_SINCE: u32 = 7;
 
 /// The LSNs of two terms can overlap by fewer than this power of two. A recovery would have to lose
 /// more records.
@@ -104,12 +48,12 @@ impl Term {
         // The number follows the epoch, also across terms whose records were lost. Only the epochs
         // of a cluster that was restored from a backup start again, while its rows have old terms.
         let passed = (announce.epoch.checked_sub(self.epoch)).unwrap_or(announce.epoch);
-        (TERMS_SINCE <= version).then_some(Self {
+        (Feature::Terms.is_in(version)).then_some(Self {
             version,
             number: self.number.saturating_add(passed),
             epoch: announce.epoch,
             keeper_leases: (announce.keeper_leases)
-                .filter(|_| KEEPER_LEASES_SINCE <= version)
+                .filter(|_| Feature::KeeperLeases.is_in(version))
                 .or(self.keeper_leases),
         })
     }

@@ -8,8 +8,7 @@ use abide_invoker::InvokerOptions;
 use abide_log::SequencerLimits;
 use abide_partition_store::{Simulation, StoreOptions};
 use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions, SchedulerLimits};
-use abide_state_machine::RULES_SINCE;
-use abide_types::PartitionId;
+use abide_types::{Feature, PartitionId};
 
 use crate::random::Random;
 
@@ -140,13 +139,13 @@ impl Settings {
     /// Whether the first version has schedules, instances, rates and state that expires.
     pub(super) fn has_all_jobs(&self) -> bool {
         self.old_version
-            .is_none_or(|version| RULES_SINCE <= version)
+            .is_none_or(|version| Feature::Rules.is_in(version))
     }
 
     /// Whether a new leader continues the counts and the back-offs of all invocations.
     pub(super) fn stores_failures(&self) -> bool {
-        abide_state_machine::SAFEGUARDS_SINCE
-            <= self.old_version.unwrap_or(abide_state_machine::VERSION)
+        self.old_version
+            .is_none_or(|version| Feature::Safeguards.is_in(version))
     }
 
     /// How long records are kept after a snapshot. The delay is only for replicas that are left behind.

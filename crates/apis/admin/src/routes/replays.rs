@@ -9,12 +9,12 @@ use abide_partition_client::api::{
     DeploymentChoice, InvocationStatus, OperateOutcome, ResumeError,
 };
 use abide_partition_client::inspect::{Detail, Inspected};
-use abide_partition_client::{MOVES_SINCE, Stored, cause_of};
+use abide_partition_client::{Stored, cause_of};
 use abide_schema::{Deployment, Schema};
 use abide_service_protocol::replay::{
     Difference, Recording, TESTED_SDKS, Verdict, failed, is_tested,
 };
-use abide_types::{DeploymentId, InvocationId};
+use abide_types::{DeploymentId, Feature, InvocationId};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -166,7 +166,7 @@ async fn move_to(
     Path(id): Path<String>,
     Json(body): Json<MoveBody>,
 ) -> Result<Json<ResultsBody>, AdminError> {
-    if context.engine.state_machine() < MOVES_SINCE {
+    if !context.engine.has(Feature::Moves) {
         return Err(ReleaseError::Unsupported.into());
     }
     run(

@@ -7,10 +7,10 @@ use abide_access::{Handler, Visible};
 use abide_calendar::{Calendar, text_of};
 use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
 use abide_partition_client::schedules::{
-    BACKFILL_QUEUE_SINCE, Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of,
+    Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of,
 };
 use abide_sealing::is_hidden;
-use abide_types::{Timestamp, check_name};
+use abide_types::{Feature, Timestamp, check_name};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -456,7 +456,7 @@ async fn backfill(
         running: 0,
     });
     // An older state machine would replace an earlier backfill, also one that was requested just now.
-    let replaces = context.engine.state_machine() < BACKFILL_QUEUE_SINCE;
+    let replaces = !context.engine.has(Feature::BackfillQueue);
     if replaces && schedule.backfill.is_some() {
         return Err(ScheduleError::Busy(name).into());
     }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use abide_input::ByteCount;
 use abide_invoker::{SerdesOperation, SerdesRequest};
-use abide_partition_client::api::STATE_LIMITS_SINCE;
 use abide_schema::{Schema, ServiceChanges, update_service};
-use abide_types::Timestamp;
+use abide_types::{Feature, Timestamp};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -276,7 +275,7 @@ async fn update(
     let limits_state =
         changes.state_retention.flatten().is_some() || changes.state_size_limit.flatten().is_some();
     // An older node would drop these settings when it changes the schema.
-    if limits_state && context.engine.state_machine() < STATE_LIMITS_SINCE {
+    if limits_state && !context.engine.has(Feature::StateLimits) {
         return Err(AdminError::StateLimitsUnsupported);
     }
     let schema = context

@@ -6,10 +6,10 @@ use std::time::Duration;
 use abide_access::Visible;
 use abide_partition_client::figures::{Figures, Query as FiguresQuery};
 use abide_schema::{
-    Comparison, Deployment, Judgement, RAMP_EVIDENCE_FEATURE, Ramp, RampPlan, ReleaseKind, Schema,
-    Tally, promote, roll_back, start_ramp,
+    Comparison, Deployment, Judgement, Ramp, RampPlan, ReleaseKind, Schema, Tally, promote,
+    roll_back, start_ramp,
 };
-use abide_types::{DeploymentId, Timestamp};
+use abide_types::{DeploymentId, Feature, Timestamp};
 use axum::extract::{Extension, Path, State};
 use axum::routing::{get, put};
 use serde::{Deserialize, Serialize};
@@ -330,7 +330,7 @@ async fn check_ramp(
     warnings: &Warnings,
 ) -> Result<(), AdminError> {
     start_ramp(schema, id, plan, Timestamp(0))?;
-    if !context.engine.has_feature(RAMP_EVIDENCE_FEATURE) {
+    if !context.engine.has(Feature::RampEvidence) {
         if 0 < plan.invocations_min {
             return Err(ReleaseError::Unsupported.into());
         }

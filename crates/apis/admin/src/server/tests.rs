@@ -25,8 +25,8 @@ use abide_schema::{Defaults, HttpVersion};
 use abide_service_protocol::replay::{Recording, Verdict};
 use abide_service_protocol::{Failure, manifest};
 use abide_types::{
-    DeploymentId, HandlerKind, InvocationId, InvocationTarget, PartitionId, PartitionKey, QueueId,
-    ServiceKind, Timestamp,
+    DeploymentId, Feature, HandlerKind, InvocationId, InvocationTarget, PartitionId, PartitionKey,
+    QueueId, ServiceKind, Timestamp,
 };
 use async_trait::async_trait;
 use axum::body::Body;
@@ -316,12 +316,8 @@ impl Engine for FakeEngine {
         })
     }
 
-    fn has_feature(&self, _: &str) -> bool {
-        true
-    }
-
-    fn state_machine(&self) -> u32 {
-        *self.state_machine.lock().unwrap()
+    fn has(&self, feature: Feature) -> bool {
+        feature.name().is_some() || feature.is_in(*self.state_machine.lock().unwrap())
     }
 }
 

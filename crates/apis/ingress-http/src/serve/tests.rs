@@ -62,7 +62,7 @@ impl NodeStatus for FakeStatus {
     }
 
     fn state_machine(&self) -> u32 {
-        abide_partition_client::ORDERED_IDS_SINCE
+        u32::MAX
     }
 
     fn refresh_schema(&self) -> Refreshed<'_> {

@@ -32,5 +32,4 @@ pub(crate) use self::leader::transaction;
 pub use self::recovery::{Holdings, LogPosition};
 pub(crate) use self::status::status_from;
 pub use self::status::{Conflicts, ServerState, ServerStatus};
-pub use self::storage::BINCODE_FEATURE;
 pub(crate) use self::storage::LocalDisk;

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use abide_metadata::{BINCODE_FEATURE, ClusterDocument, ProvisionSettings, Txn};
+use abide_metadata::{ClusterDocument, ProvisionSettings, Txn};
+use abide_types::Feature;
 use rocksdb::DB;
 use tempfile::TempDir;
 
@@ -32,7 +33,9 @@ async fn the_disk_format_changes_when_the_cluster_enables_it() {
     let node = start(directory.path()).await;
     let (client, _) = node.join().await;
     let mut cluster = ClusterDocument::clone(client.view().cluster.as_ref().unwrap());
-    cluster.features.insert(BINCODE_FEATURE.to_owned());
+    cluster
+        .features
+        .extend(Feature::MetadataBincode.name().map(str::to_owned));
     soon("commit", client.commit(Txn::new().replace(&cluster)))
         .await
         .unwrap();

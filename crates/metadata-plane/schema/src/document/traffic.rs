@@ -28,7 +28,7 @@ struct RampDoc {
     /// Older versions drop this field. Invocations of all earlier stages then count as those of the last one.
     #[serde(default)]
     earlier_at_ms: Vec<u64>,
-    /// 0 until all nodes have [`crate::RAMP_EVIDENCE_FEATURE`].
+    /// 0 until all nodes have `Feature::RampEvidence`.
     #[serde(default)]
     invocations_min: u64,
 }

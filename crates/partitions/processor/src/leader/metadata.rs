@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use abide_metadata::{PartitionEntry, View, keys};
 use abide_schema::RuleBook;
-use abide_state_machine::{BACKLOG_SINCE, StoreError, VERSION};
-use abide_types::{NodeId, PartitionId};
+use abide_state_machine::{StoreError, VERSION};
+use abide_types::{Feature, NodeId, PartitionId};
 
 use super::announcement::propose_announcement;
 use super::attempts::grants::{self, KEEPER};
@@ -97,6 +97,6 @@ pub(crate) fn announce(view: &View, state: &mut LeaderState<'_>) {
         return;
     }
     state.version = in_force;
-    state.attempts.scheduler.can_defer = BACKLOG_SINCE <= in_force;
+    state.attempts.scheduler.can_defer = Feature::Backlog.is_in(in_force);
     propose_announcement(state, None);
 }

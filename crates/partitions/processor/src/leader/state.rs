@@ -10,8 +10,7 @@ use abide_partition_client::Responder;
 use abide_partition_store::PartitionStore;
 use abide_scheduler::keeper::{Keeper, LeaseControl};
 use abide_state_machine::proto::{Deferred, command::Kind};
-use abide_state_machine::{RULES_SINCE, WAITS_SINCE};
-use abide_types::{Epoch, InvocationId, PartitionId};
+use abide_types::{Epoch, Feature, InvocationId, PartitionId};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::attempts::invoked::{Attempts, Waits};
@@ -145,15 +144,15 @@ impl<'a> LeaderState<'a> {
         self.deadlines.touch(Deadline::Attempts);
     }
 
-    /// Whether an invocation waits for its first attempt in its concurrency scope. Commands say so since version
-    /// [`WAITS_SINCE`].
+    /// Whether an invocation waits for its first attempt in its concurrency scope. Commands say so since
+    /// `Feature::Waits`.
     pub(crate) fn waits_in_scope(&self, id: &InvocationId) -> bool {
-        WAITS_SINCE <= self.version && self.waits(id) == Some(Waits::InScope)
+        Feature::Waits.is_in(self.version) && self.waits(id) == Some(Waits::InScope)
     }
 
-    /// Whether an invocation waits for its first attempt under any rule. Commands say so since version [`RULES_SINCE`].
+    /// Whether an invocation waits for its first attempt under any rule. Commands say so since `Feature::Rules`.
     pub(crate) fn waits_to_start(&self, id: &InvocationId) -> bool {
-        match RULES_SINCE <= self.version {
+        match Feature::Rules.is_in(self.version) {
             true => self.waits(id).is_some(),
             false => self.waits_in_scope(id),
         }

@@ -12,8 +12,8 @@ use abide_metadata::Metadata;
 use abide_partition_client::figures::Query;
 use abide_partition_client::figures::ramps::{RampCount, Review};
 use abide_partition_client::{Leaders, PartitionClient};
-use abide_schema::{Evidence, Judgement, RAMP_EVIDENCE_FEATURE, Ramp, Schema};
-use abide_types::{DeploymentId, Timestamp};
+use abide_schema::{Evidence, Judgement, Ramp, Schema};
+use abide_types::{DeploymentId, Feature, Timestamp};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
@@ -102,11 +102,7 @@ impl Monitor {
         ramp: &Ramp,
         up_since: Timestamp,
     ) -> Self {
-        let view = parts.metadata.view();
-        let all_count = view
-            .cluster
-            .as_ref()
-            .is_some_and(|it| it.features.contains(RAMP_EVIDENCE_FEATURE));
+        let all_count = parts.metadata.view().has(Feature::RampEvidence);
         let saw_start = up_since < ramp.started_at && age(ramp) < NOTICE_MAX;
         Self {
             candidate,

@@ -1,7 +1,7 @@
 //! What replicas derive from ids, before and after version 6.
 
+use abide_state_machine::VERSION;
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_state_machine::{ORDERED_IDS_SINCE, VERSION};
 use bytes::Bytes;
 
 use crate::harness::effect::call_once;
@@ -13,7 +13,7 @@ fn a_forwarded_generated_key_gives_the_id_that_all_replicas_of_the_version_know(
     let hashed = callee.hashed_id(None, Some(key), 0);
     let ordered = callee.scoped_id(None, Some(key), 0);
     assert_ne!(hashed, ordered);
-    for (version, id) in [(ORDERED_IDS_SINCE - 1, hashed), (VERSION, ordered)] {
+    for (version, id) in [(5, hashed), (VERSION, ordered)] {
         let mut world = World::at_version(1, version);
         let caller = world.invoke("Svc", None, "go");
         world.effects(&caller, vec![call_once("Svc", "next", key)]);

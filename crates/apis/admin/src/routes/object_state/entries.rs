@@ -7,8 +7,8 @@ use std::sync::Arc;
 use abide_input::text::excerpt;
 use abide_partition_client::api::StateChange;
 use abide_partition_client::entries::{EntryChange, EntryOutcome, EntryRange};
-use abide_partition_client::{ENTRY_CHANGES_SINCE, entry_version, state_version};
-use abide_types::ServiceKind;
+use abide_partition_client::{entry_version, state_version};
+use abide_types::{Feature, ServiceKind};
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -239,7 +239,7 @@ async fn change(
         value,
         version: (query.version).map(|version| version.trim_matches('"').to_owned()),
     };
-    let outcome = match context.engine.state_machine() < ENTRY_CHANGES_SINCE {
+    let outcome = match !context.engine.has(Feature::EntryChanges) {
         true => replace_state(context, change).await?,
         false => context.engine.partitions().change_entry(change).await?,
     };

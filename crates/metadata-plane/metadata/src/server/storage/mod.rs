@@ -26,4 +26,3 @@ pub(crate) use rocks::LocalDisk;
 
 pub(crate) use state::{Effects, SharedState, State};
 pub(crate) use state_machine::{StateMachine, check_image, write_whole};
-pub use values::BINCODE_FEATURE;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use abide_rpc::proto::metadata as pb;
+use abide_types::Feature;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use tokio::sync::watch;
@@ -80,11 +81,11 @@ impl State {
     }
 
     /// Whether the cluster has enabled this feature.
-    pub(crate) fn has_feature(&self, feature: &str) -> bool {
+    pub(crate) fn has_feature(&self, feature: Feature) -> bool {
         self.documents
             .get(ClusterDocument::KEY)
             .and_then(|stored| ClusterDocument::from_versioned(stored).ok())
-            .is_some_and(|cluster| cluster.features.contains(feature))
+            .is_some_and(|cluster| cluster.has(feature))
     }
 
     /// Recent transactions, oldest first.

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use abide_rpc::proto::metadata as pb;
+use abide_types::Feature;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
@@ -15,7 +16,7 @@ use rocksdb::WriteBatch;
 use super::database::Database;
 use super::keys::{Key, number_of};
 use super::state::{Effects, SharedState, State};
-use super::values::{BINCODE_FEATURE, Format, read_applied, read_snapshot};
+use super::values::{Format, read_applied, read_snapshot};
 use crate::documents::Versioned;
 use crate::server::types::{LogId, Outcome, RaftTypes, Snapshot, SnapshotMeta, StoredMembership};
 
@@ -74,7 +75,9 @@ impl StateMachine {
     /// Changes the disk format as soon as the cluster has enabled it.
     fn update_format(&self) -> io::Result<()> {
         if self.database.format() == Format::Protobuf
-            && self.shared.read(|state| state.has_feature(BINCODE_FEATURE))
+            && self
+                .shared
+                .read(|state| state.has_feature(Feature::MetadataBincode))
         {
             self.database.use_bincode()?;
         }

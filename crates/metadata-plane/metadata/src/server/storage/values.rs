@@ -20,10 +20,6 @@ use crate::server::codec::{
 };
 use crate::server::types::{Entry, LogId, Snapshot, SnapshotMeta, Vote};
 
-/// The cluster feature that lets stores use [`Format::Bincode`]. Nodes without it cannot open such
-/// a store, so a downgrade stays possible until the feature is enabled.
-pub const BINCODE_FEATURE: &str = "metadata-format-2";
-
 /// The version byte of values in bincode. A protobuf message begins with the number and type of a
 /// field, which are at least 8.
 const VERSION: u8 = 2;
@@ -33,7 +29,7 @@ const VERSION: u8 = 2;
 pub(crate) enum Format {
     /// Readable by all versions.
     Protobuf,
-    /// Requires [`BINCODE_FEATURE`].
+    /// Requires `Feature::MetadataBincode`.
     Bincode,
 }
 

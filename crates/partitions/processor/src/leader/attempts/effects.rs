@@ -10,9 +10,9 @@ use abide_invoker::api::{AttemptFailure, Demand, Effect, Effects, Retry};
 use abide_partition_client::millis;
 use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
 use abide_service_protocol::Await;
+use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, journal_event};
-use abide_state_machine::{SAFEGUARDS_SINCE, StoreError};
-use abide_types::{DeploymentId, InvocationId, Timestamp};
+use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 use bytes::Bytes;
 
 use super::counts;
@@ -111,7 +111,7 @@ fn note_wait(running: &mut Running, tree: Await, version: u32) -> Option<state::
     // A copy, which does not keep the buffer of the connection.
     running.awaiting = Bytes::copy_from_slice(tree.bytes());
     let last = tree.last_awakeable();
-    if last <= running.last_awakeable || version < SAFEGUARDS_SINCE {
+    if last <= running.last_awakeable || !Feature::Safeguards.is_in(version) {
         return None;
     }
     running.last_awakeable = last;
@@ -174,7 +174,7 @@ fn on_failure(
             }
             // Otherwise the attempt does not count, and the next leader may be able to reach the deployment at once.
             let has_run = !matches!(failure.retry, Retry::NotStarted | Retry::Resend);
-            let delay = (has_run && SAFEGUARDS_SINCE <= state.version).then_some(delay);
+            let delay = (has_run && Feature::Safeguards.is_in(state.version)).then_some(delay);
             return record_retry(state, id, (!is_repeated).then_some(stored), delay);
         }
         Next::Pause => Kind::Pause(state::Pause {

@@ -1,7 +1,8 @@
 //! The stored form of failed attempts.
 
 use abide_invoker::api::AttemptFailure;
-use abide_state_machine::{SAFEGUARDS_SINCE, proto as state};
+use abide_state_machine::proto as state;
+use abide_types::Feature;
 use bytes::Bytes;
 
 /// Longer error messages and stack traces are truncated before they are stored. Readers need their beginning.
@@ -23,7 +24,9 @@ pub(super) fn shorten_failure(failure: &mut AttemptFailure) {
 pub(super) fn stored_failure(failure: &AttemptFailure, version: u32) -> state::AttemptFailure {
     let related = &failure.related;
     let has_related = related.index.is_some() || related.name.is_some() || related.ty.is_some();
-    let deployment = failure.deployment.filter(|_| SAFEGUARDS_SINCE <= version);
+    let deployment = failure
+        .deployment
+        .filter(|_| Feature::Safeguards.is_in(version));
     state::AttemptFailure {
         failure: Some(failure.failure.clone().into()),
         documented_code: failure.code.unwrap_or_default().to_owned(),

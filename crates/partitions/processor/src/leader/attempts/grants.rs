@@ -8,9 +8,8 @@ use abide_clock::Instant;
 use abide_partition_client::millis;
 use abide_rpc::proto::partition as wire;
 use abide_scheduler::keeper::{Keeper, LEASES, LeaseControl, Leases, Need};
-use abide_state_machine::KEEPER_LEASES_SINCE;
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_types::{Epoch, PartitionId};
+use abide_types::{Epoch, Feature, PartitionId};
 
 use crate::leader::announcement::propose_announcement;
 use crate::leader::deadlines::Deadline;
@@ -104,7 +103,7 @@ pub(crate) fn become_keeper(state: &mut LeaderState<'_>, stored: Leases, appende
 /// Fits the leases of the keeper to the network and the disks.
 fn adapt_leases(state: &mut LeaderState<'_>, now: Instant) {
     // An older successor would not wait for longer leases.
-    let can_store = KEEPER_LEASES_SINCE <= state.version;
+    let can_store = Feature::KeeperLeases.is_in(state.version);
     let Some((keeper, leases)) = state.keeper.as_mut().filter(|_| can_store) else {
         return;
     };

@@ -8,8 +8,8 @@ use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
 use abide_partition_client::deployment_of;
 use abide_schema::{RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
-use abide_state_machine::{EXPIRY_SINCE, StoreError, has_expired_state, keys, read_journal};
-use abide_types::{DeploymentId, InvocationId, InvocationTarget, RunTag, Timestamp};
+use abide_state_machine::{StoreError, has_expired_state, keys, read_journal};
+use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget, RunTag, Timestamp};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -165,7 +165,7 @@ fn expire_state_first(
     row: &state::Invocation,
     target: &InvocationTarget,
 ) -> Result<bool, StoreError> {
-    if target.key.is_none() || state.version < EXPIRY_SINCE {
+    if target.key.is_none() || !Feature::Expiry.is_in(state.version) {
         return Ok(false);
     }
     let expiry = (state.context.schema.borrow().service(&target.service).ok())

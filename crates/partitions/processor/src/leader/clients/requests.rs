@@ -11,10 +11,10 @@ use abide_partition_client::api::IngestOutcome;
 use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_client::scan::AttemptInfo;
 use abide_scheduler::{Admitted, Call, Refusal};
+use abide_state_machine::StoreError;
 use abide_state_machine::keys::{self, TimerKind};
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_state_machine::{BACKLOG_SINCE, ENTRY_CHANGES_SINCE, MOVES_SINCE, StoreError};
-use abide_types::{InvocationId, InvocationTarget};
+use abide_types::{Feature, InvocationId, InvocationTarget};
 
 use super::queries::{self, Leadership};
 use super::redeploy;
@@ -113,7 +113,7 @@ fn admit(
     mode: Mode,
 ) -> Option<Result<Admitted, Refusal>> {
     // An older ingress would not understand a refusal.
-    if mode == Mode::Send || invoke.execute_at != 0 || state.version < BACKLOG_SINCE {
+    if mode == Mode::Send || invoke.execute_at != 0 || !Feature::Backlog.is_in(state.version) {
         return None;
     }
     let scheduler = &mut state.attempts.scheduler;
@@ -150,14 +150,14 @@ fn prepare(state: &LeaderState<'_>, command: &mut Kind) -> bool {
         Kind::MutateEntry(change) => {
             let limits = state_limits(&state.context.schema.borrow(), &change.service);
             change.expires = limits.is_some_and(|limits| limits.expires);
-            return ENTRY_CHANGES_SINCE <= state.version;
+            return Feature::EntryChanges.is_in(state.version);
         }
         Kind::Move(order) => {
             let attempt =
                 InvocationId::from_bytes(&order.id).and_then(|id| attempts_of(state, &id));
             order.runs = attempt.is_some_and(|attempt| attempt.in_flight);
             // Replicas of an older version could not apply it.
-            return MOVES_SINCE <= state.version;
+            return Feature::Moves.is_in(state.version);
         }
         Kind::FireTimer(fire) => {
             let timer = keys::parse_timer(&fire.key);

@@ -4,9 +4,8 @@ use abide_partition_client::Responder;
 use abide_partition_client::protocol::Response;
 use abide_rpc::proto::partition as wire;
 use abide_rpc::proto::partition::instance_request::Kind as InstanceRequestKind;
-use abide_state_machine::INSTANCES_SINCE;
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_types::Timestamp;
+use abide_types::{Feature, Timestamp};
 use prost::Message as _;
 
 use crate::event::Question;
@@ -22,7 +21,7 @@ pub(crate) fn on_request(
 ) {
     let (service, id) = (&request.service, &request.id);
     let command = match request.kind {
-        _ if state.version < INSTANCES_SINCE => {
+        _ if !Feature::Instances.is_in(state.version) => {
             let reason = "a node of the cluster does not support instances of services yet";
             return responder.answer(Response::Stopped(reason.to_owned()));
         }

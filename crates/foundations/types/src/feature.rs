@@ -1,0 +1,113 @@
+//! Behaviour and formats that a cluster uses only when the programs of all its nodes know them.
+//!
+//! Until then, an older program can still be started, and replicas in a rolling upgrade compute the same state. Start at
+//! [`Feature::is_in`].
+
+/// How a cluster learns that all its nodes know a feature.
+enum Since {
+    /// It is part of this version of the state machine. Leaders write the version to their logs.
+    Version(u32),
+    /// Each node announces this name in the metadata.
+    Announced(&'static str),
+}
+
+macro_rules! features {
+    ($($(#[$doc:meta])+ $feature:ident = $since:ident($value:literal),)+) => {
+        /// Something that older programs do not know. A released one never changes its meaning.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Feature {
+            $($(#[$doc])+ $feature,)+
+        }
+
+        impl Feature {
+            const ALL: &[Self] = &[$(Self::$feature),+];
+
+            const fn since(self) -> Since {
+                match self {
+                    $(Self::$feature => Since::$since($value),)+
+                }
+            }
+        }
+    };
+}
+
+features! {
+    /// Commands can state that an invocation waits for capacity in its scope
+    /// (`waits`).
+    Waits = Version(2),
+    /// The announcement is stored, so that the behaviour can depend on it. Positions
+    /// in the outbox have a term, starts have numbers, cancellations have request ids, waiters of
+    /// promises have rows, and expired rows are deleted in steps.
+    ///
+    /// Leaders need not know whether it is in force: older versions ignore the new fields of commands.
+    Terms = Version(3),
+    /// A partition has schedules.
+    Schedules = Version(4),
+    /// Instances of services can register.
+    Instances = Version(5),
+    /// The state of objects can have limits.
+    StateLimits = Version(5),
+    /// Rules can limit invocations without a scope. Rows contain what the leader needs
+    /// for this, and `waits` applies to these invocations too.
+    Rules = Version(5),
+    /// Retention is measured by `Batch.expiry`, schedules can be rewound, and expired
+    /// state is deleted before a handler can read it.
+    Expiry = Version(6),
+    /// A backfill waits for earlier ones instead of replacing them.
+    BackfillQueue = Version(6),
+    /// The leases of the keeper are stored with the term.
+    KeeperLeases = Version(6),
+    /// Invocations can wait in the backlog, and leaders can refuse new ones.
+    Backlog = Version(6),
+    /// The first entries of a journal share a row.
+    Packed = Version(6),
+    /// Invocations can be found by their idempotency keys and labels.
+    Names = Version(6),
+    /// The id for a generated idempotency key begins with its time, and random seeds depend on the whole id.
+    OrderedIds = Version(6),
+    /// Invocations can be moved without being resumed.
+    Moves = Version(6),
+    /// Each run of an id has its own seed and awakeables, a cancellation arrives once, and rows keep
+    /// failed attempts and what a handler awaits.
+    Safeguards = Version(7),
+    /// Operators can change one entry of a state.
+    EntryChanges = Version(7),
+    /// Metadata servers store their values with bincode.
+    MetadataBincode = Announced("metadata-format-2"),
+    /// The journals of log servers have salted checksums.
+    SaltedJournal = Announced("log-journal-2"),
+    /// Secret headers are encrypted. Older nodes would send sealed values to handlers.
+    SealedHeaders = Announced("sealed-headers"),
+    /// So are those of calls between handlers. Older nodes do not open them, so that a replay would differ.
+    SealedCalls = Announced("sealed-calls"),
+    /// Rules can have other subjects than scopes, and other limits than concurrency.
+    ExtendedRules = Announced("extended-rules"),
+    /// Partition stores keep large values in blob files, which exports include.
+    BlobFiles = Announced("blob-files"),
+    /// The rate of a rule can have any period.
+    RatePeriods = Announced("rate-periods"),
+    /// Deployments can be on standby or in a ramp.
+    Traffic = Announced("traffic"),
+    /// A ramp is judged by handler, and keeps its minimum of invocations.
+    RampEvidence = Announced("ramp-evidence"),
+}
+
+impl Feature {
+    /// Whether it is part of a version of the state machine. An announced feature is part of none.
+    pub const fn is_in(self, version: u32) -> bool {
+        matches!(self.since(), Since::Version(since) if since <= version)
+    }
+
+    /// The name by which nodes announce it, unless it belongs to the state machine.
+    pub const fn name(self) -> Option<&'static str> {
+        match self.since() {
+            Since::Announced(name) => Some(name),
+            Since::Version(_) => None,
+        }
+    }
+
+    /// The names that this program announces.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        Self::ALL.iter().filter_map(|feature| feature.name())
+    }
+}
