@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use abide_clock::probe::{self, Probe};
+use abide_probe::{self as probe, Probe};
 
 thread_local! {
     /// Of the run on this thread.

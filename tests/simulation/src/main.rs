@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use abide_clock::probe::Probe;
+use abide_probe::Probe;
 use abide_simulation::coverage::Coverage;
 use abide_simulation::runner::{Failure, Scenario, Summary, default_threads, run_all};
 use abide_simulation::trace;

@@ -7,7 +7,8 @@ use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use abide_clock::{Bucket, Instant, Pace};
+use abide_clock::Instant;
+use abide_pacing::{Bucket, Pace};
 use parking_lot::Mutex;
 
 /// Clients with a limit of their own. If more send requests at the same time, the others share one.

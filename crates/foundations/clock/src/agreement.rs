@@ -1,11 +1,9 @@
 //! The time of day that the nodes of a cluster agree on. Holds the [`Agreement`] of this process. Start at [`begin`].
 
-mod decision;
-
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
-pub use self::decision::{Agreement, ClockFault, POSTPONED_FOR, Reading, Slot, Times};
+pub use crate::decision::{Agreement, ClockFault, POSTPONED_FOR, Reading, Slot, Times};
 use crate::simulated;
 use crate::timing::{now, sleep, system_time};
 

@@ -5,15 +5,9 @@
 //! others. Tokio's own paused clock would have to be compiled into the server.
 //!
 //! [`time_of_day`] is the time that the nodes of the cluster agree on (see [`agreement`]).
-//!
-//! [`Backoff`] spaces retries, [`Bucket`] limits rates, and [`batching()`] lets work gather. A [`probe`] counts the rare
-//! paths that a simulation reaches.
 
 pub mod agreement;
-mod backoff;
-mod batching;
-mod bucket;
-pub mod probe;
+mod decision;
 pub mod random;
 pub mod simulated;
 mod timing;
@@ -22,9 +16,6 @@ use std::time::SystemTime;
 
 pub use tokio::time::Instant;
 
-pub use self::backoff::{Backoff, jittered};
-pub use self::batching::{Batching, batching};
-pub use self::bucket::{Bucket, Pace};
 pub use self::timing::{
     Elapsed, Sleep, Timeout, now, sleep, sleep_until, system_time, timeout, timeout_at,
 };

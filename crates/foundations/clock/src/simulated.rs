@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
-use crate::agreement::Slot;
+use crate::decision::Slot;
 
 /// Whether any thread has ever had a simulated clock. Keeps the cost for the server at one load.
 static EXISTS: AtomicBool = AtomicBool::new(false);

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use abide_clock::{Backoff, now, sleep, timeout};
+use abide_clock::{now, sleep, timeout};
+use abide_pacing::Backoff;
 use abide_types::{Generation, NodeId};
 use tokio::io::AsyncWriteExt;
 
@@ -184,7 +185,7 @@ async fn run_connection(
     let ended = tokio::select! {
         biased;
         () = link.stop.cancelled() => Ended::Here,
-        ended = abide_clock::batching(connection.run(|header, payload| link.on_frame(header, payload))) => ended,
+        ended = abide_pacing::batching(connection.run(|header, payload| link.on_frame(header, payload))) => ended,
     };
     link.outbox.close();
     shared.update(link, |state| {

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use abide_clock::probe::{self, Probe};
 use abide_log::{
     Answer, AppendOutcome, AppendReply, AppendRequest, BoxFuture, FenceReply, FenceRequest,
     LocalLog, PublishedChain, ReadOutcome, ReadReply, ReadRequest, Refusal, StorageId, TailReply,
 };
+use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::cluster::{LogStatus, SegmentStatus};
 use abide_types::{Lsn, NodeId, PartitionId};
 use futures::executor::block_on;

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use abide_clock::now;
-use abide_clock::probe::{self, Probe};
 use abide_log::{
     Admission, Answer, AppendOutcome, AppendReply, AppendRequest, FenceReply, FenceRequest,
     PublishedChain, Record, Refusal, Salvaged, StorageId,
 };
+use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;

@@ -6,8 +6,9 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::probe::{self, Probe};
-use abide_clock::{Backoff, Instant, now, simulated, sleep, sleep_until, timeout, timeout_at};
+use abide_clock::{Instant, now, simulated, sleep, sleep_until, timeout, timeout_at};
+use abide_pacing::Backoff;
+use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::watch;

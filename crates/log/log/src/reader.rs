@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::probe::{self, Probe};
 use abide_clock::{Instant, now, sleep};
+use abide_probe::{self as probe, Probe};
 use abide_types::{Lsn, NodeId, PartitionId};
 use tokio::sync::watch;
 

@@ -13,7 +13,7 @@ mod invariants;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use abide_clock::probe::{self, Probe};
+use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use bytes::Bytes;
 

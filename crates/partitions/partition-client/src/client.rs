@@ -9,7 +9,8 @@ mod retries;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::{Backoff, Instant, random, sleep, time_of_day};
+use abide_clock::{Instant, random, sleep, time_of_day};
+use abide_pacing::Backoff;
 use abide_rpc::Fabric;
 use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
 use abide_service_protocol::{Failure, RawEntry};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use abide_clock::Backoff;
+use abide_pacing::Backoff;
 use abide_rpc::proto::partition::{InstanceChange, InstancesPosition};
 use bytes::Bytes;
 use parking_lot::Mutex;

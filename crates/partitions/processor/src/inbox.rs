@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use abide_clock::probe::{self, Probe};
 use abide_clock::random::HashMap;
 use abide_partition_client::protocol::{Malformed, Request, Response};
 use abide_partition_client::scan::ScanRequest;
 use abide_partition_client::{LocalPartitions, Responder};
 use abide_partition_store::PartitionReader;
+use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition as wire;
 use abide_rpc::{Handler, Reply};
 use abide_types::{NodeId, PartitionId};

@@ -6,8 +6,9 @@ use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::Instant;
 use abide_clock::random::HashMap;
-use abide_clock::{Bucket, Instant, Pace};
+use abide_pacing::{Bucket, Pace};
 use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
 

@@ -27,8 +27,9 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use abide_clock::probe::{self, Probe};
-use abide_clock::{Bucket, Instant};
+use abide_clock::Instant;
+use abide_pacing::Bucket;
+use abide_probe::{self as probe, Probe};
 use abide_schema::{Limits, Rate};
 use abide_types::PartitionId;
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
+use abide_probe::{self as probe, Probe};
 use abide_types::InvocationId;
 
 use crate::entry::Stage;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
 use abide_clock::random::HashMap;
+use abide_probe::{self as probe, Probe};
 use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
 use abide_types::InvocationId;

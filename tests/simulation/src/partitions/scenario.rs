@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use abide_clock::now;
-use abide_clock::probe::Probe;
+use abide_probe::Probe;
 
 use super::faults::Faults;
 use super::lasting::{self, Lasting};

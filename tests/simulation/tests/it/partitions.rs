@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use abide_clock::probe::Probe;
+use abide_probe::Probe;
 use abide_simulation::partitions::lasting::{Lasting, survive};
 use abide_simulation::partitions::operators::backups::restore_backup;
 use abide_simulation::partitions::operators::commands::recover_outdated_metadata;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::Backoff;
+use abide_pacing::Backoff;
 use abide_rpc::proto::metadata as pb;
 
 use super::route::Route;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::jittered;
+use abide_pacing::jittered;
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::join_refusal::Reason;
 use abide_types::NodeId;

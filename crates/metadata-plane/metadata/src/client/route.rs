@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::connector::Channel;
-use abide_clock::Backoff;
+use abide_pacing::Backoff;
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
 use abide_types::Role;

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::{jittered, sleep};
+use abide_clock::sleep;
+use abide_pacing::jittered;
 use openraft::async_runtime::WatchReceiver;
 
 use super::core::{Core, Raft};

@@ -10,7 +10,8 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
-use abide_clock::{Instant, batching, jittered, now, sleep};
+use abide_clock::{Instant, now, sleep};
+use abide_pacing::{batching, jittered};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use parking_lot::Mutex;

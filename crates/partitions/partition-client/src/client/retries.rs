@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
-use abide_clock::probe::{self, Probe};
-use abide_clock::{Backoff, Instant, now, sleep, sleep_until, timeout_at};
+use abide_clock::{Instant, now, sleep, sleep_until, timeout_at};
+use abide_pacing::Backoff;
+use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition::instance_request::Kind;
 use abide_rpc::{CallError, Service};
 use abide_types::{InvocationId, NodeId, PartitionId, PartitionKey};

@@ -1,10 +1,10 @@
 //! Acts on what is committed and applied: starts and notifies attempts, answers clients, sets timers, sends messages.
 
-use abide_clock::probe::{self, Probe};
 use abide_invoker::api::ToAttempt;
 use abide_partition_client::api::Finished;
 use abide_partition_client::protocol::Response;
 use abide_partition_client::summary::Listed;
+use abide_probe::{self as probe, Probe};
 use abide_service_protocol::{MessageType, Notification, NotificationId, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{Action, outcome_from_stored};

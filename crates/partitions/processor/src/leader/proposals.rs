@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
 use abide_log::Sequencer;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Request, Response};
+use abide_probe::{self as probe, Probe};
 use abide_scheduler::Admitted;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{InvocationId, InvocationTarget, Lsn, Timestamp};

@@ -6,12 +6,12 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
 use abide_log::{
     LogChain, LogReader, ReadError, Record, Refused, SegmentWriter, TakeOverError, TakeOverRequest,
     Taken, take_over,
 };
 use abide_metadata::{PartitionEntry, View};
+use abide_probe::{self as probe, Probe};
 use abide_state_machine::StateMachine;
 use abide_types::{Epoch, Lsn, error_chain};
 
@@ -129,7 +129,7 @@ async fn lead_term(
         first: taken.chain.first_lsn(),
     };
     let leader = Leader::new(&context, &mut replica.store, &mut replica.incoming, term);
-    let step_down = abide_clock::batching(leader.run()).await;
+    let step_down = abide_pacing::batching(leader.run()).await;
     context.log.unregister(partition);
     context.statuses.report(partition, |status| {
         status.role = PartitionRole::Follower;

@@ -7,11 +7,11 @@
 
 use std::time::Duration;
 
-use abide_clock::Backoff;
-use abide_clock::probe::{self, Probe};
 use abide_log::ReadError;
+use abide_pacing::Backoff;
 use abide_partition_client::protocol::Malformed;
 use abide_partition_store::{PartitionStore, is_corruption};
+use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition::{
     FetchState, Request, StateAnswer, StatePiece, request, state_answer,
 };

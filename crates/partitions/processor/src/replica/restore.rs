@@ -1,7 +1,7 @@
 //! Fills an empty store from a snapshot: the latest intact one, or the backup that the cluster was restored from.
 
-use abide_clock::probe::{self, Probe};
 use abide_partition_store::{ExportError, Exported, PartitionStore};
+use abide_probe::{self as probe, Probe};
 use abide_snapshots::{Backups, PartitionSnapshots, SnapshotRef};
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 

@@ -8,7 +8,8 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use abide_clock::{Instant, Pace};
+use abide_clock::Instant;
+use abide_pacing::Pace;
 use abide_schema::Rate;
 use abide_state_machine::proto::KeeperLeases;
 

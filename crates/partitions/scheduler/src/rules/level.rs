@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::probe::{self, Probe};
-use abide_clock::{Bucket, Instant, Pace};
+use abide_clock::Instant;
+use abide_pacing::{Bucket, Pace};
+use abide_probe::{self as probe, Probe};
 use abide_schema::{Limits, Pattern, RuleBook};
 use abide_types::Timestamp;
 

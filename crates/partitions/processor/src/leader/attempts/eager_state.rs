@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use abide_clock::probe::{self, Probe};
+use abide_probe::{self as probe, Probe};
 use abide_schema::EagerState;
 use abide_state_machine::keys;
 use abide_state_machine::{Store, StoreError};

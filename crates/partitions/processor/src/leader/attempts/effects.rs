@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use abide_clock::probe::{self, Probe};
 use abide_invoker::api::{AttemptFailure, Demand, Effect, Effects, Retry};
 use abide_partition_client::millis;
+use abide_probe::{self as probe, Probe};
 use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
 use abide_service_protocol::Await;
 use abide_state_machine::StoreError;
@@ -297,7 +297,7 @@ fn retry_policy(
 
 /// Adds up to a third, so that invocations that failed together are not retried together.
 fn with_jitter(delay: Duration) -> Duration {
-    abide_clock::jittered(delay.min(DELAY_MAX), 1.0..4.0 / 3.0)
+    abide_pacing::jittered(delay.min(DELAY_MAX), 1.0..4.0 / 3.0)
 }
 
 /// An effect without a stored form.

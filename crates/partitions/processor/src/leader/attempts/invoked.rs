@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
 use abide_clock::random::HashMap;
 use abide_invoker::api::{AttemptHandle, AttemptId, Demand, ToAttempt};
 use abide_partition_store::PartitionStore;
+use abide_probe::{self as probe, Probe};
 use abide_scheduler::{NewEntry, NodeLoad, Scheduler};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto as state;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
 use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
 use abide_partition_client::deployment_of;
+use abide_probe::{self as probe, Probe};
 use abide_schema::{RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
 use abide_state_machine::{StoreError, has_expired_state, keys, read_journal};

@@ -3,11 +3,11 @@
 //! "Not found" and "not ready" need a leader that is [`Leadership::Confirmed`]: a deposed leader does not know what its
 //! successor has accepted. Start at [`answer`].
 
-use abide_clock::probe::{self, Probe};
 use abide_partition_client::Responder;
 use abide_partition_client::api::{Finished, InvocationInfo};
 use abide_partition_client::describe_attempted;
 use abide_partition_client::protocol::{Request, Response};
+use abide_probe::{self as probe, Probe};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
 use abide_state_machine::{StoreError, expires_at, is_forgotten, outcome_from_stored};
 use abide_types::{InvocationId, InvocationTarget};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
 use abide_log::Sequencer;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::Response;
+use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition::{
     ArchiveRequest, Empty, Progress, archive_reply::Kind as Answer, archive_request::Kind as Ask,
 };

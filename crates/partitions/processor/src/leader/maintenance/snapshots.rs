@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
+use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition::{
     ArchiveStatus, Begun, TakeSnapshot, archive_reply::Kind as Answer,
 };

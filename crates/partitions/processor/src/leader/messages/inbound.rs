@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use abide_clock::probe::{self, Probe};
 use abide_partition_store::PartitionStore;
+use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition as wire;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{OutboxPosition, StoreError, keys};

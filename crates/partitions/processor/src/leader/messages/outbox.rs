@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
+use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition as wire;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{OutboxAcked, command::Kind};

@@ -4,9 +4,9 @@
 //! start a run a second time. Start at [`step`].
 
 use abide_calendar::{Calendar, text_of};
-use abide_clock::probe::{self, Probe};
 use abide_partition_client::millis;
 use abide_partition_client::schedules::{Run, RunError};
+use abide_probe::{self as probe, Probe};
 use abide_schema::Schema;
 use abide_state_machine::proto::{
     self as state, BackfillStep, Schedule, ScheduledRun, StepSchedule, command::Kind,

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
+use abide_probe::{self as probe, Probe};
 use abide_state_machine::keys::{self, Table, TimerKind};
 use abide_state_machine::proto::{FireTimer, command::Kind};
 use abide_state_machine::{Store, StoreError};

@@ -6,8 +6,8 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_clock::probe::{self, Probe};
 use abide_partition_store::PartitionStore;
+use abide_probe::{self as probe, Probe};
 use abide_scheduler::{Read, Unread};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, command::Kind};

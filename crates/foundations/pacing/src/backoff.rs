@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::{random, sleep};
+use abide_clock::{random, sleep};
 
 /// Pauses that double up to a limit. Each is shortened by up to a half.
 #[derive(Debug, Clone)]

@@ -6,7 +6,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use crate::Instant;
+use abide_clock::Instant;
 
 /// A rate and its burst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_quiet_time_allows_a_burst() {
-        let now = crate::now();
+        let now = abide_clock::now();
         let mut bucket = Bucket::empty(pace(10, 3), now);
         let begun = now + Duration::from_secs(5);
         let starts = starts(&mut bucket, begun, Duration::from_millis(250), &[0]);
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_new_rate_keeps_what_was_used() {
-        let now = crate::now();
+        let now = abide_clock::now();
         let mut bucket = Bucket::empty(pace(1, 4), now);
         let now = now + Duration::from_secs(60);
         for _ in 0..3 {
@@ -166,7 +166,7 @@ mod tests {
         /// The burst makes up for starts that are late, and no second has more than the rate and the burst.
         #[test]
         fn the_rate_is_never_exceeded_and_used(late in prop::collection::vec(0..40u64, 1..20)) {
-            let now = crate::now();
+            let now = abide_clock::now();
             let mut bucket = Bucket::empty(pace(100, 10), now);
             let starts = starts(&mut bucket, now, Duration::from_secs(10), &late);
             prop_assert!(starts.len() >= 985, "{}", starts.len());

@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use crate::simulated;
+use abide_clock::simulated;
 
 thread_local! {
     static COUNTS: RefCell<BTreeMap<Probe, u64>> = const { RefCell::new(BTreeMap::new()) };
@@ -140,7 +140,7 @@ fn count(probe: Probe) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::simulated::Simulated;
+    use abide_clock::simulated::Simulated;
 
     #[test]
     fn paths_are_counted_only_while_the_clock_is_simulated() {

@@ -7,11 +7,9 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use abide_clock::{Instant, now};
 use pin_project_lite::pin_project;
 use tokio::task::yield_now;
-use tokio::time::Instant;
-
-use crate::timing::now;
 
 /// A shorter yield shows that the thread has little else to do.
 const BUSY_FROM: Duration = Duration::from_micros(100);
