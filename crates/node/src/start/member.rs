@@ -8,7 +8,7 @@ use abide_log::{LocalLog, LogClient, LogTransport};
 use abide_log_server::LogService;
 use abide_metadata::{Joined, Metadata};
 use abide_processor::{
-    Dependencies, PartitionManager, ProcessorOptions, RunAttempts, SnapshotRepository, ramps,
+    Dependencies, PartitionManager, ProcessorOptions, RunAttempts, SnapshotRepository,
 };
 use abide_rpc::{Fabric, Identity, Service};
 use abide_schema::Schema;
@@ -135,7 +135,7 @@ impl<'a> MemberParts<'a> {
         ));
         if let Some(server) = state.server.get().cloned() {
             let leads = move || server.is_leader();
-            let parts = ramps::Parts {
+            let parts = abide_ramps::Parts {
                 metadata: self.metadata.clone(),
                 client: processors.router(),
                 figures: Arc::clone(processors.figures()),
@@ -144,7 +144,7 @@ impl<'a> MemberParts<'a> {
                     async move { invoker.discover(&request).await.map(drop) }.boxed()
                 }),
             };
-            let ramps = ramps::follow(parts, schema.clone(), leads);
+            let ramps = abide_ramps::follow(parts, schema.clone(), leads);
             tokio::spawn(guard(
                 "ramps",
                 stop.clone().run_until_cancelled_owned(ramps).map(drop),

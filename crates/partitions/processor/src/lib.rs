@@ -25,7 +25,6 @@ mod limits;
 mod log_trim;
 mod manager;
 mod metrics;
-pub mod ramps;
 mod readers;
 mod replica;
 mod snapshots;

@@ -122,7 +122,7 @@ impl Figures {
     }
 
     /// Replaces what this node reports about the ramps that it judges.
-    pub(crate) fn publish(&self, reviews: Vec<Review>) {
+    pub fn publish(&self, reviews: Vec<Review>) {
         self.0.lock().reviews = reviews;
     }
 

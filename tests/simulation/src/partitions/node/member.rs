@@ -12,7 +12,7 @@ use abide_log::{BoxFuture, LocalLog, LogClient, LogTransport};
 use abide_log_server::{LogServer, LogService};
 use abide_metadata::{Joined, Metadata, MetadataServer, keys};
 use abide_partition_client::instance_directory::InstanceDirectory;
-use abide_processor::{ArchiveOptions, Dependencies, PartitionManager, SnapshotRepository, ramps};
+use abide_processor::{ArchiveOptions, Dependencies, PartitionManager, SnapshotRepository};
 use abide_rpc::{
     CallError, Fabric, FabricOptions, Handler, Identity, PREFACE, Peer, Reply, SendError, Service,
 };
@@ -241,14 +241,14 @@ impl Member {
                 }
             }
         };
-        let parts = ramps::Parts {
+        let parts = abide_ramps::Parts {
             metadata: self.metadata.clone(),
             client: partitions.router(),
             figures: Arc::clone(partitions.figures()),
             // The simulated endpoint has no discovery.
             contact: Box::new(|_| Box::pin(async { Ok(()) })),
         };
-        let ramps = ramps::follow(parts, schema.subscribe(), || self.server.is_leader());
+        let ramps = abide_ramps::follow(parts, schema.subscribe(), || self.server.is_leader());
         tokio::join!(biased; publish, ramps);
     }
 

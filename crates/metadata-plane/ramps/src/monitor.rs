@@ -12,13 +12,12 @@ use abide_metadata::Metadata;
 use abide_partition_client::figures::Query;
 use abide_partition_client::figures::ramps::{RampCount, Review};
 use abide_partition_client::{Leaders, PartitionClient};
+use abide_processor::Figures;
 use abide_schema::{Evidence, Judgement, Ramp, Schema};
 use abide_types::{DeploymentId, Feature, Timestamp};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
-
-use crate::Figures;
 
 /// How often a ramp is judged.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
