@@ -96,7 +96,7 @@ impl<'a> Leader<'a> {
         Self {
             machine: StateMachine::new(state.partition, context.partitions),
             metadata: AppliedMetadata::default(),
-            maintenance: Maintenance::new(&state, term.first),
+            maintenance: Maintenance::new(context, term.first),
             rewind: Rewind::new(),
             jumps: Jumps::default(),
             state,
@@ -157,14 +157,16 @@ impl<'a> Leader<'a> {
                 },
                 Ok(()) = peers.changed() => self.log.follow_connections(),
                 Some((request, responder)) = self.incoming.snapshot_requests.recv(), if self.active => {
-                    (self.maintenance).on_request(request, responder, &mut self.state, self.log.sequencer_mut());
+                    (self.maintenance).on_request(request, responder, &mut self.state.storage(), self.log.sequencer_mut());
+                    // It can be the hold of a backup.
+                    self.state.deadlines.touch(Deadline::Backup);
                 }
                 Some(permit) = OptionFuture::from(self.state.slot.as_mut()) => {
                     (self.state.slot, self.state.permit) = (None, permit);
                     self.state.deadlines.touch(Deadline::Attempts);
                 }
                 Some(outcome) = self.maintenance.next_outcome() => {
-                    (self.maintenance).on_outcome(outcome, &mut self.state, self.log.sequencer_mut());
+                    (self.maintenance).on_outcome(outcome, &mut self.state.storage(), self.log.sequencer_mut());
                 }
                 Some(notice) = self.incoming.notices.recv(), if self.active => {
                     self.on_notices(notice);
@@ -324,7 +326,10 @@ impl<'a> Leader<'a> {
         // The time of day can have jumped.
         let state = &mut self.state;
         let time = state.context.now();
-        self.jumps.follow(state, now, time);
+        if self.jumps.has_jumped(now, time) {
+            state.attempts.scheduler.set_time(now, time);
+            state.deadlines.touch(Deadline::Attempts);
+        }
         (self.rewind).run(state.context, state.store, &mut state.proposals, time)?;
         self.schedule(Deadline::Timers, now);
         // Nearly each pass has records or replies for the log.
@@ -386,10 +391,11 @@ impl<'a> Leader<'a> {
             }
             Deadline::Retention => self.maintenance.purge(now, state)?,
             Deadline::StateExpiry => self.maintenance.expire_state(now, state)?,
-            Deadline::Backup => self.maintenance.update_hold(now, state),
-            Deadline::Archive => self
-                .maintenance
-                .archive(now, state, self.log.sequencer_mut())?,
+            Deadline::Backup => self.maintenance.update_hold(now, &state.storage()),
+            Deadline::Archive => {
+                self.maintenance
+                    .archive(now, &mut state.storage(), self.log.sequencer_mut())?
+            }
             Deadline::Log => {
                 let was_full = !state.proposals.has_room();
                 self.append();
@@ -479,7 +485,7 @@ impl<'a> Leader<'a> {
             outbox,
             outbox_sent,
         };
-        let snapshots = self.maintenance.snapshot_health(now, state);
+        let snapshots = self.maintenance.snapshot_health(now, state.context);
         state.context.statuses.report(state.partition, |status| {
             status.load = load;
             status.applied = state.store.applied();

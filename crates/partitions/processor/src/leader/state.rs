@@ -18,6 +18,7 @@ use super::clients::status_index::StatusIndex;
 use super::clients::waiters::Waiters;
 use super::deadlines::{Deadline, Deadlines};
 use super::maintenance::expiring::Expiring;
+use super::maintenance::storage::Storage;
 use super::messages::inbound::Inbound;
 use super::messages::outbox::Outbox;
 use super::proposals::Proposals;
@@ -124,6 +125,16 @@ impl<'a> LeaderState<'a> {
         self.inbound
             .ask_for_messages(self.context.partitions, self.partition);
         Ok(self.attempts.load(self.store, self.context.now())?)
+    }
+
+    pub(crate) fn storage(&mut self) -> Storage<'_, 'a> {
+        Storage {
+            context: self.context,
+            partition: self.partition,
+            epoch: self.epoch,
+            store: self.store,
+            proposals: &mut self.proposals,
+        }
     }
 
     /// The number of timers that may fire now.

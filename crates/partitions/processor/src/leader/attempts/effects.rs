@@ -92,7 +92,7 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
         state.attempts.scheduler.hold(&id);
     }
     if !reads.is_empty() {
-        state_reads::answer(state, &id, reads)?;
+        state_reads::answer(&mut state.attempts, state.store, &id, reads)?;
     }
     if stored || ended && failure.is_none() {
         state.attempts.scheduler.progressed(&id);

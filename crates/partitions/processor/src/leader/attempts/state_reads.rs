@@ -3,13 +3,14 @@
 //! They get the value that is committed and applied now. Another attempt can get another one.
 
 use abide_invoker::api::ToAttempt;
+use abide_partition_store::PartitionStore;
 use abide_state_machine::proto as state;
 use abide_state_machine::{Store, StoreError, keys};
 use abide_types::InvocationId;
 use bytes::Bytes;
 
+use super::invoked::Attempts;
 use crate::leader::rows::read_invocation;
-use crate::leader::state::LeaderState;
 
 /// The request of a running attempt for a state value.
 pub(crate) struct StateRead {
@@ -21,15 +22,16 @@ pub(crate) struct StateRead {
 
 /// Answers the running attempt of an invocation.
 pub(crate) fn answer(
-    state: &mut LeaderState<'_>,
+    attempts: &mut Attempts,
+    store: &PartitionStore,
     id: &InvocationId,
     reads: Vec<StateRead>,
 ) -> Result<(), StoreError> {
-    let row = read_invocation(state.store, id)?.unwrap_or_default();
+    let row = read_invocation(store, id)?.unwrap_or_default();
     for StateRead { completion, name } in reads {
-        let value = value_for(state.store, &row, &name)?;
+        let value = value_for(store, &row, &name)?;
         let message = ToAttempt::StateValue { completion, value };
-        state.attempts.notify(id, message);
+        attempts.notify(id, message);
     }
     Ok(())
 }

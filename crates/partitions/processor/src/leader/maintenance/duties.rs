@@ -20,10 +20,11 @@ use super::backup::{self, Backup, answer};
 use super::retention::Retention;
 use super::snapshots::SnapshotSchedule;
 use super::state_expiry;
+use super::storage::Storage;
 use super::sweep::Sweep;
 use super::tickets::Tickets;
 use super::trim::Trimming;
-use crate::leader::deadlines::Deadline;
+use crate::context::Context;
 use crate::leader::proposals::{Callback, Proposals};
 use crate::leader::state::LeaderState;
 use crate::limits::ProcessorOptions;
@@ -49,8 +50,8 @@ pub(crate) struct Maintenance<'a> {
 
 impl<'a> Maintenance<'a> {
     /// The maintenance of a leader that begins now, with a log that begins at `first`.
-    pub(crate) fn new(state: &LeaderState<'a>, first: Lsn) -> Self {
-        let (now, context) = (abide_clock::now(), state.context);
+    pub(crate) fn new(context: &'a Context, first: Lsn) -> Self {
+        let now = abide_clock::now();
         Self {
             tasks: BackgroundTasks::default(),
             trimming: Trimming::new(first, now),
@@ -142,15 +143,15 @@ impl<'a> Maintenance<'a> {
     pub(crate) fn archive(
         &mut self,
         now: Instant,
-        state: &mut LeaderState<'_>,
+        storage: &mut Storage<'_, '_>,
         sequencer: &mut Sequencer,
     ) -> Result<(), StoreError> {
-        self.next_check = now + state.context.snapshots.options.check_interval;
+        self.next_check = now + storage.context.snapshots.options.check_interval;
         let tasks = &mut self.tasks;
-        self.snapshots.run(now, state, tasks, &mut self.tickets);
+        self.snapshots.run(now, storage, tasks, &mut self.tickets);
         let snapshot_lsn = self.snapshots.snapshot_lsn();
         self.trimming
-            .run(now, snapshot_lsn, state, sequencer, tasks)
+            .run(now, snapshot_lsn, storage, sequencer, tasks)
     }
 
     /// When the hold of a backup expires.
@@ -159,13 +160,18 @@ impl<'a> Maintenance<'a> {
     }
 
     /// Reports a hold that has taken effect, and ends one that has expired.
-    pub(crate) fn update_hold(&mut self, now: Instant, state: &LeaderState<'_>) {
-        self.backup.update(now, state);
+    pub(crate) fn update_hold(&mut self, now: Instant, storage: &Storage<'_, '_>) {
+        self.backup.update(now, storage);
     }
 
     /// Checks that the log was not trimmed too far, and that a backup does not wait without a reason.
     pub(crate) fn check_invariants(&self, state: &LeaderState<'_>) {
-        self.trimming.check_invariants(self.snapshot_lsn(), state);
+        let (durable, options) = (
+            state.store.durable_applied(),
+            &state.context.snapshots.options,
+        );
+        self.trimming
+            .check_invariants(self.snapshot_lsn(), durable, options);
         assert!(
             !(self.backup.is_awaited() && state.proposals.is_applied()),
             "a hold is reported when all records are applied"
@@ -193,9 +199,9 @@ impl<'a> Maintenance<'a> {
     pub(crate) fn snapshot_health(
         &self,
         now: Instant,
-        state: &LeaderState<'_>,
+        context: &Context,
     ) -> Option<SnapshotHealth> {
-        self.snapshots.health(now, state)
+        self.snapshots.health(now, context)
     }
 
     /// Waits for the outcome of an operation; `None` if none is running.
@@ -207,26 +213,26 @@ impl<'a> Maintenance<'a> {
     pub(crate) fn on_outcome(
         &mut self,
         outcome: Outcome,
-        state: &mut LeaderState<'_>,
+        storage: &mut Storage<'_, '_>,
         sequencer: &mut Sequencer,
     ) {
         match outcome {
             Outcome::ChainTrimmed => {}
-            Outcome::SnapshotsRead(pointer) => self.snapshots.on_read(pointer, state),
+            Outcome::SnapshotsRead(pointer) => self.snapshots.on_read(pointer, storage),
             Outcome::SnapshotStored(ticket, saved) => {
-                if (self.snapshots).on_stored(ticket, saved, state, &mut self.tickets) {
-                    self.trim_to_snapshot(state, sequencer);
+                if (self.snapshots).on_stored(ticket, saved, storage, &mut self.tickets) {
+                    self.trim_to_snapshot(storage, sequencer);
                 }
             }
             Outcome::BackupStored(ticket, stored) => {
-                backup::on_stored(ticket, stored, state, &mut self.tickets);
+                backup::on_stored(ticket, stored, storage, &mut self.tickets);
             }
         }
     }
 
-    fn trim_to_snapshot(&mut self, state: &mut LeaderState<'_>, sequencer: &mut Sequencer) {
+    fn trim_to_snapshot(&mut self, storage: &mut Storage<'_, '_>, sequencer: &mut Sequencer) {
         let snapshot_lsn = self.snapshots.snapshot_lsn();
-        (self.trimming).trim_to_snapshot(snapshot_lsn, state, sequencer, &mut self.tasks);
+        (self.trimming).trim_to_snapshot(snapshot_lsn, storage, sequencer, &mut self.tasks);
     }
 
     /// Handles a request about snapshots, backups or trimming.
@@ -234,15 +240,16 @@ impl<'a> Maintenance<'a> {
         &mut self,
         request: ArchiveRequest,
         responder: Responder,
-        state: &mut LeaderState<'_>,
+        storage: &mut Storage<'_, '_>,
         sequencer: &mut Sequencer,
     ) {
         let (tasks, tickets) = (&mut self.tasks, &mut self.tickets);
         let reply = match request.kind {
             Some(Ask::Take(take)) => {
-                let (reply, trim) = (self.snapshots).take_on_request(&take, state, tasks, tickets);
+                let (reply, trim) =
+                    (self.snapshots).take_on_request(&take, storage, tasks, tickets);
                 if trim {
-                    self.trim_to_snapshot(state, sequencer);
+                    self.trim_to_snapshot(storage, sequencer);
                 }
                 match reply {
                     Some(reply) => reply,
@@ -251,10 +258,9 @@ impl<'a> Maintenance<'a> {
             }
             Some(Ask::Hold(hold)) => {
                 let lease = Duration::from_millis(hold.lease_ms.into());
-                state.deadlines.touch(Deadline::Backup);
                 return self.backup.hold(hold.id, lease, responder);
             }
-            Some(Ask::Cut(cut)) => self.backup.cut(cut.id, cut.url, state, tasks, tickets),
+            Some(Ask::Cut(cut)) => self.backup.cut(cut.id, cut.url, storage, tasks, tickets),
             Some(Ask::Release(id)) => {
                 self.backup.release(id);
                 Answer::Released(Empty {})
@@ -262,9 +268,9 @@ impl<'a> Maintenance<'a> {
             Some(Ask::Ticket(ticket)) => tickets.describe(ticket),
             Some(Ask::Trim(trim)) => {
                 let snapshot_lsn = self.snapshots.snapshot_lsn();
-                (self.trimming).trim_on_request(&trim, snapshot_lsn, state, sequencer, tasks)
+                (self.trimming).trim_on_request(&trim, snapshot_lsn, storage, sequencer, tasks)
             }
-            Some(Ask::Describe(_)) => self.snapshots.describe(state),
+            Some(Ask::Describe(_)) => self.snapshots.describe(storage),
             None => Answer::Refused("unknown request".to_owned()),
         };
         answer(responder, reply);

@@ -11,6 +11,7 @@ pub(super) mod expiring;
 mod retention;
 mod snapshots;
 mod state_expiry;
+pub(super) mod storage;
 mod sweep;
 mod tickets;
 mod trim;

@@ -13,9 +13,10 @@ use abide_state_machine::proto::{Purge, command::Kind};
 use abide_types::{Lsn, NodeId, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
+use super::storage::Storage;
 use crate::leader::proposals::Callback;
-use crate::leader::state::LeaderState;
 use crate::log_trim::{self, Bounds, Delay, DurabilityMode, Follower, abandoned_end};
+use crate::snapshots::ArchiveOptions;
 use crate::store_writes;
 
 /// A follower counts as unreachable if this many reports of its progress are missing, even if its node is connected.
@@ -66,21 +67,21 @@ impl Trimming {
         &mut self,
         now: Instant,
         snapshot_lsn: Option<Lsn>,
-        state: &mut LeaderState<'_>,
+        storage: &mut Storage<'_, '_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) -> Result<(), StoreError> {
-        let options = &state.context.snapshots.options;
+        let options = &storage.context.snapshots.options;
         let mode = options.durability;
         let abandoned = match mode {
             DurabilityMode::None => None,
-            _ => abandoned_end(&state.context.view(), state.partition),
+            _ => abandoned_end(&storage.context.view(), storage.partition),
         };
-        if abandoned.is_some_and(|end| state.store.durable_applied().next() < end) {
-            store_writes::flush(state.store)?;
+        if abandoned.is_some_and(|end| storage.store.durable_applied().next() < end) {
+            store_writes::flush(storage.store)?;
         }
-        let (followers, before) = (self.followers(now, state), self.first);
-        let own = state.store.durable_applied();
+        let (followers, before) = (self.followers(now, storage), self.first);
+        let own = storage.store.durable_applied();
         let point = log_trim::point(mode, snapshot_lsn, own, &followers)
             .map(|point| self.delay.pass(mode, options.trim_delay, now, point));
         let everywhere = log_trim::point(DurabilityMode::ReplicaSetOnly, None, own, &followers);
@@ -92,17 +93,17 @@ impl Trimming {
             // the chain has the segment this is repeated, in case the chain could not be shortened.
             let first = point.map_or(end, |point| end.max(point.next()));
             self.first = first.min(sequencer.committed()).max(self.first);
-            self.trim(state, sequencer, tasks);
+            self.trim(storage, sequencer, tasks);
         } else if let Some(point) = point {
-            let is_large = options.trim_bytes_min <= self.bytes_until(point, state);
+            let is_large = options.trim_bytes_min <= self.bytes_until(point, storage);
             let records_min = if is_large {
                 1
             } else {
                 options.trim_records_min
             };
             // The next record of a quiet partition can be far away.
-            if self.trim_to(point, records_min, state, sequencer, tasks) && is_large {
-                tell_log_servers(state);
+            if self.trim_to(point, records_min, storage, sequencer, tasks) && is_large {
+                tell_log_servers(storage);
             }
         }
         if before < self.first {
@@ -112,21 +113,25 @@ impl Trimming {
     }
 
     /// The approximate size of the records that a trim up to the record `last` would delete.
-    fn bytes_until(&self, last: Lsn, state: &LeaderState<'_>) -> u64 {
+    fn bytes_until(&self, last: Lsn, storage: &Storage<'_, '_>) -> u64 {
         let records = self.first..last.next();
-        let local = state.context.log.local().filter(|_| !records.is_empty());
-        local.map_or(0, |local| local.stored_bytes(state.partition, records))
+        let local = storage.context.log.local().filter(|_| !records.is_empty());
+        local.map_or(0, |local| local.stored_bytes(storage.partition, records))
     }
 
     /// Checks that the effects of the records which this leader has trimmed are stored elsewhere.
-    pub(super) fn check_invariants(&self, snapshot_lsn: Option<Lsn>, state: &LeaderState<'_>) {
-        let (first, durable) = (self.first, state.store.durable_applied());
+    pub(super) fn check_invariants(
+        &self,
+        snapshot_lsn: Option<Lsn>,
+        durable: Lsn,
+        options: &ArchiveOptions,
+    ) {
+        let first = self.first;
         assert!(
             first == self.inherited
                 || first <= durable.max(snapshot_lsn.unwrap_or_default()).next(),
             "the records before {first} are on this disk ({durable}) or in all snapshots ({snapshot_lsn:?})"
         );
-        let options = &state.context.snapshots.options;
         let Some((first, followers)) = &self.last_periodic else {
             return;
         };
@@ -148,23 +153,23 @@ impl Trimming {
     pub(super) fn trim_to_snapshot(
         &mut self,
         snapshot_lsn: Option<Lsn>,
-        state: &mut LeaderState<'_>,
+        storage: &mut Storage<'_, '_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) {
         // The store may not have noticed yet that the export has made its rows durable.
-        if Some(state.store.durable_applied()) < snapshot_lsn
-            && let Err(error) = store_writes::flush(state.store)
+        if Some(storage.store.durable_applied()) < snapshot_lsn
+            && let Err(error) = store_writes::flush(storage.store)
         {
-            tracing::warn!(partition = %state.partition, error = error_chain(&error), "cannot flush the store before trimming");
+            tracing::warn!(partition = %storage.partition, error = error_chain(&error), "cannot flush the store before trimming");
         }
-        let followers = self.followers(abide_clock::now(), state);
-        let own = state.store.durable_applied();
+        let followers = self.followers(abide_clock::now(), storage);
+        let own = storage.store.durable_applied();
         let point = log_trim::point(DurabilityMode::Balanced, snapshot_lsn, own, &followers);
         if let Some(point) = point
-            && self.trim_to(point, 1, state, sequencer, tasks)
+            && self.trim_to(point, 1, storage, sequencer, tasks)
         {
-            tell_log_servers(state);
+            tell_log_servers(storage);
         }
     }
 
@@ -173,17 +178,17 @@ impl Trimming {
         &mut self,
         request: &TrimLog,
         snapshot_lsn: Option<Lsn>,
-        state: &mut LeaderState<'_>,
+        storage: &mut Storage<'_, '_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) -> Answer {
-        let disks = self.disks(abide_clock::now(), state);
+        let disks = self.disks(abide_clock::now(), storage);
         let followers: Vec<Follower> = disks.iter().map(|(_, follower)| *follower).collect();
         let bounds = Bounds::of(
             snapshot_lsn,
-            state.store.durable_applied(),
+            storage.store.durable_applied(),
             &followers,
-            state.store.applied(),
+            storage.store.applied(),
             sequencer.committed(),
         );
         let last = bounds.settle(Lsn(request.to), request.force);
@@ -192,18 +197,18 @@ impl Trimming {
             && !request.dry_run
         {
             // Without the records, at least this disk must have their effects.
-            if state.store.durable_applied() < last
-                && let Err(error) = store_writes::flush(state.store)
+            if storage.store.durable_applied() < last
+                && let Err(error) = store_writes::flush(storage.store)
             {
                 return Answer::Refused(error_chain(&error));
             }
-            if self.trim_to(last, 1, state, sequencer, tasks) {
-                tracing::warn!(partition = %state.partition, first = %self.first, force = request.force, "an operator trimmed the log");
-                tell_log_servers(state);
+            if self.trim_to(last, 1, storage, sequencer, tasks) {
+                tracing::warn!(partition = %storage.partition, first = %self.first, force = request.force, "an operator trimmed the log");
+                tell_log_servers(storage);
             }
             done = true;
         }
-        Answer::Trim(self.describe(bounds, &disks, snapshot_lsn, done, state))
+        Answer::Trim(self.describe(bounds, &disks, snapshot_lsn, done, storage))
     }
 
     fn describe(
@@ -212,11 +217,11 @@ impl Trimming {
         disks: &[(NodeId, Follower)],
         snapshot_lsn: Option<Lsn>,
         done: bool,
-        state: &LeaderState<'_>,
+        storage: &Storage<'_, '_>,
     ) -> TrimState {
         let own = ReplicaDisk {
-            node: state.context.node.node.0,
-            durable: state.store.durable_applied().0,
+            node: storage.context.node.node.0,
+            durable: storage.store.durable_applied().0,
             in_reach: true,
         };
         let others = disks.iter().map(|(node, follower)| ReplicaDisk {
@@ -225,8 +230,8 @@ impl Trimming {
             in_reach: follower.in_reach,
         });
         // Former leaders may have trimmed more than the chain shows.
-        let local = state.context.log.local();
-        let stored = local.map_or(Lsn::ZERO, |local| local.tail(state.partition).trimmed);
+        let local = storage.context.log.local();
+        let stored = local.map_or(Lsn::ZERO, |local| local.tail(storage.partition).trimmed);
         TrimState {
             first: self.first.max(stored).0,
             safe: bounds.safe.0,
@@ -237,18 +242,18 @@ impl Trimming {
         }
     }
 
-    fn followers(&self, now: Instant, state: &LeaderState<'_>) -> Vec<Follower> {
-        let disks = self.disks(now, state).into_iter();
+    fn followers(&self, now: Instant, storage: &Storage<'_, '_>) -> Vec<Follower> {
+        let disks = self.disks(now, storage).into_iter();
         disks.map(|(_, follower)| follower).collect()
     }
 
     /// The state of every other replica.
-    fn disks(&self, now: Instant, state: &LeaderState<'_>) -> Vec<(NodeId, Follower)> {
-        let own = state.context.node.node;
-        let peers = state.context.fabric.peers();
+    fn disks(&self, now: Instant, storage: &Storage<'_, '_>) -> Vec<(NodeId, Follower)> {
+        let own = storage.context.node.node;
+        let peers = storage.context.fabric.peers();
         let peers = peers.borrow();
         let connected = |node: &NodeId| peers.get(node).is_some_and(|peer| peer.connected);
-        let patience = state.context.options.progress_interval * MISSED_REPORTS_MAX;
+        let patience = storage.context.options.progress_interval * MISSED_REPORTS_MAX;
         let others = self.replicas.iter().filter(|node| **node != own);
         let disks = others.map(|node| {
             // A new replica reports within moments. Until then it counts as reachable.
@@ -268,7 +273,7 @@ impl Trimming {
         &mut self,
         last: Lsn,
         records_min: u64,
-        state: &LeaderState<'_>,
+        storage: &Storage<'_, '_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) -> bool {
@@ -277,18 +282,19 @@ impl Trimming {
             return false;
         }
         self.first = first;
-        self.trim(state, sequencer, tasks);
+        self.trim(storage, sequencer, tasks);
         true
     }
 
     /// Trims everything before `self.first`. The sequencer tells the log servers; the chain is shortened beside.
     fn trim(
         &self,
-        state: &LeaderState<'_>,
+        storage: &Storage<'_, '_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) {
-        let (context, partition, epoch) = (state.context.clone(), state.partition, state.epoch);
+        let (context, partition, epoch) =
+            (storage.context.clone(), storage.partition, storage.epoch);
         let first = self.first;
         sequencer.on_trimmed(first);
         tasks.spawn(async move {
@@ -309,6 +315,6 @@ impl Trimming {
 }
 
 /// Log servers learn the trim point with the next record, so an empty one is proposed.
-fn tell_log_servers(state: &mut LeaderState<'_>) {
-    (state.proposals).propose(Kind::Purge(Purge::default()), Callback::None);
+fn tell_log_servers(storage: &mut Storage<'_, '_>) {
+    (storage.proposals).propose(Kind::Purge(Purge::default()), Callback::None);
 }

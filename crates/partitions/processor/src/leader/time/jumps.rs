@@ -1,14 +1,11 @@
 //! Notices when the time of day moves against the monotonic clock, as after a suspended machine or a corrected clock.
 //!
-//! Parts of the leader turn dates into instants, and have to do so again then. Start at [`Jumps::follow`].
+//! Parts of the leader turn dates into instants, and have to do so again then. Start at [`Jumps::has_jumped`].
 
 use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_types::Timestamp;
-
-use crate::leader::deadlines::Deadline;
-use crate::leader::state::LeaderState;
 
 /// A smaller difference can be the time between the readings of the two clocks.
 const JUMP_MIN: Duration = Duration::from_millis(100);
@@ -18,16 +15,15 @@ const JUMP_MIN: Duration = Duration::from_millis(100);
 pub(crate) struct Jumps(Option<(Instant, Timestamp)>);
 
 impl Jumps {
-    /// Corrects the instants of dates after a jump. `now` and `time` are the same moment.
-    pub(crate) fn follow(&mut self, state: &mut LeaderState<'_>, now: Instant, time: Timestamp) {
+    /// Whether the time of day has jumped since the last call that said so. `now` and `time` are the same moment.
+    pub(crate) fn has_jumped(&mut self, now: Instant, time: Timestamp) -> bool {
         let expected = self.0.map(|(then, time)| time.plus(now - then));
         if expected
             .is_some_and(|expected| time.since(expected).max(expected.since(time)) < JUMP_MIN)
         {
-            return;
+            return false;
         }
         self.0 = Some((now, time));
-        state.attempts.scheduler.set_time(now, time);
-        state.deadlines.touch(Deadline::Attempts);
+        true
     }
 }
