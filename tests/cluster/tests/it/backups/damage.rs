@@ -52,6 +52,15 @@ async fn add(cluster: &Cluster) -> Value {
     cluster.api().post_empty(&target).await.expect_success()
 }
 
+/// Why a new invocation does not start.
+async fn reason_of_a_send(cluster: &Cluster) -> Value {
+    let sent = format!("{}/DrillCounter/other/add/send", cluster.ingress(0));
+    let sent = cluster.api().post_empty(&sent).await.expect_success();
+    let id = sent["invocationId"].as_str().unwrap();
+    let why = format!("{}/api/v1/invocations/{id}/why", cluster.admin(0));
+    cluster.api().get(&why).await.expect_success()["links"][0]["blocked_by"].take()
+}
+
 /// Increments the counter, and returns the id of a new backup.
 async fn back_up(cluster: &Cluster, url: &str) -> String {
     add(cluster).await;
@@ -136,12 +145,7 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
         paused.contains("[backups-off]") && paused.contains("last backup "),
         "{paused}"
     );
-    let sent = format!("{}/DrillCounter/other/add/send", new.ingress(0));
-    let sent = new.api().post_empty(&sent).await.expect_success();
-    let id = sent["invocationId"].as_str().unwrap();
-    let why = format!("{}/api/v1/invocations/{id}/why", new.admin(0));
-    let why = new.api().get(&why).await.expect_success();
-    assert_eq!(why["links"][0]["blocked_by"], "cluster-paused");
+    assert_eq!(reason_of_a_send(&new).await, "cluster-paused");
     let (_, reminder) = follow_advice(&new, &paused).await;
     status(&new, |it| it.contains("is healthy")).await;
     assert_eq!(add(&new).await, 2);
