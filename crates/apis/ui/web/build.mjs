@@ -31,7 +31,9 @@ async function main(options) {
         if (!options.includes("--check")) {
             writeFileSync(path, content);
         } else if (!existsSync(path) || readFileSync(path, "utf8") !== content) {
-            throw new Error(`crates/apis/ui/dist/${name} differs from the sources; run \`npm run build\` and commit it`);
+            throw new Error(
+                `crates/apis/ui/dist/${name} differs from the sources; run \`npm run build\` and commit it`,
+            );
         }
     }
     console.log(`${html.length} bytes, ${compressed} compressed`);

@@ -56,6 +56,7 @@ mod services;
 mod spellings;
 mod summary;
 mod system;
+mod ui_types;
 mod web_ui;
 
 use super::*;

@@ -25,7 +25,7 @@ export function Reason({ link }: { link: WaitingLink }) {
 
 const failureOf = (link: WaitingLink) => splitFailure(link.failure ?? "").message;
 
-function blockedText(reason: string | undefined): string {
+function blockedText(reason: WaitingLink["blocked_by"]): string {
     const t = messages.value.why;
     const texts: Partial<Record<string, string>> = { ...t.blocked, commit: t.ready };
     return texts[reason ?? ""] ?? t.concurrency;

@@ -1,5 +1,7 @@
 /** The cluster as its nodes report it. */
 import { effect } from "@preact/signals";
+import type * as api from "../../../api";
+import type { Narrow } from "../lib/narrow";
 import { getJson, route } from "../lib/api";
 import { knownNodes } from "../lib/preferences";
 import { useResource } from "../lib/resource";
@@ -64,29 +66,8 @@ export interface Partition {
     replicas: Replica[];
 }
 
-export interface Problem {
-    severity: "critical" | "warning" | "notice";
-    code: string;
-    subjects: string[];
-    message: string;
-    advice: string;
-}
-
-export interface ClusterStats {
-    cluster_name: string;
-    status: "well" | "healthy" | "degraded" | "critical";
-    answered_by: string;
-    leader: string | null;
-    leader_name: string | null;
-    nodes_total: number;
-    nodes_alive: number;
-    partitions_total: number;
-    partitions_active: number;
-    replication: { replicas: number; write_quorum: number };
-    members: Member[];
-    partitions: Partition[];
-    problems: Problem[];
-}
+export type Problem = api.ClusterProblem;
+export type ClusterStats = Narrow<api.ClusterStats, { members: Member[]; partitions: Partition[] }>;
 
 /** Collecting the status takes up to 2 s while a node does not respond. */
 export function useCluster() {

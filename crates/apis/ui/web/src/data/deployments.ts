@@ -1,27 +1,11 @@
 /** Deployments: their registration, their removal, and what still runs on them. */
+import type * as api from "../../../api";
 import { ApiError, getJson, route, rows, send } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { invalidate, useResource } from "../lib/resource";
 import type { Status } from "./invocations";
-import type { Service } from "./services";
 
-export interface Deployment {
-    id: string;
-    /** The URL of an endpoint, or the ARN of a function. */
-    uri: string;
-    /** Missing for functions, like `http_version`. */
-    protocol_type?: "BidiStream" | "RequestResponse";
-    http_version?: string;
-    assume_role_arn?: string;
-    created_at: string;
-    min_protocol_version: number;
-    max_protocol_version: number;
-    sdk_version?: string;
-    additional_headers?: Record<string, string>;
-    metadata?: Record<string, string>;
-    services: { name: string; revision: number }[];
-    info?: { code?: string; message: string }[];
-}
+export type Deployment = api.DeploymentResponse & { uri: string };
 
 /** Whether an address is that of an AWS Lambda function. */
 export const isFunction = (address: string) => address.startsWith("arn:");
@@ -57,11 +41,7 @@ export function useDeployment(id: string) {
     return useResource(`deployment:${id}`, load, { every: 10_000 });
 }
 
-export interface Registration {
-    id: string;
-    services: Service[];
-    info?: { code?: string; message: string }[];
-}
+export type Registration = api.RegisterDeploymentResponse;
 
 export interface RegisterOptions {
     dryRun: boolean;

@@ -1,52 +1,19 @@
 /** Completions, failures and durations of a service, by handler and deployment. */
+import type * as api from "../../../api";
+import type { Narrow } from "../lib/narrow";
 import { ApiError, getJson, route } from "../lib/api";
 import { useResource } from "../lib/resource";
 import type { Release } from "./traffic";
 
-export interface Counts {
-    succeeded: number;
-    failed: number;
-    failed_attempts: number;
-    p50_ms: number | null;
-    p99_ms: number | null;
-}
+export type Counts = Pick<api.PeriodFigures, "succeeded" | "failed" | "failed_attempts" | "p50_ms" | "p99_ms">;
 
 /** What was sent to a handler. */
-export interface Sent {
-    attempts: number;
-    /** Attempts that began with more of a journal than the input. */
-    replays: number;
-    sent_bytes: number;
-    /** The part of `sent_bytes` that was state. */
-    state_bytes: number;
-    /** The part of `sent_bytes` that was the journals of replays. */
-    replayed_bytes: number;
-    largest_journal_bytes: number;
-}
+export type Sent = Omit<api.PeriodFigures, keyof Counts | "at">;
 
 /** Older servers do not count what they send. */
-export interface Total extends Counts, Partial<Sent> {
-    handler: string;
-    /** Null for invocations that ended before an attempt. */
-    deployment: string | null;
-}
-
-export interface History {
-    deployment: string | null;
-    /** The oldest first. Those in which nothing happened are left out. */
-    periods: (Counts & { at: string })[];
-}
-
-export interface Figures {
-    from: string;
-    to: string;
-    period_ms: number;
-    /** False if the part of a node is missing. */
-    complete: boolean;
-    totals: Total[];
-    deployments: History[];
-    releases: Release[];
-}
+export type Total = api.HandlerFigures;
+export type History = api.DeploymentFigures;
+export type Figures = Narrow<api.ServiceFigures, { releases: Release[] }>;
 
 const minute = 60_000;
 const lengths = { "15m": 15 * minute, "1h": 60 * minute, "6h": 360 * minute, "1d": 1440 * minute };

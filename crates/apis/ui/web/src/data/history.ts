@@ -3,24 +3,13 @@
  *
  * Start at [`useHistory`]. A failed node and the leaders that it lost become one [`Happening`].
  */
+import type * as api from "../../../api";
 import { ApiError, getJson, route, rows, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { useResource } from "../lib/resource";
 import type { Span } from "../lib/time-scale";
 
-export interface ClusterEvent {
-    at: string;
-    kind: "leader-changed" | "node-failed" | "node-returned" | "problem" | "problem-resolved";
-    partition: number | null;
-    /** The new leader, or the node that failed or returned. */
-    node: string | null;
-    /** The former leader. */
-    from: string | null;
-    /** The problem. Missing in the events of older servers. */
-    code?: string | null;
-    subjects?: string[];
-    message: string;
-}
+export type ClusterEvent = api.ClusterEvent;
 
 const maxEvents = 1000;
 let known: ClusterEvent[] = [];

@@ -1,5 +1,7 @@
 /** Invocations: lists, one by id, and the actions on them. */
 import { useRef } from "preact/hooks";
+import type * as api from "../../../api";
+import type { Narrow } from "../lib/narrow";
 import { ApiError, getJson, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { invalidate, useResource } from "../lib/resource";
@@ -136,19 +138,8 @@ export async function getRestarts(id: string, signal: AbortSignal): Promise<stri
     return found.sort(newestFirst).map((row) => row.id);
 }
 
-export interface Count {
-    service: string;
-    status: Status;
-    count: number;
-}
-
-export interface SummaryPage {
-    counts: Count[];
-    latest: Summary[];
-    /** False while the leaders still count after a start. */
-    complete: boolean;
-    next: string | null;
-}
+export type Count = Narrow<api.InvocationCount, { status: Status }>;
+export type SummaryPage = Narrow<api.InvocationSummary, { counts: Count[]; latest: Summary[] }>;
 
 export interface SummaryQuery {
     service?: string;

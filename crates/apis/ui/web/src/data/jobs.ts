@@ -5,6 +5,7 @@
  * pages, and ends with the tab. Start at [`startCheck`], [`startMove`] and [`startChange`].
  */
 import { type Signal, signal } from "@preact/signals";
+import type * as api from "../../../api";
 import { getJson, route } from "../lib/api";
 import { persistently } from "../lib/resource";
 import { type Action, type Deployment, actOnAll, createdAt } from "./invocations";
@@ -154,12 +155,7 @@ function causeOf({ id, target, outcome, step, cause, reason }: Result): string {
     return JSON.stringify([handlerOf(target ?? ""), outcome, step, cause ?? reason?.replaceAll(id, "*")]);
 }
 
-interface Replayed extends Pick<Result, "target" | "step" | "reason" | "cause" | "message"> {
-    invocation_id: string;
-    verdict: "compatible" | "incompatible" | "unknown";
-    other_result?: boolean;
-    moved?: boolean;
-}
+type Replayed = api.ReplayResult;
 
 async function replay(url: string, batch: Match[], options: object = {}): Promise<Result[]> {
     const body = { invocation_ids: batch.map(({ id }) => id), ...options };

@@ -1,23 +1,10 @@
 /** Kafka clusters, and subscriptions that send the records of a topic to a handler. */
+import type * as api from "../../../api";
 import { getJson, route, send } from "../lib/api";
 import { useResource } from "../lib/resource";
 
-export interface KafkaCluster {
-    name: string;
-    properties: Record<string, string>;
-    created_at: string;
-    /** Notices, such as that it comes from the configuration file. */
-    info?: { message: string }[];
-}
-
-export interface Subscription {
-    id: string;
-    /** `kafka://cluster/topic` */
-    source: string;
-    /** `service://service/handler` */
-    sink: string;
-    options: Record<string, string>;
-}
+export type KafkaCluster = api.SimpleKafkaClusterResponse;
+export type Subscription = api.SubscriptionResponse;
 
 export interface Kafka {
     clusters: KafkaCluster[];

@@ -1,53 +1,13 @@
 /** Schedules, which invoke handlers at given times. */
+import type * as api from "../../../api";
 import { ApiError, getJson, route, send } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
 
-export type RunStatus = "running" | "succeeded" | "failed" | "skipped";
+export type RunStatus = Run["status"];
 
 /** A run, or times that were skipped. */
-export interface Run {
-    scheduled_at: string;
-    status: RunStatus;
-    started_at?: string;
-    invocation_id?: string;
-    failure?: string;
-    backfill?: boolean;
-    /** Why times were skipped, and the last of them. */
-    reason?: "missed" | "still-running";
-    until?: string;
-}
-
-export interface Schedule {
-    name: string;
-    version: number;
-    service: string;
-    handler: string;
-    key?: string;
-    payload?: unknown;
-    headers?: Record<string, string>;
-    cron?: string[];
-    time_zone?: string;
-    interval?: string;
-    offset?: string;
-    start?: string;
-    end?: string;
-    jitter?: string;
-    overlap: "skip" | "queue-one" | "cancel-previous" | "allow";
-    catch_up_window: string;
-    max_runs?: number;
-    modified_at: string;
-    paused: boolean;
-    note?: string;
-    runs: number;
-    next_run_at?: string;
-    last_run?: Run;
-    /** Why a run that is due cannot start. */
-    problem?: string;
-    /** Past times run at present. */
-    backfill?: { done_until: string; until: string };
-    /** The latest first. Only for a single schedule. */
-    history?: Run[];
-}
+export type Run = api.ScheduleRun;
+export type Schedule = api.ScheduleResponse;
 
 export interface ScheduleDetails {
     schedule: Schedule;

@@ -1,7 +1,9 @@
 /** Finds invocations by a name, a status, a service or a deployment. Start at [`findNewest`] and [`countMatches`]. */
+import type * as api from "../../../api";
+import type { Narrow } from "../lib/narrow";
 import { type RequestOptions, getJson, route } from "../lib/api";
 import { persistently } from "../lib/resource";
-import { type Status, type Summary, createdAt, newestFirst } from "./invocations";
+import { type Status, createdAt, newestFirst } from "./invocations";
 
 export type SearchStatus = Status | "unfinished" | "succeeded" | "failed";
 
@@ -19,20 +21,8 @@ export interface Criteria {
     since?: number;
 }
 
-export interface Match extends Summary {
-    key: string | null;
-    incident?: string | null;
-    invoked_by_id?: string | null;
-    /** 0 if the journal is no longer retained. */
-    journal_size: number;
-}
-
-interface Answer {
-    invocations: Match[];
-    count: number | null;
-    complete: boolean;
-    next: string | null;
-}
+export type Match = Narrow<api.FoundInvocation, { status: Status }>;
+type Answer = Narrow<api.InvocationSearch, { invocations: Match[] }>;
 
 const maxRepeatedKey = 1000;
 

@@ -1,48 +1,12 @@
 /** Services in their latest revision, and their settings. */
+import type * as api from "../../../api";
 import { ApiError, getJson, route } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
 import { countInvocations, getSummary } from "./invocations";
 
-export interface Handler {
-    name: string;
-    ty?: "Exclusive" | "Shared" | "Workflow";
-    documentation?: string;
-    public: boolean;
-    /** Overrides that of the service. */
-    enable_lazy_state?: boolean | null;
-    input_description: string;
-    output_description: string;
-    input_json_schema?: unknown;
-    output_json_schema?: unknown;
-}
-
-export interface RetryPolicy {
-    initial_interval: string;
-    exponentiation_factor: number;
-    max_attempts: number | null;
-    max_interval: string;
-    on_max_attempts: "Pause" | "Kill";
-}
-
-export interface Service {
-    name: string;
-    ty: "Service" | "VirtualObject" | "Workflow";
-    handlers: Handler[];
-    documentation?: string;
-    deployment_id: string;
-    revision: number;
-    public: boolean;
-    idempotency_retention: string;
-    workflow_completion_retention?: string;
-    journal_retention?: string;
-    inactivity_timeout: string;
-    abort_timeout: string;
-    /** For virtual objects; missing if unlimited. */
-    state_retention?: string;
-    state_size_limit?: number;
-    enable_lazy_state: boolean;
-    retry_policy: RetryPolicy;
-}
+export type Handler = api.HandlerMetadata;
+export type RetryPolicy = api.ServiceRetryPolicyMetadata;
+export type Service = api.ServiceMetadata;
 
 /** What an operator can change. Durations are texts such as `2 days`. */
 export type Settings = Pick<

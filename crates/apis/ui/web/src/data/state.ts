@@ -4,6 +4,8 @@
  * It is read in pages and changed one entry at a time, so its size does not matter. A change applies only to the version
  * of the entry that it was made for. Start at [`useEntries`] and [`change`].
  */
+import type * as api from "../../../api";
+import type { Narrow } from "../lib/narrow";
 import { type Payload, readHead } from "../components/payload-data";
 import { ApiError, getJson, route, rows, send, sql } from "../lib/api";
 import { pause, useResource } from "../lib/resource";
@@ -14,17 +16,8 @@ export interface Place {
     key: string;
 }
 
-export interface Entry {
-    name: string;
-    size: number;
-    version: string;
-}
-
-export interface EntryPage {
-    entries: Entry[];
-    /** The cursor of the following page. */
-    next: string | null;
-}
+export type Entry = Pick<api.StatePageEntry, "name" | "size" | "version">;
+export type EntryPage = Narrow<api.StatePage, { entries: Entry[]; next: string | null }>;
 
 /** Above this many bytes, sending the state with each attempt is worth a warning. */
 export const maxEagerState = 100_000;

@@ -1,58 +1,21 @@
 /** Which deployments get new invocations: promotions, rollbacks and ramps. Start at [`useTraffic`]. */
+import type * as api from "../../../api";
+import type { Narrow } from "../lib/narrow";
 import { ApiError, getJson, route } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
 
-export interface Tally {
-    attempted: number;
-    /** Those that failed at least once. */
-    failing: number;
-}
+export type Tally = api.RampTally;
 
 /** The invocations of `Service/handler` on both sides of a ramp. */
-export interface RampHandler extends Record<"candidate" | "current", Tally & { succeeded: number; overdue: number }> {
-    name: string;
-}
-
-export interface Ramp {
-    steps: number[];
-    /** The current step. */
-    percent: number;
-    every: string;
-    /** Null in the last step. */
-    next_at: string | null;
-    candidate: Tally;
-    current: Tally;
-    /** Older servers lack it. */
-    handlers?: RampHandler[];
-    /** Why it cannot advance. */
-    held: string | null;
-}
+export type RampHandler = api.RampHandler;
+export type Ramp = api.Ramp;
 
 /** The traffic of one deployment. */
-export interface Share {
-    id: string;
-    address: string;
-    created_at: string;
-    state: "current" | "candidate" | "standby" | "previous";
-    services: { name: string; revision: number; percent: number }[];
-    ramp: Ramp | null;
-}
-
-export interface Release {
-    at: string;
-    deployment: string;
-    kind: "registered" | "promoted" | "ramp-started" | "rolled-back";
-    /** Why a ramp rolled back by itself. */
-    reason: string | null;
-    /** What a ramp had seen when it promoted or rolled back by itself. */
-    evidence?: string | null;
-}
+export type Share = api.DeploymentTraffic;
+export type Release = Narrow<api.Release, { kind: "registered" | "promoted" | "ramp-started" | "rolled-back" }>;
 
 /** Both lists have the oldest first. */
-export interface Traffic {
-    deployments: Share[];
-    releases: Release[];
-}
+export type Traffic = Narrow<api.Traffic, { releases: Release[] }>;
 
 /** Null if the server is too old to have it. */
 export async function getTraffic(signal?: AbortSignal): Promise<Traffic | null> {

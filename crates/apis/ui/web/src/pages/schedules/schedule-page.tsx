@@ -115,7 +115,7 @@ function StatusLine({ schedule }: { schedule: Schedule }) {
 function Facts({ schedule }: { schedule: Schedule }) {
     const t = messages.value.schedules;
     const { service, handler, runs, max_runs: most } = schedule;
-    const time = (text: string | undefined) => text && formatDateTime(Date.parse(text));
+    const time = (text?: string | null) => text && formatDateTime(Date.parse(text));
     const facts: [string, preact.ComponentChildren][] = [
         [
             t.handler,
