@@ -5,8 +5,7 @@ mod concurrency;
 mod scan;
 mod schedule;
 mod summary;
-
-use std::time::Duration;
+mod time;
 
 use abide_rpc::proto::partition as wire;
 use abide_state_machine::proto::{self as state, command::Kind as Command};
@@ -14,6 +13,7 @@ use abide_types::{DeploymentId, InvocationId, InvocationTarget, PartitionId, Tim
 use bytes::Bytes;
 use prost::Message as _;
 
+pub use self::time::millis;
 use crate::Refusal;
 use crate::api::{
     Accepted, DeploymentChoice, Finished, IngestOutcome, InvocationInfo, InvocationStatus,
@@ -257,11 +257,6 @@ impl Response {
             Kind::Unreadable(reason) => Self::Unreadable(reason),
         })
     }
-}
-
-/// Converts a duration to the milliseconds that messages and commands use.
-pub fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn some_time(millis: u64) -> Option<Timestamp> {

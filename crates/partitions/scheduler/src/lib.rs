@@ -5,7 +5,7 @@
 //!
 //! | question | start at | module |
 //! | --- | --- | --- |
-//! | Is a call refused? | [`Scheduler::admit`] | `refusals` |
+//! | Is a call refused? | [`Scheduler::admit`] | `refusals`, `callers` |
 //! | What starts next? | [`Scheduler::next`] | `next` |
 //! | Why does an invocation wait? | [`Scheduler::why`] | `why` |
 //! | What waits on disk? | [`Scheduler::next_read`] | `backlog` |
@@ -20,6 +20,7 @@
 )]
 
 mod backlog;
+mod callers;
 mod entry;
 mod handlers;
 mod invariants;
@@ -39,11 +40,12 @@ mod turns;
 mod why;
 
 pub use self::backlog::{Deferral, Read};
+pub use self::callers::Admitted;
 pub use self::entry::NewEntry;
 pub use self::handlers::HandlerId;
 pub use self::lane::Unread;
 pub use self::limits::Limits;
-pub use self::refusals::{Admitted, Call, Refusal};
+pub use self::refusals::{Call, Refusal};
 pub use self::scheduler::Scheduler;
 pub use self::shared::NodeLoad;
 pub use self::why::{Blocked, Waiting};

@@ -1,7 +1,7 @@
 //! Decides what starts next. Start at [`Scheduler::next`].
 //!
 //! **Invariant:** if a gate or a level is open and lanes wait for it, one of its lanes takes turns. If it opens at a known time,
-//! [`Scheduler::next_wake`] is no later.
+//! [`Scheduler::next_wake`] returns that time or an earlier one.
 
 use std::time::Duration;
 

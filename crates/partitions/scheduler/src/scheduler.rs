@@ -12,12 +12,12 @@ use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
 use abide_types::InvocationId;
 
+use crate::callers::Callers;
 use crate::entry::{Entry, NewEntry, Stage};
 use crate::handlers::{Gate, HandlerId, Handlers};
 use crate::lane::{Lane, Lanes, Position, lane_id};
 use crate::limits::Limits;
 use crate::pace::Pace;
-use crate::refusals::Callers;
 use crate::rules::Rules;
 use crate::shared::NodeLoad;
 use crate::turns::{Party, Precedence, Tickets, Turn, Turns};

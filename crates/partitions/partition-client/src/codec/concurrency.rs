@@ -6,7 +6,7 @@ use abide_rpc::proto::partition as wire;
 use abide_types::{ConcurrencyScope, InvocationId, PartitionId, QueueId};
 use bytes::Bytes;
 
-use super::millis;
+use super::time::millis;
 use crate::concurrency::{ConcurrencyState, FullLevel, LevelState, QueueState};
 use crate::protocol::Malformed;
 
