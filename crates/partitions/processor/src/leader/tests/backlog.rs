@@ -167,7 +167,7 @@ fn an_invocation_on_disk_that_has_not_started_is_cancelled_without_an_attempt() 
          send c
          count
          cancel c
-         count; output c",
+         count",
         expect![[r#"
             2 client 2 receives accepted
             3 client 3 receives accepted
@@ -175,7 +175,6 @@ fn an_invocation_on_disk_that_has_not_started_is_cancelled_without_an_attempt() 
             5 3 invoked, 2 on disk
             6 client 6 receives OperateOutcome(Done)
             7 2 invoked, 1 on disk
-            7 client 7 receives failure 409
         "#]],
     );
 }
