@@ -151,19 +151,14 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
     }
 }
 
-/// The memory of a node for each call that can wait. The call itself needs about half of it.
-const MEMORY_A_CALL: usize = 32 << 10;
-
 fn scheduler(config: &Config) -> SchedulerLimits {
     let (invoker, mut limits) = (&config.worker.invoker, SchedulerLimits::default());
     limits.failing_retries_rate = invoker.failing_retries_per_second;
-    limits.connections_max = files::budget(config).ingress.max();
     if let Some(limit) = invoker.waiting_calls_limit {
         (limits.calls_min, limits.call_wait_max) = (limit.get() as usize, Duration::from_secs(1));
     }
-    if let Some(memory) = config.memory() {
-        limits.node_calls_max = memory.as_usize() / MEMORY_A_CALL;
-    }
+    // Most clients need a connection for each call, and those of other handlers have to find one.
+    limits.node_calls_max = files::budget(config).ingress.max();
     limits
 }
 

@@ -200,7 +200,7 @@ pub const FAMILIES: &[Family] = &[
     gauge("abide_invocations_backing_off", &[], "Invocations that wait for their next attempt after a failure.").when(WORKER),
     gauge("abide_invocations_on_disk", &[], "Invocations that wait for a retry, a limit or a slot, and use no memory meanwhile.").when(WORKER),
     gauge("abide_invocations_blocked", &["reason"], "Invocations that wait for an attempt, by the [reason](scheduling.md#why-an-invocation-waits).").when(WORKER),
-    counter("abide_calls_refused_total", &["reason"], "Calls that leaders have [refused](scheduling.md#what-is-refused): for their `key`, their `handler` or `memory`.").when(WORKER),
+    counter("abide_calls_refused_total", &["reason"], "Calls that leaders have [refused](scheduling.md#what-is-refused): for their `key`, their `handler`, or a lack of `room`.").when(WORKER),
     counter("restate_usage_leader_action_count_total", &["action"], "Same as restate_partition_handle_leader_action_total, for usage reports.").when(WORKER),
     counter("restate_usage_leader_journal_entry_count_total", &["entry"], "Journal entries that handlers created, by type.").when(WORKER),
     // Queues.

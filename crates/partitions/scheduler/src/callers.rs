@@ -27,7 +27,8 @@ pub(crate) struct Queue {
     pub(crate) waiting: BTreeMap<u64, (Instant, u64)>,
     left: u64,
     /// Its part of the queue in all partitions of the node.
-    pub(crate) on_node: Option<Part>,
+    on_node: Option<Part>,
+    /// Until when it counts as overloaded, unless it has a part.
     pub(crate) overloaded_until: Option<Instant>,
 }
 
@@ -85,7 +86,7 @@ impl Callers {
         let queue = self.queues.entry(first).or_insert_with(|| Queue {
             waiting: BTreeMap::new(),
             left: 0,
-            on_node: spread.map(|handler| handlers[handler].node_calls.part()),
+            on_node: spread.map(|handler| handlers[handler].load.calls.part()),
             overloaded_until: None,
         });
         self.arrivals += 1;

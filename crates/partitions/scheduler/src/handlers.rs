@@ -14,7 +14,7 @@ use abide_state_machine::proto as state;
 
 use crate::limits::Limits;
 use crate::pressure::{Policy, Pressure};
-use crate::shared::{NodeLoad, Part, Total};
+use crate::shared::{HandlerLoad, NodeLoad, Part};
 use crate::turns::Turns;
 
 /// The time until a service begins its response.
@@ -61,7 +61,7 @@ pub(crate) struct Handler {
     pub(crate) budget_share: Part,
     /// The number of shares for which `budget` has its pace.
     shares: usize,
-    pub(crate) node_calls: Total,
+    pub(crate) load: HandlerLoad,
     /// The lanes that wait at each gate.
     pub(crate) parked: [Turns; 2],
 }
@@ -153,7 +153,7 @@ impl Handlers {
             budget: Bucket::empty(retry_pace(&self.limits, 1), self.begun),
             budget_share: load.retrying.part(),
             shares: 1,
-            node_calls: load.calls,
+            load,
             parked: Default::default(),
         });
         self.ids.insert(name.to_owned(), id);

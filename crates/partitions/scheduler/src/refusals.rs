@@ -11,18 +11,19 @@ use abide_types::InvocationId;
 use crate::callers::Admitted;
 use crate::handlers::HandlerId;
 use crate::scheduler::Scheduler;
-use crate::shared::Total;
 use crate::turns::identify;
 
-/// The longest wait in a queue that is overloaded or has no memory to grow. Also the shortest time that shows its speed.
+/// The longest wait in a queue that has no room to grow. Also the shortest time that shows its speed.
 const SHORT_WAIT: Duration = Duration::from_secs(1);
+/// The longest wait in a queue that is overloaded. It is known to be too slow, so that a long wait helps no caller.
+const OVERLOADED_WAIT: Duration = Duration::from_millis(250);
 /// A queue stays overloaded for this long after a refusal.
 const OVERLOAD_LASTS: Duration = Duration::from_secs(2);
 /// An overloaded queue keeps this part of `Limits::calls_min`.
 const OVERLOADED_DIVISOR: usize = 8;
-/// A queue can grow to this many times the free memory, so that the longest ones stop first and leave room for the others
+/// A queue can grow to this many times the free room, so that the longest ones stop first and leave room for the others
 /// (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches").
-const FREE_FACTOR: usize = 2;
+const FREE_FACTOR: usize = 4;
 
 /// Why a call was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -33,21 +34,21 @@ pub enum Refusal {
     /// Its handler has too long a queue, in the scope of the call.
     #[error("calls of this handler arrive faster than they can start")]
     Handler,
-    /// Its queue cannot grow.
-    #[error("the node has no memory for more waiting calls of this handler")]
-    Memory,
+    /// Its queue would take the last memory or connections of the node.
+    #[error("the node has no room for more waiting calls")]
+    Room,
 }
 
 impl Refusal {
     /// All variants, in their order.
-    pub const ALL: [Self; 3] = [Self::Key, Self::Handler, Self::Memory];
+    pub const ALL: [Self; 3] = [Self::Key, Self::Handler, Self::Room];
 
     /// Its name in metrics and between nodes.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Key => "key",
             Self::Handler => "handler",
-            Self::Memory => "memory",
+            Self::Room => "room",
         }
     }
 }
@@ -77,39 +78,53 @@ impl Scheduler {
             spread: call.scope.is_none().then_some(call.handler),
         };
         if let Some(queue) = admitted.key_queue {
-            self.judge(queue, Refusal::Key, now)?;
+            self.judge(queue, None, Refusal::Key, now)?;
         }
-        self.judge(admitted.handler_queue, Refusal::Handler, now)?;
+        self.judge(
+            admitted.handler_queue,
+            admitted.spread,
+            Refusal::Handler,
+            now,
+        )?;
         Ok(admitted)
     }
 
-    fn judge(&mut self, queue: u64, refusal: Refusal, now: Instant) -> Result<(), Refusal> {
+    /// `spread` is the handler whose calls in the other partitions belong to the same queue.
+    fn judge(
+        &mut self,
+        queue: u64,
+        spread: Option<HandlerId>,
+        refusal: Refusal,
+        now: Instant,
+    ) -> Result<(), Refusal> {
         let (limits, callers) = (&self.limits, &mut self.callers);
         let Some(queue) = callers.queues.get_mut(&queue) else {
             return Ok(());
         };
-        let on_node = queue.on_node.as_ref().map(|part| &part.total);
-        let length = on_node.map_or(queue.waiting.len(), Total::get);
-        // Once a queue is known to be too slow, a long wait helps no caller.
-        let (length_min, wait_max) = match queue.overloaded_until.is_some_and(|until| now < until) {
-            true => (limits.calls_min.div_ceil(OVERLOADED_DIVISOR), SHORT_WAIT),
-            false => (limits.calls_min, limits.call_wait_max),
-        };
-        // A service that is still starting says little about its speed. But a flood must leave connections for others.
-        let evidence = match limits.connections_max / 2 <= length {
-            true => SHORT_WAIT,
-            false => SHORT_WAIT.max(wait_max / 3),
-        };
+        let load = spread.map(|handler| &self.handlers[handler].load);
+        let length = load.map_or(queue.waiting.len(), |load| load.calls.get());
         let free = (limits.node_calls_max).saturating_sub(callers.on_node.total.get());
-        let refusal = if length_min <= length && queue.is_longer_than(wait_max, evidence, now) {
-            refusal
-        } else if FREE_FACTOR * free <= length && queue.is_longer_than(SHORT_WAIT, SHORT_WAIT, now)
+        let lacks_room = FREE_FACTOR * free <= length;
+        if length < limits.calls_min.div_ceil(OVERLOADED_DIVISOR) && !lacks_room {
+            return Ok(());
+        }
+        let mut shared = load.map(|load| load.overloaded_until.lock());
+        let known = shared.as_deref().copied().unwrap_or(queue.overloaded_until);
+        let is_overloaded = known.is_some_and(|until| now < until);
+        // A service that is still starting says little about its speed.
+        let evidence = SHORT_WAIT.max(limits.call_wait_max / 3);
+        let refusal = if is_overloaded
+            && queue.is_longer_than(OVERLOADED_WAIT, OVERLOADED_WAIT, now)
+            || limits.calls_min <= length
+                && queue.is_longer_than(limits.call_wait_max, evidence, now)
         {
-            Refusal::Memory
+            refusal
+        } else if lacks_room && queue.is_longer_than(SHORT_WAIT, SHORT_WAIT, now) {
+            Refusal::Room
         } else {
             return Ok(());
         };
-        queue.overloaded_until = Some(now + OVERLOAD_LASTS);
+        *shared.as_deref_mut().unwrap_or(&mut queue.overloaded_until) = Some(now + OVERLOAD_LASTS);
         Err(refusal)
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use abide_clock::Instant;
 use abide_clock::random::HashMap;
 use parking_lot::Mutex;
 
@@ -20,6 +21,8 @@ pub struct NodeLoad {
 pub(crate) struct HandlerLoad {
     /// The calls without a scope that wait for their start, and not for a key.
     pub(crate) calls: Total,
+    /// Until when they count as an overload. It moves between partitions, because these take turns with calls without a key.
+    pub(crate) overloaded_until: Arc<Mutex<Option<Instant>>>,
     /// The leaders with due retries, which share the handler's budget.
     pub(crate) retrying: Total,
 }

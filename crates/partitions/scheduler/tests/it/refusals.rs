@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use abide_clock::Instant;
-use abide_scheduler::{Call, Limits, NewEntry, Refusal, Scheduler};
+use abide_scheduler::{Call, Limits, NewEntry, NodeLoad, Refusal, Scheduler};
 use proptest::prelude::*;
 
 use crate::leader::{at_most, first_instant, flow, id, limits, ms};
@@ -18,8 +18,11 @@ struct Callers {
 
 impl Callers {
     fn new(limits: Limits) -> Self {
-        let now = first_instant();
-        let scheduler = Scheduler::new(limits, 1, &Arc::default(), now);
+        Self::on(&Arc::default(), limits, first_instant())
+    }
+
+    fn on(node: &Arc<NodeLoad>, limits: Limits, now: Instant) -> Self {
+        let scheduler = Scheduler::new(limits, 1, node, now);
         Self {
             scheduler,
             now,
@@ -116,7 +119,7 @@ fn the_excess_of_a_lasting_overload_is_refused_and_the_queue_becomes_short() {
         "{}",
         refusals.len()
     );
-    assert!(waiting <= 600, "{waiting}");
+    assert!(waiting <= 200, "{waiting}");
 }
 
 #[test]
@@ -127,17 +130,13 @@ fn a_key_that_does_not_advance_refuses_calls_after_ten_seconds() {
 }
 
 #[test]
-fn a_flooded_key_leaves_half_of_the_connections_and_a_quick_one_can_use_all() {
-    let limits = Limits {
-        connections_max: 4000,
-        ..limits()
-    };
-    let (refusals, waiting) = Callers::new(limits).run(KEY, &[100; 40], 0);
-    assert_eq!((refusals[0], waiting), ((20, Refusal::Key), 2000));
-    assert_eq!(
-        Callers::new(limits).run(KEY, &[100; 50], 20),
-        (vec![], 4000)
-    );
+fn the_overload_of_a_handler_is_known_to_all_partitions_of_the_node() {
+    let (node, now) = (Arc::default(), first_instant());
+    let [mut one, mut other] = [(); 2].map(|()| Callers::on(&node, limits(), now));
+    assert!(!one.run(HANDLER, &[60; 160], 20).0.is_empty());
+    other.now = one.now;
+    assert_eq!(other.run(SCOPE, &[60; 5], 20).0, []);
+    assert_eq!(other.run(HANDLER, &[60; 5], 20).0[0], (4, Refusal::Handler));
 }
 
 #[test]
@@ -152,13 +151,13 @@ fn a_configured_limit_refuses_after_a_second() {
 }
 
 #[test]
-fn a_queue_takes_at_most_two_thirds_of_the_memory() {
+fn a_queue_takes_at_most_four_fifths_of_the_room() {
     let limits = Limits {
         node_calls_max: 3000,
         ..limits()
     };
-    let (refusals, waiting) = Callers::new(limits).run(HANDLER, &[100; 21], 0);
-    assert_eq!((refusals[0], waiting), ((20, Refusal::Memory), 2000));
+    let (refusals, waiting) = Callers::new(limits).run(HANDLER, &[100; 25], 0);
+    assert_eq!((refusals[0], waiting), ((24, Refusal::Room), 2400));
 }
 
 #[test]
