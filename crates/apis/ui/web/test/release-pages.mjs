@@ -169,7 +169,8 @@ test("a list says that it has only a part of the matches", async (t) => {
     await page.route(/invocations\?.*status=succeeded/, async (route) =>
         route.fulfill({ json: { ...(await (await route.fetch()).json()), count: 1300 } }),
     );
-    await button(page, "Succeeded").click();
+    // The name of a filter gains its count when that has loaded.
+    await page.getByRole("button", { name: /^Succeeded ?\d/ }).click();
     await page.getByText(/Showing the newest \d+ of 1,300 matches/).waitFor();
 });
 
