@@ -51,7 +51,7 @@ pub(crate) struct Rows {
     /// Those whose invocations are in memory.
     pub(crate) in_memory: u64,
     pub(crate) unread: Option<Unread>,
-    /// More are read when the head is no longer than this.
+    /// More are read when the head has at most this many invocations.
     pub(crate) head_min: usize,
     /// None are read while more back off in memory. After a wrong clock, rows are read before they are due.
     pub(crate) backing_off_max: usize,

@@ -121,7 +121,7 @@ impl Scheduler {
         Some(handler)
     }
 
-    /// A service has begun its response after `delay`, or is no longer expected to do so soon.
+    /// A service has begun its response after `delay`, or the attempt has stopped waiting for that.
     pub fn answered(&mut self, handler: HandlerId, delay: Duration) {
         self.handlers[handler].unanswered -= 1;
         self.handlers[handler].answers.observe(delay);
