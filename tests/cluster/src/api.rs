@@ -30,14 +30,22 @@ impl Answer {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
+    /// The JSON body of a 2xx response, or else the status and the body as an error.
+    pub fn success(&self) -> Result<Value, String> {
+        match self.status.is_success() {
+            true if self.body.is_empty() => Ok(Value::Null),
+            true => Ok(self.json()),
+            false => Err(format!("{}: {}", self.status, self.text())),
+        }
+    }
+
     /// The JSON body of a 2xx response. Panics on any other status.
     #[track_caller]
     pub fn expect_success(&self) -> Value {
-        assert!(self.status.is_success(), "{}: {}", self.status, self.text());
-        if self.body.is_empty() {
-            return Value::Null;
+        match self.success() {
+            Ok(body) => body,
+            Err(error) => panic!("{error}"),
         }
-        self.json()
     }
 
     /// Panics unless the response has this status.
@@ -46,6 +54,11 @@ impl Answer {
         assert_eq!(self.status.as_u16(), status, "{}", self.text());
         self
     }
+}
+
+/// Like [`Answer::success`], for a request that may have got no response.
+pub fn success(answer: Result<Answer, reqwest::Error>) -> Result<Value, String> {
+    answer.map_err(|error| format!("{error:?}"))?.success()
 }
 
 /// A client whose requests all have a deadline.

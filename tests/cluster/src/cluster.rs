@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
+use restate_sdk::prelude::Endpoint;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -18,6 +19,7 @@ use crate::cleanup::Cleanup;
 use crate::network::Network;
 use crate::ports::free_port;
 use crate::process::Process;
+use crate::services::serve;
 
 /// How long a cluster may take to start. Generous, because tests share few cores.
 const SERVING_WITHIN: Duration = Duration::from_secs(60);
@@ -122,13 +124,16 @@ impl Cluster {
     /// Starts a cluster. Waits until every node serves, unless the cluster is unprovisioned.
     pub async fn start(nodes: usize, options: Options) -> Cluster {
         let mut cluster = Cluster::prepare(nodes, options);
-        for index in 0..cluster.nodes.len() {
-            cluster.start_node(index);
-        }
-        if !cluster.options.unprovisioned {
-            cluster.wait_until_serving().await;
-        }
+        cluster.start_nodes().await;
         cluster
+    }
+
+    /// Starts all nodes of a prepared or stopped cluster, like [`Cluster::start`].
+    pub async fn start_nodes(&mut self) {
+        (0..self.len()).for_each(|node| self.start_node(node));
+        if !self.options.unprovisioned {
+            self.wait_until_serving().await;
+        }
     }
 
     /// Starts a new node, which joins the cluster. Does not wait until it serves.
@@ -229,6 +234,11 @@ impl Cluster {
             self.host(node),
             self.nodes[node].ingress_port
         )
+    }
+
+    /// Base URLs of all ingresses.
+    pub fn ingresses(&self) -> Vec<String> {
+        (0..self.len()).map(|node| self.ingress(node)).collect()
     }
 
     /// Base URL of a node's admin API.
@@ -440,6 +450,12 @@ impl Cluster {
     pub async fn register(&self, uri: &str) -> Value {
         let answer = self.try_register(uri).await;
         answer.expect_success()
+    }
+
+    /// Serves handlers in this process, and registers them.
+    pub async fn register_endpoint(&self, endpoint: Endpoint) {
+        self.register(&serve(endpoint, &self.test_host()).await)
+            .await;
     }
 
     /// Registers an endpoint at the first running node.

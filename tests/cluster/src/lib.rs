@@ -2,7 +2,8 @@
 //!
 //! Start at [`Cluster`]: `abide-server` processes on free ports, with their data in a temporary folder. Tests kill, pause
 //! and restart the nodes, and send requests with [`Api`]. [`Services`] are endpoints in other processes, written with the
-//! official SDKs. [`scripted`] is an endpoint that sends exactly the bytes of a test.
+//! official SDKs. [`scripted`] is an endpoint that sends exactly the bytes of a test. [`Clients`] put a checked load on a
+//! cluster, and [`observe`] waits for its states.
 //!
 //! Build the workspace before you run these tests: `cargo test` does not build the binaries of other packages.
 //! `ABIDE_TEST_SERVER` and `ABIDE_TEST_CTL` select other builds. A failed test prints the logs of its nodes.
@@ -11,6 +12,7 @@ mod api;
 mod binaries;
 mod certificates;
 mod cleanup;
+mod clients;
 mod clock;
 mod cluster;
 pub mod disk;
@@ -24,20 +26,21 @@ mod ports;
 mod process;
 pub mod recovery;
 pub mod requests;
-pub mod rolling;
 pub mod scripted;
 mod services;
 mod timers;
 pub mod under_load;
+pub mod usage;
 
-pub use api::{Answer, Api};
+pub use api::{Answer, Api, success};
 pub use binaries::{beside_the_test, installed_program, server};
 pub use certificates::Certificates;
+pub use clients::{Clients, Load, Profile};
 pub use clock::Clock;
 pub use cluster::{Cluster, Leader, Options, ToolOutput};
 pub use network::Network;
 pub use old_copy::OldCopy;
 pub use ports::{free_port, free_ports};
 pub use process::Process;
-pub use services::{Language, Services, node};
+pub use services::{Language, Services, node, serve};
 pub use timers::Timers;

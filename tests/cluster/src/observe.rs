@@ -8,26 +8,40 @@ use futures::{StreamExt as _, stream};
 use http::Method;
 use serde_json::Value;
 
-use crate::api::Api;
+use crate::api::{Api, success};
 use crate::cluster::Cluster;
 
 const WITHIN: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// So many keys of objects cover all partitions of a cluster with up to ten.
 pub const KEYS: usize = 64;
 
 /// Repeats `check` until it succeeds. Panics with its last error on a timeout.
-pub async fn eventually<T>(what: &str, mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let from = Instant::now();
+pub async fn eventually<T>(what: &str, check: impl AsyncFnMut() -> Result<T, String>) -> T {
+    within(WITHIN, what, check).await
+}
+
+/// Like [`eventually`], with another timeout.
+pub async fn within<T>(
+    timeout: Duration,
+    what: &str,
+    mut check: impl AsyncFnMut() -> Result<T, String>,
+) -> T {
+    let (from, mut has_waited) = (Instant::now(), false);
     loop {
         match check().await {
-            Ok(found) => {
+            Ok(found) if has_waited => {
                 println!("  {what}: after {:.1?}", from.elapsed());
                 return found;
             }
-            Err(error) => assert!(from.elapsed() < WITHIN, "timed out: {what}: {error}"),
+            Ok(found) => return found,
+            Err(error) => assert!(from.elapsed() < timeout, "timed out: {what}: {error}"),
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        has_waited = true;
+        // Short pauses catch states that pass quickly, and long ones leave the CPU to the cluster.
+        let pause = (from.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX);
+        tokio::time::sleep(pause).await;
     }
 }
 
@@ -116,12 +130,8 @@ pub async fn all_partitions_serve(cluster: &Cluster, nodes: &[usize]) {
     let what = format!("all partitions serve through the nodes {nodes:?}");
     eventually(&what, async || {
         let calls = stream::iter(std::mem::take(&mut open)).map(|url| async move {
-            let error = match api.request(Method::POST, &url, &[], "").await {
-                Ok(answer) if answer.status.is_success() => return None,
-                Ok(answer) => answer.text(),
-                Err(error) => format!("{error:?}"),
-            };
-            Some((url, error))
+            let answer = api.request(Method::POST, &url, &[], "").await;
+            success(answer).err().map(|error| (url, error))
         });
         let outcomes: Vec<_> = calls.buffer_unordered(KEYS).collect().await;
         let failed: Vec<_> = outcomes.into_iter().flatten().collect();

@@ -1,10 +1,12 @@
-//! SDK endpoints in other processes.
+//! SDK endpoints.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use restate_sdk::prelude::{Endpoint, HttpServer};
 use tempfile::TempDir;
+use tokio::net::TcpListener;
 
 use crate::binaries::{package_folder, rust_services};
 use crate::process::Process;
@@ -114,6 +116,14 @@ impl Services {
     pub fn output(&self) -> String {
         self.process.output()
     }
+}
+
+/// Serves handlers in this process, at a free port of `host`. Returns the URI to register.
+pub async fn serve(endpoint: Endpoint, host: &str) -> String {
+    let listener = TcpListener::bind((host, 0)).await.expect("a free port");
+    let address = listener.local_addr().expect("a listener has an address");
+    tokio::spawn(HttpServer::new(endpoint).serve(listener));
+    format!("http://{address}")
 }
 
 fn announced_port(output: &str) -> Option<u16> {

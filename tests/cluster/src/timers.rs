@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use http::Method;
 use restate_sdk::prelude::*;
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::api::Api;
@@ -87,12 +86,8 @@ impl Timers {
     /// Registers the handler and starts the clients.
     pub async fn start(cluster: &Cluster) -> Timers {
         let shared = Arc::new(Shared::default());
-        let listener = TcpListener::bind((cluster.test_host(), 0)).await;
-        let listener = listener.expect("listen for the nodes");
-        let address = listener.local_addr().expect("a listener has an address");
         let endpoint = Endpoint::builder().bind(DrillTimer(Arc::clone(&shared)));
-        tokio::spawn(HttpServer::new(endpoint.build()).serve(listener));
-        cluster.register(&format!("http://{address}")).await;
+        cluster.register_endpoint(endpoint.build()).await;
         let mut clients = JoinSet::new();
         for node in 0..cluster.len() {
             clients.spawn(client(Arc::clone(&shared), node, cluster.ingress(node)));

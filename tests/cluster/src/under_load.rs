@@ -1,57 +1,28 @@
-//! A cluster under the steady load of [`crate::drill`], for tests that kill, add and remove nodes. Start at
+//! A cluster under the steady load of [`Clients`], for tests that kill, add and remove nodes. Start at
 //! [`UnderLoad::start`].
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use crate::api::Api;
+use crate::clients::{Clients, Load};
 use crate::cluster::{Cluster, Options};
-use crate::drill::{self, Clients, Ledger};
+use crate::drill;
+use crate::observe::eventually;
 
 /// Longer than the time after which a silent node counts as dead.
 pub const LONGER_THAN_THE_FAILURE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Generous, because tests share few cores.
-const PROGRESS_WITHIN: Duration = Duration::from_secs(120);
-const CONVERGED_WITHIN: Duration = Duration::from_secs(120);
-const KNOWN_WITHIN: Duration = Duration::from_secs(20);
-
-/// The load from the clients.
-#[derive(Debug, Clone, Copy)]
-pub struct Load {
-    /// The number of nodes with clients, starting with the first. `None` means all nodes.
-    pub ingresses: Option<usize>,
-    /// Clients for each node.
-    pub clients: usize,
-    /// The pause of a client between two operations.
-    pub pause: Duration,
-    /// The number of operations that [`UnderLoad::wait_for_progress`] waits for.
-    pub progress: usize,
-}
-
-impl Default for Load {
-    fn default() -> Self {
-        Self {
-            ingresses: None,
-            clients: 4,
-            pause: Duration::from_millis(40),
-            progress: 60,
-        }
-    }
-}
-
-/// A cluster, its clients and their ledger.
+/// A cluster and its clients.
 pub struct UnderLoad {
     /// The nodes.
     pub cluster: Cluster,
     /// Clients at every node.
     pub clients: Clients,
-    /// The executed steps.
-    pub ledger: Ledger,
+
     /// A partition with load, for tests that break its leader.
     pub partition: u64,
     /// The longest request at a surviving node.
     longest: Duration,
-    /// See [`Load::progress`].
-    progress: usize,
 }
 
 impl UnderLoad {
@@ -67,19 +38,10 @@ impl UnderLoad {
 
     /// Like [`UnderLoad::of`], with another load.
     pub async fn with(mut cluster: Cluster, load: Load) -> UnderLoad {
-        let ingresses = load.ingresses.unwrap_or(cluster.len());
-        let ledger = Ledger::default();
-        let host = cluster.test_host();
-        let uri = drill::serve_at(ledger.clone(), &host)
-            .await
-            .expect("serve the drill's handlers");
-        for node in 0..cluster.len() {
-            cluster.start_node(node);
-        }
-        cluster.wait_until_serving().await;
-        cluster.register(&uri).await;
-        for node in 0..ingresses {
-            wait_until_known(&cluster, node).await;
+        cluster.start_nodes().await;
+        let ledger = drill::register(&cluster).await;
+        for node in 0..load.ingresses.unwrap_or(cluster.len()) {
+            drill::wait_until_known(&cluster, node).await;
         }
         let url = format!("{}/DrillCounter/marked/add/send", cluster.ingress(0));
         let accepted = cluster.api().post_empty(&url).await.expect_success();
@@ -88,15 +50,17 @@ impl UnderLoad {
             .expect("an invocation's id");
         let partition = cluster.partition_of(invocation).await;
         cluster.wait_until_serving().await;
-        let urls = (0..ingresses).map(|node| cluster.ingress(node)).collect();
-        let clients = Clients::start(urls, load.clients, load.pause);
+        let clients = Clients::start(
+            Api::new(Clients::TIMEOUT),
+            cluster.ingresses(),
+            ledger,
+            load,
+        );
         let under_load = UnderLoad {
             cluster,
             clients,
-            ledger,
             partition,
             longest: Duration::ZERO,
-            progress: load.progress,
         };
         under_load.wait_for_progress("at the start").await;
         under_load.clients.take_longest_wait();
@@ -105,16 +69,7 @@ impl UnderLoad {
 
     /// Waits until [`Load::progress`] more operations are acknowledged.
     pub async fn wait_for_progress(&self, when: &str) {
-        let goal = self.clients.acknowledged() + self.progress;
-        let in_time = tokio::time::timeout(PROGRESS_WITHIN, async {
-            while self.clients.acknowledged() < goal {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        });
-        assert!(
-            in_time.await.is_ok(),
-            "{when}: no progress within {PROGRESS_WITHIN:?}"
-        );
+        self.clients.wait_for_progress(when).await;
     }
 
     /// Kills nodes with SIGKILL and restarts them after some progress.
@@ -142,15 +97,10 @@ impl UnderLoad {
 
     /// Waits until all nodes are alive, and every partition has a leader and up-to-date followers.
     pub async fn wait_until_converged(&self) {
-        let deadline = Instant::now() + CONVERGED_WITHIN;
-        loop {
-            let wrong = self.not_converged().await;
-            let Err(wrong) = wrong else {
-                return;
-            };
-            assert!(Instant::now() < deadline, "not converged: {wrong}");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+        eventually("the cluster has converged", async || {
+            self.not_converged().await
+        })
+        .await;
     }
 
     async fn not_converged(&self) -> Result<(), String> {
@@ -191,21 +141,7 @@ impl UnderLoad {
             "longest request at a surviving node, in all rounds: {:?}",
             self.longest
         );
-        self.clients.stop_and_audit(&self.ledger).await;
+        self.clients.stop_and_audit().await;
         self.cluster
-    }
-}
-
-/// Waits until a node knows the drill's handlers.
-pub async fn wait_until_known(cluster: &Cluster, node: usize) {
-    let deadline = Instant::now() + KNOWN_WITHIN;
-    let url = format!("{}/DrillCounter/unused/get", cluster.ingress(node));
-    loop {
-        let answer = cluster.api().post_empty(&url).await;
-        if answer.status.is_success() {
-            return;
-        }
-        assert!(Instant::now() < deadline, "node {node}: {}", answer.text());
-        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -4,52 +4,47 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use abide_test_cluster::hostile::{Attack, Settings, Trial};
+use clap::Parser;
 
-const USAGE: &str = "usage: hostile-traffic [--minutes 1] [--seed N] [--cores 1] [--memory-mib 700] [--patience 20] \
-    [--only ATTACK]";
+/// Sends hostile traffic to three nodes that serve ordinary clients.
+#[derive(Parser)]
+struct Arguments {
+    /// Minutes of attacks.
+    #[arg(long, default_value_t = 1.0)]
+    minutes: f64,
+    /// Seed of the first attack [default: random].
+    #[arg(long)]
+    seed: Option<u64>,
+    /// CPU cores that all processes together may use on average.
+    #[arg(long, default_value_t = 1.0)]
+    cores: f64,
+    /// Memory that a node may use.
+    #[arg(long, default_value_t = 700)]
+    memory_mib: u64,
+    /// Seconds for which slow clients keep their connections.
+    #[arg(long, default_value_t = 20.0)]
+    patience: f64,
+    /// Use only this attack.
+    #[arg(long, value_parser = attack)]
+    only: Option<Attack>,
+}
 
-fn parse() -> Result<Settings, String> {
-    let mut settings = Settings {
-        length: Duration::from_secs(60),
-        seed: u64::from(rand::random::<u32>()),
-        cores: 1.0,
-        memory_mib: 700,
-        patience: Duration::from_secs(20),
-        attacks: Attack::ALL.to_vec(),
-    };
-    let mut arguments = std::env::args().skip(1);
-    while let Some(flag) = arguments.next() {
-        let value = arguments.next().ok_or(format!("{flag} requires a value"))?;
-        if flag == "--only" {
-            let names = Attack::ALL.map(Attack::name).join(", ");
-            let attack = Attack::named(&value);
-            settings.attacks =
-                vec![attack.ok_or(format!("unknown attack '{value}': use {names}"))?];
-            continue;
-        }
-        let number: f64 = value
-            .parse()
-            .map_err(|_| format!("invalid value '{value}' for {flag}: use a number"))?;
-        match flag.as_str() {
-            "--minutes" => settings.length = Duration::from_secs_f64(number * 60.0),
-            "--seed" => settings.seed = number as u64,
-            "--cores" => settings.cores = number,
-            "--memory-mib" => settings.memory_mib = number as u64,
-            "--patience" => settings.patience = Duration::from_secs_f64(number),
-            _ => return Err(format!("unknown option {flag}")),
-        }
-    }
-    Ok(settings)
+fn attack(name: &str) -> Result<Attack, String> {
+    let found = Attack::ALL.into_iter().find(|it| it.name() == name);
+    found.ok_or_else(|| format!("use {}", Attack::ALL.map(Attack::name).join(", ")))
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let settings = match parse() {
-        Ok(settings) => settings,
-        Err(problem) => {
-            eprintln!("hostile-traffic: {problem}\n{USAGE}");
-            return ExitCode::from(2);
-        }
+    let arguments = Arguments::parse();
+
+    let settings = Settings {
+        length: Duration::from_secs_f64(arguments.minutes * 60.0),
+        seed: arguments.seed.unwrap_or(rand::random::<u32>().into()),
+        cores: arguments.cores,
+        memory_mib: arguments.memory_mib,
+        patience: Duration::from_secs_f64(arguments.patience),
+        attacks: arguments.only.map_or(Attack::ALL.to_vec(), |it| vec![it]),
     };
     println!("the first attack has the seed {}", settings.seed);
     match Trial::start().await.attack(&settings).await {

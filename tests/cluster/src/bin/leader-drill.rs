@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::under_load::{Load, UnderLoad};
-use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::under_load::UnderLoad;
+use abide_test_cluster::{Cluster, Load, Options};
 use clap::Parser;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};

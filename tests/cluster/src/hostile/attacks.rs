@@ -59,11 +59,6 @@ impl Attack {
         Attack::NodeFrames,
     ];
 
-    /// The attack with this name.
-    pub fn named(name: &str) -> Option<Attack> {
-        Attack::ALL.into_iter().find(|attack| attack.name() == name)
-    }
-
     /// The name.
     pub fn name(self) -> String {
         format!("{self:?}")

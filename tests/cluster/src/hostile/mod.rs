@@ -9,7 +9,6 @@ mod attacks;
 mod connections;
 mod frames;
 mod http2;
-mod load;
 mod requests;
 mod targets;
 mod trial;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -12,13 +12,14 @@ use tokio::time::{Instant, sleep};
 
 use super::attacker::Attacker;
 use super::attacks::Attack;
-use super::load::{cpu_seconds, memory_mib};
 use super::targets::{Node, Targets, Tokens, connector};
-use crate::api::Api;
+use crate::api::{Api, success};
 use crate::certificates::Certificates;
+use crate::clients::{Clients, Load};
 use crate::cluster::{Cluster, Options};
-use crate::drill::{self, Clients, Ledger};
-use crate::under_load::wait_until_known;
+use crate::drill::{self, lock, wait_until_known};
+use crate::observe::eventually;
+use crate::usage::{cpu_seconds, memory_mib};
 
 const NODES: usize = 3;
 /// This node requires TLS and tokens. The others also accept clients without them, so that attacks reach more code.
@@ -55,7 +56,6 @@ pub struct Settings {
 pub struct Trial {
     cluster: Cluster,
     clients: Clients,
-    ledger: Ledger,
     /// Sees the metrics of all nodes.
     observer: Api,
     targets: Arc<Targets>,
@@ -67,10 +67,6 @@ pub struct Trial {
 struct Seen {
     outcomes: Mutex<BTreeMap<Attack, BTreeMap<String, u64>>>,
     recent: Mutex<VecDeque<String>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Trial {
@@ -104,15 +100,17 @@ impl Trial {
             cluster.start_node(node);
         }
         for node in 0..NODES {
-            let url = secure(&cluster.ingress(node));
-            wait_until_healthy(&certificates.client(DEADLINE), &url).await;
+            let url = format!("{}/restate/health", secure(&cluster.ingress(node)));
+            let api = certificates.client(DEADLINE);
+            eventually(&url, async || {
+                success(api.request(http::Method::GET, &url, &[], "").await)
+            })
+            .await;
         }
         let admin = create_token(&cluster, &certificates, "admin", "admin").await;
         let api = Api::with_token(DEADLINE, &certificates.authority(), &admin);
         cluster.set_api(api.clone());
-        let ledger = Ledger::default();
-        let services = drill::serve(ledger.clone()).await.expect("serve handlers");
-        cluster.register(&services).await;
+        let ledger = drill::register(&cluster).await;
         let mut ingresses = Vec::new();
         for node in 0..NODES {
             ingresses.push(secure(&cluster.ingress(node)));
@@ -122,10 +120,14 @@ impl Trial {
             }
         }
         let targets = targets(&cluster, &certificates).await;
+        let load = Load {
+            clients: 1,
+            pause: PAUSE,
+            ..Load::default()
+        };
         Trial {
-            clients: Clients::start_with(api.clone(), ingresses, 1, PAUSE),
+            clients: Clients::start(api.clone(), ingresses, ledger, load),
             cluster,
-            ledger,
             observer: api,
             targets: Arc::new(targets),
             seen: Arc::default(),
@@ -174,14 +176,15 @@ impl Trial {
                 recent.join("\n")
             ));
         }
-        self.clients.stop_and_audit(&self.ledger).await;
+        self.clients.stop_and_audit().await;
         self.cluster.assert_running();
         Ok(())
     }
 
     fn memory(&self) -> u64 {
         let processes = (0..NODES).filter_map(|node| self.cluster.id(node));
-        processes.map(memory_mib).max().unwrap_or(0)
+        let memory = processes.map(|process| memory_mib(process, "VmRSS"));
+        memory.max().unwrap_or(0)
     }
 
     async fn check(&mut self, memory_max: u64) -> Result<(), String> {
@@ -332,21 +335,6 @@ async fn create_token(
 
 fn secure(url: &str) -> String {
     url.replace("http://", "https://")
-}
-
-async fn wait_until_healthy(api: &Api, url: &str) {
-    let url = format!("{url}/restate/health");
-    let healthy = async {
-        while !api
-            .request(http::Method::GET, &url, &[], "")
-            .await
-            .is_ok_and(|answer| answer.status.is_success())
-        {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    let healthy = tokio::time::timeout(Duration::from_secs(60), healthy).await;
-    healthy.expect("the node serves");
 }
 
 fn end_of(output: &str) -> String {

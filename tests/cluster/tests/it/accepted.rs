@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::drill;
 use abide_test_cluster::{Answer, Cluster, Options};
 use http::Method;
 use serde_json::{Value, json};
@@ -11,9 +11,8 @@ use tokio::time::{Instant, sleep};
 const WITHIN: Duration = Duration::from_secs(60);
 
 async fn start() -> Cluster {
-    let uri = drill::serve(Ledger::default()).await.unwrap();
     let cluster = Cluster::start(1, Options::small()).await;
-    cluster.register(&uri).await;
+    drill::register(&cluster).await;
     cluster
 }
 

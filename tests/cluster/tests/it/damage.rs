@@ -7,9 +7,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::drill;
 use abide_test_cluster::{Cluster, Options};
-use serde_json::Value;
 
 const COUNTERS: usize = 10;
 /// The node whose disk is damaged. Among equal candidates, the first node becomes the leader.
@@ -23,13 +22,12 @@ struct World {
 
 impl World {
     async fn start() -> World {
-        let uri = drill::serve(Ledger::default()).await.unwrap();
         let options = Options {
             config: "default-num-partitions = 1\nworker.storage.flush-interval = \"1s\"".to_owned(),
             ..Options::default()
         };
         let cluster = Cluster::start(3, options).await;
-        cluster.register(&uri).await;
+        drill::register(&cluster).await;
         let mut world = World {
             cluster,
             counts: [0; COUNTERS],
@@ -50,24 +48,8 @@ impl World {
 
     /// Increments a counter to `number`. Retries with the same idempotency key.
     async fn add(&mut self, node: usize, counter: usize, number: u64) {
-        let deadline = Instant::now() + WITHIN;
-        let key = format!("{counter}-{number}");
-        let url = format!("{}/DrillCounter/d{counter}/add", self.cluster.ingress(node));
-        loop {
-            // The node may not know the service yet, and leaders change.
-            let headers = [("idempotency-key", key.as_str())];
-            let answer = (self.cluster.api())
-                .request(http::Method::POST, &url, &headers, "")
-                .await;
-            match answer {
-                Ok(answer) if answer.status.is_success() => {
-                    assert_eq!(answer.json(), Value::from(number));
-                    return;
-                }
-                other => assert!(Instant::now() < deadline, "{url}: {other:?}"),
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let count = drill::add(&self.cluster, node, &format!("d{counter}"), number).await;
+        assert_eq!(count, number);
     }
 
     /// Repeats all former requests, which reads the rows of all results.
@@ -82,9 +64,8 @@ impl World {
 
     async fn check(&self, node: usize) {
         for (counter, count) in self.counts.iter().enumerate() {
-            let url = format!("{}/DrillCounter/d{counter}/get", self.cluster.ingress(node));
-            let answer = self.cluster.api().post_empty(&url).await.expect_success();
-            assert_eq!(answer, Value::from(*count), "counter {counter}");
+            let found = drill::count(&self.cluster, node, &format!("d{counter}")).await;
+            assert_eq!(found, *count, "counter {counter}");
         }
     }
 

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use abide_test_cluster::disk::SmallDisk;
+use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::under_load::{LONGER_THAN_THE_FAILURE_TIMEOUT, UnderLoad};
-use abide_test_cluster::{Clock, Cluster, Network, Options};
+use abide_test_cluster::{Clock, Cluster, Network, Options, drill};
 use http::Method;
 
 const WITHIN: Duration = Duration::from_secs(120);
@@ -132,20 +133,18 @@ async fn timers_fire_once_despite_wrong_clocks() {
         load.clients.expect_up(node);
         load.wait_for_progress("with the node restarted").await;
     }
-    let deadline = Instant::now() + WITHIN;
     for timer in 0..timers {
-        let url = format!("{}/DrillCounter/timer{timer}/get", load.cluster.ingress(1));
-        while load.cluster.api().post_empty(&url).await.expect_success() == 0 {
-            assert!(Instant::now() < deadline, "timer {timer} did not fire");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let timer = format!("timer{timer}");
+        eventually(&format!("{timer} fires"), async || {
+            require(0 < drill::count(&load.cluster, 1, &timer).await, ())
+        })
+        .await;
     }
     // A timer must not fire again when leadership moves or when a clock passes its time once more.
     load.kill_and_restart("kill -9 of a node with a wrong clock", &[0])
         .await;
     for timer in 0..timers {
-        let url = format!("{}/DrillCounter/timer{timer}/get", load.cluster.ingress(1));
-        let fired = load.cluster.api().post_empty(&url).await.expect_success();
+        let fired = drill::count(&load.cluster, 1, &format!("timer{timer}")).await;
         assert_eq!(fired, 1, "timer {timer}");
     }
     load.finish().await;

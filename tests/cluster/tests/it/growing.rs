@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use abide_test_cluster::under_load::{Load, UnderLoad, wait_until_known};
-use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::drill::wait_until_known;
+use abide_test_cluster::under_load::UnderLoad;
+use abide_test_cluster::{Cluster, Load, Options};
 use serde_json::Value;
 
 /// Few partitions, so that replicas move quickly.
@@ -17,6 +18,7 @@ async fn drill(nodes: usize, ingresses: usize, options: Options) -> UnderLoad {
         clients: 2,
         pause: Duration::from_millis(30),
         progress: 50,
+        ..Load::default()
     };
     UnderLoad::with(Cluster::prepare(nodes, options), load).await
 }

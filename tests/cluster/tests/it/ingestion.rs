@@ -10,7 +10,7 @@ use abide_ingress_grpc::proto::ingestion_svc_client::IngestionSvcClient;
 use abide_ingress_grpc::proto::{
     DeduplicationMode, IngestionDefaults, IngestionInvocation, IngestionRequest, IngestionStart,
 };
-use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::drill;
 use abide_test_cluster::{Cluster, Options};
 use futures::SinkExt as _;
 use futures::channel::mpsc;
@@ -85,10 +85,9 @@ async fn produce(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_record_becomes_one_invocation_while_nodes_are_killed() {
-    let uri = drill::serve(Ledger::default()).await.unwrap();
     let mut cluster = Cluster::start(3, Options::default()).await;
-    cluster.register(&uri).await;
-    let ingresses: Vec<String> = (0..3).map(|node| cluster.ingress(node)).collect();
+    drill::register(&cluster).await;
+    let ingresses = cluster.ingresses();
     let accepted = Arc::new(AtomicU64::new(0));
     let (stage, mut last) = watch::channel(STAGE);
     let progress = accepted.clone();
@@ -129,8 +128,7 @@ async fn each_record_becomes_one_invocation_while_nodes_are_killed() {
         sleep(Duration::from_millis(100)).await;
     }
     for counter in 0..COUNTERS {
-        let url = format!("{}/DrillCounter/k{counter}/get", cluster.ingress(0));
-        let count = cluster.api().post_empty(&url).await.expect_success();
+        let count = drill::count(&cluster, 0, &format!("k{counter}")).await;
         assert_eq!(count, RECORDS / COUNTERS, "k{counter}");
     }
     cluster.assert_running();

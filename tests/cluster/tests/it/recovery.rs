@@ -5,7 +5,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::drill::{self, add};
 use abide_test_cluster::{Cluster, Options};
 use serde_json::Value;
 
@@ -14,32 +14,13 @@ const WITHIN: Duration = Duration::from_secs(120);
 const SURVIVOR: usize = 2;
 
 async fn start() -> Cluster {
-    let uri = drill::serve(Ledger::default()).await.unwrap();
     let options = Options {
         config: "default-num-partitions = 2\nworker.storage.flush-interval = \"1s\"".to_owned(),
         ..Options::default()
     };
     let cluster = Cluster::start(3, options).await;
-    cluster.register(&uri).await;
+    drill::register(&cluster).await;
     cluster
-}
-
-/// Increments a counter. Retries with the same idempotency key until it succeeds.
-async fn add(cluster: &Cluster, node: usize, counter: &str, number: u64) -> u64 {
-    let url = format!("{}/DrillCounter/{counter}/add", cluster.ingress(node));
-    let key = format!("{counter}-{number}");
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let headers = [("idempotency-key", key.as_str())];
-        let answer = (cluster.api())
-            .request(http::Method::POST, &url, &headers, "")
-            .await;
-        match answer {
-            Ok(answer) if answer.status.is_success() => return answer.json().as_u64().unwrap(),
-            other => assert!(Instant::now() < deadline, "{url}: {other:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 async fn count(

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::drill;
 use abide_test_cluster::{Answer, Cluster, Options};
 use http::Method;
 use serde_json::{Value, json};
@@ -92,9 +92,8 @@ async fn runs(cluster: &Cluster) -> (Vec<u64>, usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_second_runs_once_although_leaders_are_killed() {
-    let uri = drill::serve(Ledger::default()).await.unwrap();
     let mut cluster = Cluster::start(3, Options::default()).await;
-    cluster.register(&uri).await;
+    drill::register(&cluster).await;
     let definition = json!({
         "service": "DrillCounter", "handler": "add", "key": NAME, "interval": "1s", "overlap": "allow",
     });
@@ -140,8 +139,6 @@ async fn each_second_runs_once_although_leaders_are_killed() {
     assert_eq!(seconds.len() as u64, count, "the schedule counts its runs");
     assert_eq!(distinct.len() as u64, count, "each second ran once");
     assert_eq!(last - first + 1, count, "no second is missing");
-    let get = format!("{}/DrillCounter/{NAME}/get", cluster.ingress(0));
-    let counted = cluster.api().post_empty(&get).await;
-    assert_eq!(counted.expect_success(), json!(count));
+    assert_eq!(drill::count(&cluster, 0, NAME).await, count);
     cluster.assert_running();
 }

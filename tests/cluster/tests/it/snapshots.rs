@@ -9,12 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::drill;
 use abide_test_cluster::{Api, Cluster, Options};
 use restate_sdk::prelude::*;
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 
 const WITHIN: Duration = Duration::from_secs(180);
 /// Among equal candidates, the first node becomes the leader. This is the last one.
@@ -26,24 +25,7 @@ fn url(folder: &Path) -> String {
 
 /// Increments a counter to `number`. Retries with the same idempotency key.
 async fn add(cluster: &Cluster, node: usize, counter: &str, number: u64) {
-    let deadline = Instant::now() + WITHIN;
-    let key = format!("{counter}-{number}");
-    let target = format!("{}/DrillCounter/{counter}/add", cluster.ingress(node));
-    loop {
-        let headers = [("idempotency-key", key.as_str())];
-        let answer = cluster
-            .api()
-            .request(http::Method::POST, &target, &headers, "")
-            .await;
-        match answer {
-            Ok(answer) if answer.status.is_success() => {
-                assert_eq!(answer.json(), Value::from(number));
-                return;
-            }
-            other => assert!(Instant::now() < deadline, "{target}: {other:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    assert_eq!(drill::add(cluster, node, counter, number).await, number);
 }
 
 async fn log(cluster: &Cluster, field: &str) -> u64 {
@@ -55,7 +37,7 @@ async fn log(cluster: &Cluster, field: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed() {
     let place = TempDir::new().unwrap();
-    let uri = drill::serve(Ledger::default()).await.unwrap();
+
     let options = Options {
         partitions: Some(1),
         config: format!(
@@ -68,7 +50,7 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
         ..Options::small()
     };
     let mut cluster = Cluster::start(3, options).await;
-    cluster.register(&uri).await;
+    drill::register(&cluster).await;
     // The victim loses its store and misses the following records. Its own log server misses them, too, so that it cannot
     // rebuild the store from them.
     cluster.kill(VICTIM);
@@ -121,9 +103,8 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     for counter in ["before", "meanwhile"] {
-        let get = format!("{}/DrillCounter/{counter}/get", cluster.ingress(VICTIM));
-        let count = cluster.api().post_empty(&get).await.expect_success();
-        assert!(count.as_u64().unwrap() >= 50, "{counter}: {count}");
+        let count = drill::count(&cluster, VICTIM, counter).await;
+        assert!(count >= 50, "{counter}: {count}");
     }
     cluster.assert_running();
 }
@@ -131,7 +112,7 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted() {
     let place = TempDir::new().unwrap();
-    let uri = drill::serve(Ledger::default()).await.unwrap();
+
     let options = Options {
         partitions: Some(1),
         config: format!(
@@ -146,7 +127,7 @@ async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted(
         ..Options::small()
     };
     let mut cluster = Cluster::start(1, options).await;
-    cluster.register(&uri).await;
+    drill::register(&cluster).await;
     let deadline = Instant::now() + WITHIN;
     let mut number = 0;
     let mut seen = Vec::new();
@@ -301,10 +282,6 @@ async fn sum(cluster: &Cluster, handler: &str) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     let place = TempDir::new().unwrap();
-    let drill = drill::serve(Ledger::default()).await.unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let accounts = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(HttpServer::new(Endpoint::builder().bind(Account).build()).serve(listener));
 
     let config = "worker.trim-check-interval = \"200ms\"".to_owned();
     let mut old = Cluster::start(
@@ -316,9 +293,10 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
         },
     )
     .await;
-    old.register(&drill).await;
-    old.register(&accounts).await;
-    let ingresses: Vec<String> = (0..3).map(|node| old.ingress(node)).collect();
+    drill::register(&old).await;
+    let accounts = Endpoint::builder().bind(Account).build();
+    old.register_endpoint(accounts).await;
+    let ingresses = old.ingresses();
     for ingress in &ingresses {
         // Every node must know the services before the load starts.
         let deadline = Instant::now() + WITHIN;
@@ -427,11 +405,7 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     // One client incremented the counters in turn, so each increment in the backup implies all earlier ones.
     let mut turns = Vec::new();
     for turn in 0..IN_TURN {
-        turns.push(
-            number(&new, &format!("DrillCounter/t{turn}/get"))
-                .await
-                .cast_unsigned(),
-        );
+        turns.push(drill::count(&new, 0, &format!("t{turn}")).await);
     }
     let all: u64 = turns.iter().sum();
     assert!(

@@ -5,10 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use abide_test_cluster::drill::{self, Ledger};
-use abide_test_cluster::rolling::Users;
-use abide_test_cluster::under_load::wait_until_known;
-use abide_test_cluster::{Api, Certificates, Cluster, Options, ToolOutput};
+use abide_test_cluster::drill::{self, Ledger, wait_until_known};
+use abide_test_cluster::{Api, Certificates, Clients, Cluster, Load, Options, ToolOutput};
 use http::Method;
 
 const NODES: usize = 3;
@@ -28,6 +26,7 @@ const PROTECTED: Modes = ("required", "required");
 struct Secured {
     cluster: Cluster,
     certificates: Certificates,
+    ledger: Ledger,
     /// Clients send it in all modes.
     token: String,
     /// Whether a node may require TLS. Otherwise, a node may not support it.
@@ -41,16 +40,15 @@ impl Secured {
         let mut secured = Self {
             cluster,
             certificates,
+            ledger: Ledger::default(),
             token: String::new(),
             has_tls: modes == PROTECTED,
         };
         for node in 0..NODES {
             secured.set_modes(node, modes);
-            secured.cluster.start_node(node);
         }
-        secured.cluster.wait_until_serving().await;
-        let services = drill::serve(Ledger::default()).await.unwrap();
-        secured.cluster.register(&services).await;
+        secured.cluster.start_nodes().await;
+        secured.ledger = drill::register(&secured.cluster).await;
         for node in 0..NODES {
             wait_until_known(&secured.cluster, node).await;
         }
@@ -83,7 +81,7 @@ impl Secured {
     }
 
     /// Changes the modes of all nodes, one after the other, while clients use them.
-    async fn change(&mut self, modes: Modes, users: &Users) {
+    async fn change(&mut self, modes: Modes, users: &Clients) {
         users.wait_for_progress("before the change").await;
         self.has_tls |= modes == PROTECTED;
         for node in 0..NODES {
@@ -94,7 +92,7 @@ impl Secured {
         self.cluster.assert_running();
     }
 
-    async fn restart(&mut self, node: usize, users: &Users) {
+    async fn restart(&mut self, node: usize, users: &Clients) {
         self.cluster.terminate(node).await;
         self.cluster.start_node(node);
         self.wait_until_healthy().await;
@@ -121,9 +119,14 @@ impl Secured {
         Api::with_token(DEADLINE, authority, &self.token)
     }
 
-    fn start_users(&self, scheme: &str) -> Users {
-        let client = self.client(&self.certificates.authority());
-        Users::start_with(client, self.ingresses(scheme), USERS_PER_INGRESS)
+    fn start_users(&self, scheme: &str) -> Clients {
+        self.start_users_of(scheme, &self.certificates.authority())
+    }
+
+    fn start_users_of(&self, scheme: &str, authority: &[u8]) -> Clients {
+        let client = self.client(authority);
+        let load = Load::rolling(USERS_PER_INGRESS);
+        Clients::start(client, self.ingresses(scheme), self.ledger.clone(), load)
     }
 }
 
@@ -207,11 +210,7 @@ async fn certificates_and_tokens_are_renewed_while_clients_use_them() {
     let next = secured.certificates.create_next(&secured.cluster).await;
     let (old, new) = (secured.certificates.authority(), next.authority());
     let both = [old.as_slice(), &new].concat();
-    let users = Users::start_with(
-        secured.client(&both),
-        secured.ingresses("https"),
-        USERS_PER_INGRESS,
-    );
+    let users = secured.start_users_of("https", &both);
     secured.change(PROTECTED, &users).await;
     replace_authority(&mut secured, &next).await;
     // It connects to each node again, with the new certificates only.
@@ -254,7 +253,7 @@ async fn replace_authority(secured: &mut Secured, next: &Certificates) {
 }
 
 /// Replaces the token of the clients, and revokes the former one.
-async fn replace_token(secured: &mut Secured, users: &Users, authority: &[u8]) {
+async fn replace_token(secured: &mut Secured, users: &Clients, authority: &[u8]) {
     let revoked = secured.client(authority);
     secured.token = secured.create_token("renewed").await;
     // Requests with the former token end before it is revoked.

@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use abide_test_cluster::drill::{self, Ledger};
-use abide_test_cluster::rolling::Users;
-use abide_test_cluster::under_load::wait_until_known;
-use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::drill::{self, wait_until_known};
+use abide_test_cluster::{Api, Clients, Cluster, Load, Options};
 use abide_test_compatibility::{Draws, Programs, Release, compare_replicas};
 
 const NODES: usize = 3;
@@ -42,7 +40,7 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
     let mut draws = Draws::default();
     for &(node, server) in steps {
         draws.add(&cluster).await;
-        users.take_slowest();
+        users.take_longest_wait();
         cluster.terminate(node).await;
         users.wait_for_progress("with a node stopped").await;
         cluster.set_program(node, server.to_owned());
@@ -53,8 +51,8 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
             "{} runs {}: the slowest request took {:?}, {} failed so far",
             cluster.name(node),
             server.display(),
-            users.take_slowest(),
-            users.failures().len()
+            users.take_longest_wait(),
+            users.violations().len()
         );
         users
             .pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS))
@@ -65,10 +63,7 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
     cluster.assert_running();
 }
 
-async fn start(server: &Path) -> (Cluster, Users) {
-    let uri = drill::serve(Ledger::default())
-        .await
-        .expect("serve the handlers");
+async fn start(server: &Path) -> (Cluster, Clients) {
     let options = Options {
         config: "worker.storage.flush-interval = \"1s\"".to_owned(),
         ..Options::small()
@@ -76,16 +71,15 @@ async fn start(server: &Path) -> (Cluster, Users) {
     let mut cluster = Cluster::prepare(NODES, options);
     for node in 0..NODES {
         cluster.set_program(node, server.to_owned());
-        cluster.start_node(node);
     }
-    cluster.wait_until_serving().await;
+    cluster.start_nodes().await;
     Draws::register(&cluster).await;
-    cluster.register(&uri).await;
+    let ledger = drill::register(&cluster).await;
     for node in 0..NODES {
         wait_until_known(&cluster, node).await;
     }
-    let ingresses = (0..NODES).map(|node| cluster.ingress(node)).collect();
-    let users = Users::start(ingresses, USERS_PER_INGRESS);
+    let (api, load) = (Api::new(Clients::TIMEOUT), Load::rolling(USERS_PER_INGRESS));
+    let users = Clients::start(api, cluster.ingresses(), ledger, load);
     users.wait_for_progress("at the start").await;
     (cluster, users)
 }

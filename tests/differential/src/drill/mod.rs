@@ -108,7 +108,7 @@ pub async fn run(plan: Plan) -> Report {
     }
     audit(&shared, &mut report).await;
     timers.stop_and_audit().await;
-    rig.load.clients.stop_and_audit(&rig.load.ledger).await;
+    rig.load.clients.stop_and_audit().await;
     let cluster = &mut rig.load.cluster;
     cluster.assert_running();
     if !report.violations.is_empty() {
@@ -174,7 +174,7 @@ async fn client(shared: Arc<Shared>) {
 /// Plays rounds of faults until the time is over.
 async fn breakage(rig: &mut Rig, plan: Plan, report: &mut Report) {
     let mut schedule = Schedule::new(plan);
-    let mut usage = Usage::default();
+    let mut usage = Usage::new();
     let from = Instant::now();
     while from.elapsed() < plan.duration {
         let round = schedule.next_round();

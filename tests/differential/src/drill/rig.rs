@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::under_load::{LONGER_THAN_THE_FAILURE_TIMEOUT, Load, UnderLoad};
-use abide_test_cluster::{Clock, Cluster, Network, OldCopy, Options, observe};
+use abide_test_cluster::under_load::{LONGER_THAN_THE_FAILURE_TIMEOUT, UnderLoad};
+use abide_test_cluster::{Clock, Cluster, Load, Network, OldCopy, Options, observe};
 use tokio::time::sleep;
 
 use super::Plan;

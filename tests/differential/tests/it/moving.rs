@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use abide_test_cluster::drill::{self, Ledger};
-use abide_test_cluster::{Answer, Cluster, Options, installed_program};
+use abide_test_cluster::{Answer, Cluster, Options, installed_program, serve};
 use abide_test_deploy::{Command, Page, differs};
 use abide_test_differential::peer::Peer;
 use serde_json::json;
@@ -34,7 +34,7 @@ async fn run(command: &Command, replaced: &[(&str, String)]) {
 async fn a_virtual_object_moves_from_restate_and_back() {
     let peer = Peer::start(&installed_program("differential/peer", "restate-server")).await;
     let cluster = Cluster::start(1, Options::small()).await;
-    let uri = drill::serve(Ledger::default()).await.unwrap();
+    let uri = serve(drill::endpoint(&Ledger::default()), "127.0.0.1").await;
     let api = cluster.api();
     let deployments = format!("{}/deployments", peer.admin());
     let registered = api.post(&deployments, &json!({ "uri": uri })).await;

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::drill;
 use abide_test_cluster::{Cluster, Options, beside_the_test};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -28,9 +28,7 @@ async fn counting_cluster(config: String) -> Cluster {
         },
     )
     .await;
-    cluster
-        .register(&drill::serve(Ledger::default()).await.unwrap())
-        .await;
+    drill::register(&cluster).await;
     cluster
 }
 

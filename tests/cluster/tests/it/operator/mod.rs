@@ -13,8 +13,8 @@ mod partitions;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::under_load::{Load, UnderLoad};
-use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::under_load::UnderLoad;
+use abide_test_cluster::{Cluster, Load, Options};
 use serde_json::Value;
 
 /// How long the effect of a command may take.
@@ -29,8 +29,8 @@ async fn under_load(ingresses: usize, config: &str) -> UnderLoad {
     let load = Load {
         ingresses: Some(ingresses),
         clients: 2,
-        pause: Duration::from_millis(40),
         progress: 30,
+        ..Load::default()
     };
     UnderLoad::with(Cluster::prepare(3, options), load).await
 }

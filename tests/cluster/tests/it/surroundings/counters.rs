@@ -1,6 +1,6 @@
 //! Counters in all partitions, whose values the tests know.
 
-use abide_test_cluster::drill::{self, Ledger};
+use abide_test_cluster::drill;
 use abide_test_cluster::observe::{self, KEYS, eventually, require};
 use abide_test_cluster::{Answer, Cluster};
 use futures::future::join_all;
@@ -9,14 +9,12 @@ use serde_json::Value;
 
 /// Starts the nodes and registers the counters.
 pub async fn start(cluster: &mut Cluster) {
-    (0..cluster.len()).for_each(|node| cluster.start_node(node));
-    cluster.wait_until_serving().await;
+    cluster.start_nodes().await;
     register(cluster).await;
 }
 
 pub async fn register(cluster: &Cluster) {
-    let uri = drill::serve(Ledger::default()).await.unwrap();
-    cluster.register(&uri).await;
+    drill::register(cluster).await;
     observe::healthy(cluster).await;
 }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use abide_test_cluster::observe::{self, eventually, probe, require};
-use abide_test_cluster::under_load::{Load, UnderLoad};
-use abide_test_cluster::{Cluster, Network, Options};
+use abide_test_cluster::under_load::UnderLoad;
+use abide_test_cluster::{Cluster, Load, Network, Options};
 use serde_json::{Value, json};
 
 use super::counters;
