@@ -1,11 +1,11 @@
 //! An HTTP client for tests.
 
-use std::sync::Once;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
-use serde_json::Value;
+use reqwest::{Certificate, ClientBuilder};
+use serde_json::{Value, json};
 
 /// A response.
 #[derive(Debug, Clone)]
@@ -76,48 +76,31 @@ impl Default for Api {
 impl Api {
     /// A client whose requests fail after `deadline`.
     pub fn new(deadline: Duration) -> Api {
-        static PROVIDER: Once = Once::new();
-        // The client requires a provider even without TLS.
-        PROVIDER.call_once(|| {
-            let _ = rustls::crypto::ring::default_provider().install_default();
-        });
-        let client = reqwest::Client::builder()
-            .timeout(deadline)
-            .no_proxy()
-            .build()
-            .expect("the client's options are fixed");
-        Api { client }
+        Api::build(deadline, |client| client)
     }
 
     /// A client that trusts the authorities whose certificates are in `pem`.
     pub fn with_authority(deadline: Duration, pem: &[u8]) -> Api {
-        // Installs the provider.
-        drop(Api::new(deadline));
-        let authorities = reqwest::Certificate::from_pem_bundle(pem).expect("certificates");
-        let client = reqwest::Client::builder()
-            .timeout(deadline)
-            .no_proxy()
-            .tls_certs_only(authorities)
-            .build()
-            .expect("the client's options are fixed");
-        Api { client }
+        Api::build(deadline, |client| client.tls_certs_only(authorities(pem)))
     }
 
     /// Like [`Api::with_authority`], with a token in all requests.
     pub fn with_token(deadline: Duration, pem: &[u8], token: &str) -> Api {
-        // Installs the provider.
-        drop(Api::new(deadline));
-        let authorities = reqwest::Certificate::from_pem_bundle(pem).expect("certificates");
         let token = format!("Bearer {token}");
         let token = token.parse().expect("a token is valid in a header");
         let headers = HeaderMap::from_iter([(http::header::AUTHORIZATION, token)]);
-        let client = reqwest::Client::builder()
-            .timeout(deadline)
-            .no_proxy()
-            .tls_certs_only(authorities)
-            .default_headers(headers)
-            .build()
-            .expect("the client's options are fixed");
+        Api::build(deadline, |client| {
+            client
+                .tls_certs_only(authorities(pem))
+                .default_headers(headers)
+        })
+    }
+
+    fn build(deadline: Duration, customize: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Api {
+        // The client requires a provider even without TLS. Only the first call installs it.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let client = reqwest::Client::builder().timeout(deadline).no_proxy();
+        let client = customize(client).build().expect("the options are valid");
         Api { client }
     }
 
@@ -139,6 +122,29 @@ impl Api {
             headers: response.headers().clone(),
             body: response.bytes().await?,
         })
+    }
+
+    /// Sends a request with a JSON body, or without a body for `null`.
+    pub async fn json(
+        &self,
+        method: Method,
+        url: &str,
+        body: &Value,
+    ) -> Result<Answer, reqwest::Error> {
+        let headers = ["accept", "content-type"].map(|name| (name, "application/json"));
+        match body {
+            Value::Null => self.request(method, url, &headers[..1], "").await,
+            body => self.request(method, url, &headers, body.to_string()).await,
+        }
+    }
+
+    /// The rows of an SQL query at the admin API with this base URL.
+    pub async fn query(&self, admin: &str, query: &str) -> Result<Vec<Value>, String> {
+        let (url, body) = (format!("{admin}/query"), json!({ "query": query }));
+        match success(self.json(Method::POST, &url, &body).await)?["rows"].take() {
+            Value::Array(rows) => Ok(rows),
+            other => Err(format!("invalid rows: {other}")),
+        }
     }
 
     /// Posts JSON. Panics if there is no response.
@@ -169,4 +175,8 @@ impl Api {
             .await
             .unwrap_or_else(|error| panic!("PATCH {url}: {error:?}"))
     }
+}
+
+fn authorities(pem: &[u8]) -> Vec<Certificate> {
+    Certificate::from_pem_bundle(pem).expect("certificates")
 }

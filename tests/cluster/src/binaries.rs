@@ -1,7 +1,7 @@
 //! Finds the programs under test.
 
 use std::env;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The server: `ABIDE_TEST_SERVER`, or the one beside the running test.
 pub fn server() -> PathBuf {
@@ -32,6 +32,16 @@ pub fn installed_program(folder: &str, program: &str) -> PathBuf {
         );
     };
     path
+}
+
+/// Panics if a file that `scripts/bootstrap` installs is missing.
+#[track_caller]
+pub fn require_installed(path: &Path) {
+    assert!(
+        path.exists(),
+        "{} is missing; run `scripts/bootstrap --tests` first",
+        path.display()
+    );
 }
 
 /// A folder of this package.

@@ -17,9 +17,11 @@ use crate::api::{Answer, Api};
 use crate::binaries;
 use crate::cleanup::Cleanup;
 use crate::network::Network;
+use crate::observe::{eventually, require, within};
 use crate::ports::free_port;
 use crate::process::Process;
 use crate::services::serve;
+use crate::tool::{CommandLine, ToolOutput};
 
 /// How long a cluster may take to start. Generous, because tests share few cores.
 const SERVING_WITHIN: Duration = Duration::from_secs(60);
@@ -64,6 +66,18 @@ impl Options {
         }
     }
 
+    /// Sets [`Options::config`].
+    pub fn with_config(self, config: impl Into<String>) -> Options {
+        let config = config.into();
+        Options { config, ..self }
+    }
+
+    /// Sets [`Options::partitions`].
+    pub fn with_partitions(self, partitions: u16) -> Options {
+        let partitions = Some(partitions);
+        Options { partitions, ..self }
+    }
+
     /// The lines at the top of a configuration file.
     fn top_lines(&self) -> String {
         let mut lines = String::new();
@@ -97,17 +111,6 @@ pub struct Leader {
     pub node: usize,
     /// The epoch of its leadership.
     pub epoch: u64,
-}
-
-/// The result of a run of `abidectl`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ToolOutput {
-    /// The exit code.
-    pub code: Option<i32>,
-    /// The standard output.
-    pub stdout: String,
-    /// The standard error.
-    pub stderr: String,
 }
 
 /// Nodes on this machine, numbered from 0. Dropping the cluster kills them and removes their data.
@@ -279,6 +282,13 @@ impl Cluster {
         self.nodes[node].process = None;
     }
 
+    /// Kills a node, starts it again, and waits until all nodes serve.
+    pub async fn kill_and_restart(&mut self, node: usize) {
+        self.kill(node);
+        self.start_node(node);
+        self.wait_until_serving().await;
+    }
+
     /// Sends SIGTERM and waits until the process exits. Panics on a timeout.
     pub async fn terminate(&mut self, node: usize) {
         let Some(mut process) = self.nodes[node].process.take() else {
@@ -446,25 +456,17 @@ impl Cluster {
             .map_or_else(String::new, Process::output)
     }
 
-    /// Registers an endpoint. Panics if the registration fails.
+    /// Registers an endpoint at the first running node. Panics if the registration fails.
     pub async fn register(&self, uri: &str) -> Value {
-        let answer = self.try_register(uri).await;
-        answer.expect_success()
+        let url = format!("{}/deployments", self.admin(self.first_running()));
+        let body = json!({ "uri": uri, "force": true });
+        self.api.post(&url, &body).await.expect_success()
     }
 
     /// Serves handlers in this process, and registers them.
     pub async fn register_endpoint(&self, endpoint: Endpoint) {
         self.register(&serve(endpoint, &self.test_host()).await)
             .await;
-    }
-
-    /// Registers an endpoint at the first running node.
-    pub async fn try_register(&self, uri: &str) -> Answer {
-        let node = self.first_running();
-        let url = format!("{}/deployments", self.admin(node));
-        self.api
-            .post(&url, &json!({ "uri": uri, "force": true }))
-            .await
     }
 
     fn first_running(&self) -> usize {
@@ -497,6 +499,29 @@ impl Cluster {
         self.api.get(&url).await
     }
 
+    /// Sends JSON to the admin API of a node. Panics if there is no response.
+    pub async fn ask(&self, node: usize, method: Method, path: &str, body: &Value) -> Answer {
+        let url = format!("{}{path}", self.admin(node));
+        let answer = self.api.json(method, &url, body).await;
+        answer.unwrap_or_else(|error| panic!("{url}: {error:?}"))
+    }
+
+    /// Changes a setting at the first node. Waits for the feature, because a new cluster enables its features shortly
+    /// after it starts. Panics on any other error.
+    pub async fn configure(&self, method: Method, path: &str, body: &Value) {
+        let answer = eventually(path, async || {
+            let answer = self.ask(0, method.clone(), path, body).await;
+            require(answer.status != 501, answer.text()).map(|()| answer)
+        });
+        answer.await.expect_success();
+    }
+
+    /// The rows of an SQL query. Panics if it fails.
+    pub async fn query(&self, node: usize, query: &str) -> Vec<Value> {
+        let rows = self.api.query(&self.admin(node), query).await;
+        rows.unwrap_or_else(|error| panic!("{query}: {error}"))
+    }
+
     /// Runs an operation such as `cancel` or `kill` on an invocation, through the admin API.
     pub async fn operate(&self, node: usize, invocation: &str, operation: &str) -> Answer {
         let url = format!("{}/invocations/{invocation}/{operation}", self.admin(node));
@@ -504,52 +529,38 @@ impl Cluster {
     }
 
     /// Runs `abidectl --json` against the first running node. Returns one value for each line of output.
-    pub async fn operator(&self, arguments: &[&str]) -> Vec<Value> {
+    pub async fn operator(&self, arguments: impl CommandLine) -> Vec<Value> {
         self.try_operator(arguments)
             .await
             .unwrap_or_else(|error| panic!("abidectl {arguments:?}: {error}"))
     }
 
     /// Runs `abidectl` against a node. The node need not have joined.
-    pub async fn tool(&self, node: usize, arguments: &[&str]) -> ToolOutput {
-        let address = format!("http://{}", self.node_address(node));
-        let output = tokio::process::Command::new(binaries::abidectl())
-            .args(["--address", &address])
-            .args(arguments)
-            .output()
-            .await
-            .expect("run abidectl");
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        ToolOutput {
-            code: output.status.code(),
-            stdout: text(&output.stdout),
-            stderr: text(&output.stderr),
-        }
+    pub async fn tool(&self, node: usize, arguments: impl CommandLine) -> ToolOutput {
+        let output = self.abidectl(node).args(arguments.words()).output().await;
+        output.expect("run abidectl").into()
+    }
+
+    pub(crate) fn abidectl(&self, node: usize) -> tokio::process::Command {
+        let mut command = tokio::process::Command::new(binaries::abidectl());
+        command.args(["--address", &format!("http://{}", self.node_address(node))]);
+        command
     }
 
     /// Like [`Cluster::operator`], but returns the error. The cluster may have no leader at the moment.
-    pub async fn try_operator(&self, arguments: &[&str]) -> Result<Vec<Value>, String> {
-        let address = format!("http://{}", self.node_address(self.first_running()));
-        let output = tokio::process::Command::new(binaries::abidectl())
-            .args(["--address", &address])
-            .args(arguments)
-            .arg("--json")
-            .output()
-            .await
-            .map_err(|error| error.to_string())?;
-        if !output.status.success() {
-            return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    pub async fn try_operator(&self, arguments: impl CommandLine) -> Result<Vec<Value>, String> {
+        let arguments = [arguments.words(), vec!["--json"]].concat();
+        let output = self.tool(self.first_running(), &arguments).await;
+        match output.is_success() {
+            true => Ok(output.json()),
+            false => Err(output.stderr),
         }
-        String::from_utf8_lossy(&output.stdout)
-            .lines()
-            .map(|line| serde_json::from_str(line).map_err(|error| format!("{line}: {error}")))
-            .collect()
     }
 
     /// Runs a command with `--wait`. Panics if it fails.
-    pub async fn operate_until_done(&self, arguments: &[&str]) -> Vec<Value> {
+    pub async fn operate_until_done(&self, arguments: impl CommandLine) -> Vec<Value> {
         let limit = DONE_WITHIN.as_secs().to_string();
-        let mut arguments = arguments.to_vec();
+        let mut arguments = arguments.words();
         arguments.extend(["--yes", "--wait", "--wait-timeout", &limit]);
         self.operator(&arguments).await
     }
@@ -562,15 +573,8 @@ impl Cluster {
 
     /// The leader of a partition. Waits until there is one.
     pub async fn leader_of(&self, partition: u64) -> Leader {
-        let deadline = Instant::now() + SERVING_WITHIN;
-        loop {
-            let found = self.try_leader_of(partition).await;
-            match found {
-                Ok(leader) => return leader,
-                Err(error) => assert!(Instant::now() < deadline, "{error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let leader = async || self.try_leader_of(partition).await;
+        within(SERVING_WITHIN, "the partition has a leader", leader).await
     }
 
     async fn try_leader_of(&self, partition: u64) -> Result<Leader, String> {
@@ -590,24 +594,17 @@ impl Cluster {
 
     /// The leader of the metadata plane. Waits until there is one.
     pub async fn metadata_leader(&self) -> usize {
-        let deadline = Instant::now() + SERVING_WITHIN;
-        loop {
-            let rows = self
-                .try_operator(&["nodes", "list"])
-                .await
-                .unwrap_or_default();
-            let leader = rows.iter().find(|row| row["metadata_server"] == "leader");
-            let index =
-                leader.and_then(|row| self.nodes.iter().position(|node| row["name"] == *node.name));
-            if let Some(index) = index {
-                return index;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "the metadata plane has no leader: {rows:?}"
-            );
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        within(
+            SERVING_WITHIN,
+            "the metadata plane has a leader",
+            async || {
+                let rows = self.try_operator("nodes list").await?;
+                let leader = rows.iter().find(|row| row["metadata_server"] == "leader");
+                let is_leader = |node: &Node| leader.is_some_and(|row| row["name"] == *node.name);
+                (self.nodes.iter().position(is_leader)).ok_or_else(|| format!("{rows:?}"))
+            },
+        )
+        .await
     }
 
     /// The folder with configuration, logs and data.

@@ -1,6 +1,6 @@
 //! Waits for what operators, load balancers and clients see of a cluster.
 //!
-//! The timeouts are generous, because tests share few cores. Each wait prints how long it took. Start at [`eventually`].
+//! The timeouts are generous, because tests share few cores. A wait prints how long it took. Start at [`eventually`].
 
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::api::{Api, success};
 use crate::cluster::Cluster;
+use crate::tool::CommandLine;
 
 const WITHIN: Duration = Duration::from_secs(120);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -45,9 +46,89 @@ pub async fn within<T>(
     }
 }
 
+/// Waits until a condition holds.
+pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    eventually(what, async || require(holds().await, false)).await;
+}
+
 /// Turns a condition into the result of a check.
 pub fn require(condition: bool, found: impl std::fmt::Debug) -> Result<(), String> {
     condition.then_some(()).ok_or_else(|| format!("{found:?}"))
+}
+
+/// Repeats a command of `abidectl` until its rows fulfil a condition, and returns them.
+pub async fn rows(
+    cluster: &Cluster,
+    arguments: impl CommandLine,
+    condition: impl Fn(&[Value]) -> bool,
+) -> Vec<Value> {
+    eventually(&format!("the rows of {arguments:?}"), async || {
+        let rows = cluster.try_operator(arguments).await?;
+        require(condition(&rows), &rows).map(|()| rows)
+    })
+    .await
+}
+
+/// Repeats a command of `abidectl` at a node until it succeeds.
+pub async fn succeeds(cluster: &Cluster, node: usize, arguments: impl CommandLine) {
+    eventually(&format!("{arguments:?} succeeds"), async || {
+        let output = cluster.tool(node, arguments).await;
+        require(output.is_success(), output.stderr)
+    })
+    .await;
+}
+
+/// Waits until an SQL query returns `expected` in the column `found`.
+pub async fn wait_for(cluster: &Cluster, node: usize, query: &str, expected: impl Into<Value>) {
+    let expected = expected.into();
+    eventually(query, async || {
+        let rows = cluster.api().query(&cluster.admin(node), query).await?;
+        require(rows.first().is_some_and(|it| it["found"] == expected), rows)
+    })
+    .await;
+}
+
+/// Waits until the admin API of the first node shows something that fulfils a condition, and returns it.
+pub async fn shown(cluster: &Cluster, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
+    let url = format!("{}{path}", cluster.admin(0));
+    eventually(path, async || {
+        let found = cluster.api().get(&url).await.success()?;
+        require(condition(&found), found.to_string()).map(|()| found)
+    })
+    .await
+}
+
+/// Waits until an invocation has a status, and returns the invocation.
+pub async fn invocation(cluster: &Cluster, id: &str, status: &str) -> Value {
+    let path = format!("/invocations/{id}");
+    shown(cluster, &path, |it| it["status"] == status).await
+}
+
+/// Waits until a node has logged a text.
+pub async fn logged(cluster: &Cluster, node: usize, text: &str) {
+    let has_logged = async || cluster.output(node).contains(text);
+    until(&format!("node {node} logs '{text}'"), has_logged).await;
+}
+
+/// Waits until a node exits by itself.
+pub async fn exit(cluster: &mut Cluster, node: usize) {
+    let has_exited = async || !cluster.is_running(node);
+    until(&format!("node {node} exits"), has_exited).await;
+}
+
+/// Waits until a server accepts connections at `host:port`.
+pub async fn listening(address: &str) {
+    let accepts = async || tokio::net::TcpStream::connect(address).await.is_ok();
+    until(&format!("{address} listens"), accepts).await;
+}
+
+/// Waits until a GET request gets this status.
+pub async fn responds(url: &str, status: u16) {
+    eventually(&format!("{url} answers {status}"), async || {
+        let code = probe(url).await;
+        require(code == Some(status), code)
+    })
+    .await;
 }
 
 /// The output of `abidectl status --extra` at a node.
@@ -87,10 +168,9 @@ pub async fn leaders_leave(cluster: &Cluster, observer: usize, nodes: &[usize]) 
         let arguments = ["partitions", "list", "--json"];
         let output = cluster.tool(observer, &arguments).await;
         require(output.code == Some(0), &output.stderr)?;
-        output.stdout.lines().try_for_each(|line| {
-            let row: Value = serde_json::from_str(line).map_err(|error| error.to_string())?;
+        output.json().iter().try_for_each(|row| {
             let leads = |node: &usize| row["leader_name"] == cluster.name(*node);
-            require(!row["leader"].is_null() && !nodes.iter().any(leads), line)
+            require(!row["leader"].is_null() && !nodes.iter().any(leads), row)
         })
     })
     .await;
@@ -98,12 +178,8 @@ pub async fn leaders_leave(cluster: &Cluster, observer: usize, nodes: &[usize]) 
 
 /// Waits until every node leads a partition, so that a fault of any node hits a leader.
 pub async fn all_nodes_lead(cluster: &Cluster) {
-    eventually("all nodes lead", async || {
-        let rows = cluster.try_operator(&["nodes", "list"]).await?;
-        let idle = rows.iter().find(|row| row["leads"].as_u64() < Some(1));
-        require(idle.is_none(), idle)
-    })
-    .await;
+    let leads = |row: &Value| Some(0) < row["leads"].as_u64();
+    rows(cluster, "nodes list", |rows| rows.iter().all(leads)).await;
 }
 
 /// The status code of a GET request, or `None` without a response.

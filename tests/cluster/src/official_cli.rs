@@ -7,7 +7,6 @@
 use std::collections::HashMap;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
 use http::Method;
 use regex::Regex;
@@ -16,9 +15,7 @@ use tokio::process::Command;
 
 use crate::api::Api;
 use crate::binaries::installed_program;
-
-/// How long a scenario waits for a state.
-const STATE_WITHIN: Duration = Duration::from_secs(60);
+use crate::observe::{eventually, require};
 
 /// The URLs of a node.
 #[derive(Debug, Clone)]
@@ -62,17 +59,10 @@ impl<'a> Scenario<'a> {
 
     /// Waits until every node can register the endpoint, which requires a leader of the metadata plane.
     pub async fn wait_until_registering(&self) {
-        let deadline = Instant::now() + STATE_WITHIN;
         let body = json!({ "uri": self.names["endpoint"], "dry_run": true });
         for node in &self.nodes {
             let url = format!("{}/deployments", node.admin);
-            while !self.api.post(&url, &body).await.status.is_success() {
-                assert!(
-                    Instant::now() < deadline,
-                    "{url} does not accept registrations"
-                );
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
+            eventually(&url, async || self.api.post(&url, &body).await.success()).await;
         }
     }
 
@@ -140,8 +130,9 @@ impl<'a> Scenario<'a> {
                 String::new()
             }
             ["learn-sql", name, query] => {
-                let found = self.first(&node, query).await;
-                let found = found.as_str().unwrap_or_else(|| panic!("{query}: {found}"));
+                let rows = self.api.query(&node.admin, query).await.expect(query);
+                let found = rows.first().and_then(|row| row["found"].as_str());
+                let found = found.unwrap_or_else(|| panic!("{query}: {rows:?}"));
                 self.names.insert((*name).to_owned(), found.to_owned());
                 String::new()
             }
@@ -172,58 +163,27 @@ impl<'a> Scenario<'a> {
 
     /// Waits until the column `found` of the first row has this value, or until there are no rows.
     async fn wait(&self, node: &NodeUrls, query: &str, expected: Option<&str>) {
-        let deadline = Instant::now() + STATE_WITHIN;
-        loop {
-            let found = self.first(node, query).await;
-            let text = match &found {
-                Value::Null => None,
-                Value::String(text) => Some(text.clone()),
-                other => Some(other.to_string()),
+        eventually(&format!("{query} finds {expected:?}"), async || {
+            let rows = self.api.query(&node.admin, query).await?;
+            let text = match rows.first().map(|row| &row["found"]) {
+                None | Some(Value::Null) => None,
+                Some(Value::String(text)) => Some(text.clone()),
+                Some(other) => Some(other.to_string()),
             };
-            if text.as_deref() == expected {
-                return;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "{query} finds {found} instead of {expected:?}"
-            );
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
-
-    /// The column `found` of the first row, or the error of the server.
-    async fn first(&self, node: &NodeUrls, query: &str) -> Value {
-        let headers = [
-            ("content-type", "application/json"),
-            ("accept", "application/json"),
-        ];
-        let url = format!("{}/query", node.admin);
-        let body = json!({ "query": query }).to_string();
-        let answer = self
-            .api
-            .request(Method::POST, &url, &headers, body)
-            .await
-            .expect("send the query");
-        let mut found = answer.json();
-        match answer.status.is_success() {
-            true => (found.pointer_mut("/rows/0/found")).map_or(Value::Null, Value::take),
-            false => found,
-        }
+            require(text.as_deref() == expected, text)
+        })
+        .await;
     }
 
     async fn until_same(&self, path: &str) {
-        let deadline = Instant::now() + STATE_WITHIN;
-        loop {
+        eventually(&format!("all nodes agree on {path}"), async || {
             let mut answers = Vec::new();
             for node in &self.nodes {
                 answers.push(self.api.get(&format!("{}{path}", node.admin)).await.body);
             }
-            if answers.windows(2).all(|pair| pair[0] == pair[1]) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{path} differs: {answers:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            require(answers.windows(2).all(|pair| pair[0] == pair[1]), answers)
+        })
+        .await;
     }
 
     async fn restate(&self, node: &NodeUrls, arguments: &[&str]) -> String {

@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 
 use crate::cleanup::Cleanup;
 
+/// Generous, because a Java virtual machine starts slowly beside a cluster on two cores.
+const PRINTED_WITHIN: Duration = Duration::from_secs(120);
+
 /// A child process in its own process group. The group is killed when this is dropped, or when the test dies.
 #[derive(Debug)]
 pub struct Process {
@@ -72,6 +75,36 @@ impl Process {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         true
+    }
+
+    /// Waits until `find` returns something for a line of the output. Panics if the process exits, or on a timeout.
+    pub async fn wait_for_line<T>(&mut self, what: &str, find: impl Fn(&str) -> Option<T>) -> T {
+        let deadline = Instant::now() + PRINTED_WITHIN;
+        loop {
+            // In this order, because a process may print the line and then exit.
+            let is_running = self.is_running();
+            if let Some(found) = self.output().lines().find_map(&find) {
+                return found;
+            }
+            assert!(is_running, "{} exited without {what}", self.name);
+            assert!(
+                Instant::now() < deadline,
+                "{} did not print {what}",
+                self.name
+            );
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Waits until an endpoint prints `listening on 127.0.0.1:PORT`, and returns the port.
+    pub async fn announced_port(&mut self) -> u16 {
+        let port = |line: &str| {
+            line.strip_prefix("listening on 127.0.0.1:")?
+                .trim()
+                .parse()
+                .ok()
+        };
+        self.wait_for_line("its port", port).await
     }
 
     /// The output so far.

@@ -2,11 +2,12 @@
 //!
 //! While the second node is stopped, messages to its partition stay in the outbox of the first one. Start at [`Nodes`].
 
+use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::{Cluster, Options};
 use serde_json::json;
 
 use crate::release::Programs;
-use crate::script::{Request, eventually};
+use crate::script::Request;
 use crate::services::{Era, Services, URI};
 
 /// Results are retained for a century, so that the recordings do not expire.
@@ -45,7 +46,7 @@ impl Nodes {
             );
             nodes.programs.operate(&nodes.cluster, &place).await;
         }
-        eventually(async || {
+        eventually("the partitions have moved", async || {
             let list = "partitions list --replicas";
             let rows = nodes.programs.try_operate(&nodes.cluster, list).await?;
             let leaders = rows
@@ -54,9 +55,7 @@ impl Nodes {
             let leaders = json!(leaders.collect::<Vec<_>>());
             let placed =
                 leaders == json!([["node1", "leader", "active"], ["node2", "leader", "active"]]);
-            placed
-                .then_some(())
-                .ok_or_else(|| format!("the partitions have not moved: {leaders}"))
+            require(placed, leaders)
         })
         .await;
         nodes
@@ -66,7 +65,7 @@ impl Nodes {
     pub(crate) async fn register(&self) {
         self.cluster.register(URI).await;
         let url = format!("{}/restate/health", self.cluster.ingress(1));
-        eventually(async || {
+        eventually(&url, async || {
             let health = self.cluster.api().get(&url).await.text();
             health.contains("Work").then_some(()).ok_or(health)
         })
@@ -129,12 +128,10 @@ impl Nodes {
 
     /// Waits until `count` rows of a command of `abidectl` have this value.
     async fn wait_for(&self, command: &str, field: &str, value: &str, count: usize) {
-        eventually(async || {
+        eventually(command, async || {
             let rows = self.programs.try_operate(&self.cluster, command).await?;
             let found = rows.iter().filter(|row| row[field] == value).count();
-            (count <= found)
-                .then_some(())
-                .ok_or_else(|| format!("{command}: {rows:?}"))
+            require(count <= found, rows)
         })
         .await;
     }

@@ -1,27 +1,11 @@
 //! Requests with their expected responses. A recording stores those that finish its work as a [`Script`].
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
+use abide_test_cluster::observe::eventually;
 use abide_test_cluster::{Answer, Cluster};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-/// Longer than any wait takes on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Calls `check` until it succeeds. Panics with its last error on a timeout.
-pub(crate) async fn eventually<T>(mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match check().await {
-            Ok(value) => return value,
-            Err(error) => assert!(Instant::now() < deadline, "{error}"),
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
 
 /// How a later version finishes recorded work.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -99,7 +83,7 @@ impl Request {
 
     /// Sends the request and returns the body of the response. Panics if that is not the expected one.
     pub(crate) async fn check(&self, cluster: &Cluster) -> Value {
-        eventually(async || {
+        eventually(&self.line, async || {
             let answer = self.send(cluster).await;
             let status = answer.status;
             let has_status = self.status.map_or(status.is_success(), |it| status == it);

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use abide_test_cluster::observe::until;
 use serde_json::{Value, json};
 
 use crate::draws::Draws;
 use crate::nodes::Nodes;
-use crate::script::{Request, Script, attach, eventually, has_status, operation, text};
+use crate::script::{Request, Script, attach, has_status, operation, text};
 use crate::services::{Job, Wait};
 
 /// Work in flight.
@@ -357,13 +358,8 @@ impl<'a> Work<'a> {
 
     /// Waits until a step has started. The steps before it are recorded then.
     async fn wait_for_step(&self, step: &str) {
-        eventually(async || {
-            let started = self.nodes.services.steps().iter().any(|it| it == step);
-            started
-                .then_some(())
-                .ok_or_else(|| format!("{step} has not started"))
-        })
-        .await;
+        let has_started = async || self.nodes.services.steps().iter().any(|it| it == step);
+        until(&format!("{step} has started"), has_started).await;
     }
 
     fn resolve_later(&mut self, name: &str) {

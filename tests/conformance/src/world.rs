@@ -44,7 +44,7 @@ impl World {
             language,
             setting,
             api: cluster.api().clone(),
-            ingress: nodes.clone().map(|node| cluster.ingress(node)).collect(),
+            ingress: cluster.ingresses(),
             admin: nodes.map(|node| cluster.admin(node)).collect(),
             cluster: Mutex::new(cluster),
             turn: AtomicUsize::new(0),
@@ -189,15 +189,10 @@ impl World {
     /// Sends a request to the admin API.
     pub async fn admin(&self, method: Method, path: &str, body: Option<&Value>) -> Answer {
         let url = format!("{}{path}", self.admin_url());
-        let headers: &[_] = match body {
-            Some(_) => &[("content-type", "application/json")],
-            None => &[],
-        };
-        let body = body.map_or_else(String::new, Value::to_string);
-        self.api
-            .request(method.clone(), &url, headers, body)
+        let answer = self.api.json(method, &url, body.unwrap_or(&Value::Null));
+        answer
             .await
-            .unwrap_or_else(|error| panic!("{method} {url}: {error:?}"))
+            .unwrap_or_else(|error| panic!("{url}: {error:?}"))
     }
 
     /// Runs an operation such as `cancel` on an invocation.
@@ -212,19 +207,8 @@ impl World {
 
     /// The rows of a query.
     pub async fn query(&self, sql: &str) -> Vec<Value> {
-        let url = format!("{}/query", self.admin_url());
-        let headers = [
-            ("content-type", "application/json"),
-            ("accept", "application/json"),
-        ];
-        let body = json!({ "query": sql }).to_string();
-        let answer = self
-            .api
-            .request(Method::POST, &url, &headers, body)
-            .await
-            .unwrap_or_else(|error| panic!("POST {url}: {error:?}"));
-        let rows = answer.expect_success();
-        rows["rows"].as_array().cloned().unwrap_or_default()
+        let rows = self.api.query(self.admin_url(), sql).await;
+        rows.unwrap_or_else(|error| panic!("{sql}: {error}"))
     }
 
     /// The status of an invocation in `sys_invocation`. Empty if it does not exist.

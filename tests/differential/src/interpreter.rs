@@ -12,7 +12,6 @@ use futures::future::BoxFuture;
 use restate_sdk::context::RequestTarget;
 use restate_sdk::prelude::*;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 
 use self::ops::{Durable, Ops};
 use crate::ledger::{Ledger, Note};
@@ -116,17 +115,14 @@ mod services {
 }
 
 /// Serves the interpreter in this process on a free port.
-pub async fn serve(ledger: Ledger, host: &str) -> std::io::Result<String> {
-    let listener = TcpListener::bind((host, 0)).await?;
-    let uri = format!("http://{}", listener.local_addr()?);
+pub async fn serve(ledger: Ledger, host: &str) -> String {
     let endpoint = Endpoint::builder()
         .bind(DiffService(ledger.clone()))
         .bind(DiffObject(ledger.clone()))
         .bind(DiffWorkflow(ledger))
         .bind(DiffCounter)
         .build();
-    tokio::spawn(HttpServer::new(endpoint).serve(listener));
-    Ok(uri)
+    abide_test_cluster::serve(endpoint, host).await
 }
 
 /// A retryable error.

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use http::Method;
 use serde_json::{Value, json};
 
 use crate::interpreter::{BEFORE, NEVER_ENDS, normalized};
@@ -174,22 +173,6 @@ fn without_run(mut rows: Vec<Value>, run: &str) -> Vec<Value> {
 }
 
 async fn query(world: &World, sql: &str) -> Vec<Value> {
-    let url = format!("{}/query", world.admins[0]);
-    let headers = [
-        ("content-type", "application/json"),
-        ("accept", "application/json"),
-    ];
-    let body = json!({ "query": sql }).to_string();
-    match world
-        .api()
-        .request(Method::POST, &url, &headers, body)
-        .await
-    {
-        Ok(answer) if answer.status.is_success() => match answer.json()["rows"].take() {
-            Value::Array(rows) => rows,
-            other => vec![other],
-        },
-        Ok(answer) => vec![json!({ "error": answer.text() })],
-        Err(error) => vec![json!({ "error": error.to_string() })],
-    }
+    let rows = world.api().query(&world.admins[0], sql).await;
+    rows.unwrap_or_else(|error| vec![json!({ "error": error })])
 }

@@ -3,10 +3,8 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use abide_test_cluster::{Api, Process, free_port};
-use http::Method;
+use abide_test_cluster::{Process, free_port, observe};
 use tempfile::TempDir;
 
 /// A running server. Dropping it kills it and removes its data.
@@ -58,7 +56,8 @@ impl Peer {
             _process: process,
             _folder: folder,
         };
-        peer.wait_until_serving().await;
+        observe::responds(&format!("{}/restate/health", peer.ingress()), 200).await;
+        observe::responds(&format!("{}/health", peer.admin()), 200).await;
         peer
     }
 
@@ -70,23 +69,5 @@ impl Peer {
     /// The base URL of the admin API.
     pub fn admin(&self) -> String {
         format!("http://127.0.0.1:{}", self.ports[1])
-    }
-
-    async fn wait_until_serving(&self) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        let api = Api::new(Duration::from_secs(2));
-        for url in [
-            format!("{}/restate/health", self.ingress()),
-            format!("{}/health", self.admin()),
-        ] {
-            loop {
-                let answer = api.request(Method::GET, &url, &[], "").await;
-                if answer.is_ok_and(|answer| answer.status.is_success()) {
-                    break;
-                }
-                assert!(Instant::now() < deadline, "the peer did not start to serve");
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        }
     }
 }

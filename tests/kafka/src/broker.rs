@@ -4,8 +4,9 @@ use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use abide_test_cluster::observe::{self, until};
 use abide_test_cluster::{Process, free_port};
 use rdkafka::ClientConfig;
 use rdkafka::TopicPartitionList;
@@ -120,18 +121,13 @@ impl Broker {
 
     /// Waits until the broker responds.
     pub async fn wait_until_ready(&mut self) {
-        let deadline = Instant::now() + STARTED_WITHIN;
-        while self
-            .admin()
-            .inner()
-            .fetch_metadata(None, Duration::from_secs(2))
-            .is_err()
-        {
-            assert!(Instant::now() < deadline, "the broker did not start");
+        observe::within(STARTED_WITHIN, "the broker responds", async || {
             let process = self.process.as_mut().expect("the broker was started");
             assert!(process.is_running(), "the broker exited");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+            let found = (self.admin().inner()).fetch_metadata(None, Duration::from_secs(2));
+            found.map(drop).map_err(|error| error.to_string())
+        })
+        .await;
     }
 
     /// Creates a topic.
@@ -160,16 +156,12 @@ impl Broker {
 
     /// Waits until all members have left a consumer group.
     pub async fn wait_until_group_is_empty(&self, group: &str) {
-        let deadline = Instant::now() + STARTED_WITHIN;
-        let is_empty = || {
+        let is_empty = async || {
             let admin = self.admin();
             let list = (admin.inner()).fetch_group_list(Some(group), Duration::from_secs(5));
             list.is_ok_and(|list| list.groups().iter().all(|it| it.state() == "Empty"))
         };
-        while !is_empty() {
-            assert!(Instant::now() < deadline, "{group} still has members");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        until(&format!("{group} has no members"), is_empty).await;
     }
 
     /// The file with the first records of a partition.

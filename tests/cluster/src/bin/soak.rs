@@ -64,10 +64,7 @@ impl Arguments {
 async fn main() {
     let arguments = Arguments::parse();
     let place = TempDir::new().expect("a temporary folder");
-    let options = Options {
-        config: arguments.config(place.path()),
-        ..Options::default()
-    };
+    let options = Options::default().with_config(arguments.config(place.path()));
     let load = Load {
         profile: Profile::Soak,
         ingresses: None,

@@ -10,10 +10,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::scripted::{Script, ScriptedEndpoint, output};
-use abide_test_cluster::{Api, Cluster, Language, Options, Process, Services};
+use abide_test_cluster::{
+    Api, Cluster, CommandLine, Language, Options, Process, Services, ToolOutput,
+};
 use abide_test_cluster::{beside_the_test, free_ports, node};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
@@ -29,32 +32,26 @@ pub(crate) struct Abide {
     pub(crate) ingress: String,
 }
 
-pub(crate) struct Output {
-    pub(crate) code: Option<i32>,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
-}
-
 impl Abide {
-    pub(crate) fn run(&self, arguments: &[&str]) -> Output {
-        let output = Command::new(beside_the_test("abide"))
-            .args(arguments)
+    pub(crate) fn at(cluster: &Cluster, node: usize) -> Self {
+        let (admin, ingress) = (cluster.admin(node), cluster.ingress(node));
+        Self { admin, ingress }
+    }
+
+    pub(crate) fn run(&self, arguments: impl CommandLine) -> ToolOutput {
+        Command::new(beside_the_test("abide"))
+            .args(arguments.words())
             .env("ABIDE_ADMIN_URL", &self.admin)
             .env("ABIDE_INGRESS_URL", &self.ingress)
             .stdin(Stdio::null())
             .output()
-            .unwrap();
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Output {
-            code: output.status.code(),
-            stdout: text(&output.stdout),
-            stderr: text(&output.stderr),
-        }
+            .unwrap()
+            .into()
     }
 
     /// The output of a command that succeeds, without the end of its last line.
     #[track_caller]
-    pub(crate) fn prints(&self, arguments: &[&str]) -> String {
+    pub(crate) fn prints(&self, arguments: impl CommandLine) -> String {
         let output = self.run(arguments);
         assert_eq!(output.code, Some(0), "{arguments:?}: {}", output.stderr);
         output.stdout.trim_end().to_owned()
@@ -62,8 +59,8 @@ impl Abide {
 
     /// The objects that a command prints with `--json`.
     #[track_caller]
-    pub(crate) fn json(&self, arguments: &[&str]) -> Vec<Value> {
-        let arguments = [arguments, &["--json"]].concat();
+    pub(crate) fn json(&self, arguments: impl CommandLine) -> Vec<Value> {
+        let arguments = [arguments.words(), vec!["--json"]].concat();
         let text = self.prints(&arguments);
         text.lines()
             .map(|line| serde_json::from_str(line).unwrap())
@@ -72,28 +69,31 @@ impl Abide {
 
     /// Checks the exit code and the error of a command, which contains `words` and a hint.
     #[track_caller]
-    pub(crate) fn rejects(&self, arguments: &[&str], code: i32, words: &str) {
-        let Output {
-            code: actual,
-            stdout,
-            stderr,
-        } = self.run(arguments);
-        assert_eq!(actual, Some(code), "{arguments:?}: {stdout}{stderr}");
-        assert!(stderr.contains(words), "{arguments:?}: {stderr}");
-        assert!(stderr.contains("hint: "), "{arguments:?}: {stderr}");
+    pub(crate) fn rejects(&self, arguments: impl CommandLine, code: i32, words: &str) {
+        let output = self.run(arguments);
+        let is_explained = output.stderr.contains(words) && output.stderr.contains("hint: ");
+        assert!(
+            output.code == Some(code) && is_explained,
+            "{arguments:?}: {output:?}"
+        );
+    }
+
+    /// Repeats a command until it succeeds.
+    async fn succeeds(&self, arguments: impl CommandLine) {
+        eventually(&format!("{arguments:?} succeeds"), async || {
+            let output = self.run(arguments);
+            require(output.is_success(), output.stderr)
+        })
+        .await;
     }
 
     /// Waits until an invocation has a status.
     async fn until(&self, id: &str, status: &str) {
-        let deadline = Instant::now() + WITHIN;
-        loop {
+        eventually(&format!("{id} is {status}"), async || {
             let shown = self.json(&["invocations", "show", id]).remove(0);
-            if shown["status"] == status {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{id} is not {status}: {shown}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+            require(shown["status"] == status, shown)
+        })
+        .await;
     }
 }
 
@@ -125,11 +125,7 @@ async fn commands_work_on_a_cluster() {
 
 async fn calls(abide: &Abide) {
     // The other node learns about the registration a moment later.
-    let deadline = Instant::now() + WITHIN;
-    while abide.run(&["call", "RustBasics/echo", "\"x\""]).code != Some(0) {
-        assert!(Instant::now() < deadline, "the handler is unknown");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    abide.succeeds(&["call", "RustBasics/echo", "\"x\""]).await;
     assert_eq!(
         abide.prints(&["call", "RustStore/a/b/add", "2"]),
         "2",
@@ -164,15 +160,11 @@ async fn reasons(abide: &Abide) {
     let addition = r#"{"key": "busy", "amount": 1}"#;
     let caller = abide.prints(&["call", "RustBasics/callStore", addition, "--send"]);
     // Three invocations wait for each other, and the last one sleeps.
-    let deadline = Instant::now() + WITHIN;
-    let chain = loop {
+    let chain = eventually("three links", async || {
         let chain = abide.json(&["invocations", "why", &caller]);
-        if chain.len() == 3 {
-            break chain;
-        }
-        assert!(Instant::now() < deadline, "{chain:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    };
+        require(chain.len() == 3, &chain).map(|()| chain)
+    })
+    .await;
     let causes: Vec<&Value> = chain.iter().map(|link| &link["waits_for"]).collect();
     assert_eq!(causes, ["call", "key", "sleep"]);
     assert_eq!(chain[2]["id"], *holder);
@@ -190,14 +182,11 @@ async fn reasons(abide: &Abide) {
     let retried = r#"{"name": "why", "times": 1000}"#;
     let failing = abide.prints(&["call", "RustBasics/failThenSucceed", retried, "--send"]);
     // Between two failures, it runs.
-    loop {
+    eventually("it keeps failing", async || {
         let sentence = abide.prints(&["invocations", "why", &failing]);
-        if sentence.contains("keeps failing") {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{sentence}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        require(sentence.contains("keeps failing"), sentence)
+    })
+    .await;
     abide.prints(&["invocations", "pause", &failing]);
     abide.until(&failing, "paused").await;
     abide.prints(&["invocations", "resume", &failing]);
@@ -252,11 +241,7 @@ async fn schedules(abide: &Abide) {
     let set = ["schedules", "set", "add", "RustStore/scheduled/add", "1"];
     let hourly = [&set[..], &["--interval", "1h"]].concat();
     // Schedules are enabled shortly after all nodes have joined.
-    let deadline = Instant::now() + WITHIN;
-    while abide.run(&hourly).code != Some(0) {
-        assert!(Instant::now() < deadline, "{}", abide.run(&hourly).stderr);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    abide.succeeds(&hourly).await;
     let shown = abide.json(&["schedules", "show", "add"]).remove(0);
     assert_eq!(shown["next_times"].as_array().unwrap().len(), 10, "{shown}");
     let run = abide.prints(&["schedules", "trigger", "add"]);
@@ -269,15 +254,13 @@ async fn schedules(abide: &Abide) {
         "2026-01-01T02:00:00Z",
     ];
     abide.prints(&[&["schedules", "backfill", "add"], &new_year[..]].concat());
-    loop {
+    eventually("three runs have succeeded", async || {
         let shown = abide.json(&["schedules", "show", "add"]).remove(0);
         let runs = shown["history"].as_array().into_iter().flatten();
-        if runs.filter(|run| run["status"] == "succeeded").count() == 3 {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{shown}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        let succeeded = runs.filter(|run| run["status"] == "succeeded");
+        require(succeeded.count() == 3, &shown)
+    })
+    .await;
     assert_eq!(abide.prints(&["call", "RustStore/scheduled/add", "1"]), "6");
     abide.prints(&["schedules", "pause", "add", "--note", "holiday"]);
     let listed = abide.prints(&["schedules"]);
@@ -427,23 +410,12 @@ fn host(uri: &str) -> String {
 
 /// Waits for an event of `abide dev --json`.
 async fn event(process: &mut Process, wanted: &[(&str, &str)]) -> Value {
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let output = process.output();
-        let mut events = output
-            .lines()
-            .filter_map(|line| serde_json::from_str(line).ok());
-        let found = events.find(|event: &Value| {
-            let mut wanted = wanted.iter();
-            wanted.all(|(field, words)| event[*field].to_string().contains(words))
-        });
-        if let Some(event) = found {
-            return event;
-        }
-        assert!(process.is_running(), "abide dev exited: {output}");
-        assert!(Instant::now() < deadline, "no {wanted:?} in {output}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let find = |line: &str| {
+        let event: Value = serde_json::from_str(line).ok()?;
+        let has = |(field, words): &(&str, &str)| event[*field].to_string().contains(words);
+        wanted.iter().all(has).then_some(event)
+    };
+    process.wait_for_line(&format!("{wanted:?}"), find).await
 }
 
 fn dev(folder: &Path, ports: u16, service: SocketAddr) -> Process {

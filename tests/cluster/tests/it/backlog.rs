@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub(crate) use abide_test_cluster::observe::wait_for;
 use abide_test_cluster::observe::{eventually, require};
-use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::{Cluster, Options, success};
 use futures::{StreamExt as _, stream};
 use http::Method;
 use restate_sdk::prelude::*;
-use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use serde_json::json;
 
 /// Several windows of one partition.
 const WAITING: u64 = 700;
@@ -62,22 +62,16 @@ mod services {
 }
 
 async fn start() -> (Cluster, Shop) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let uri = format!("http://{}", listener.local_addr().unwrap());
     let shop = Shop::default();
     let endpoint = Endpoint::builder().bind(shop.clone());
     let endpoint = endpoint.bind(services::Till).build();
-    tokio::spawn(HttpServer::new(endpoint).serve(listener));
-    let options = Options {
-        partitions: Some(1),
-        config: "default-retry-policy = { initial-interval = \"10ms\", max-interval = \"10ms\" }\n\
+
+    let config = "default-retry-policy = { initial-interval = \"10ms\", max-interval = \"10ms\" }\n\
                  worker.invoker.failing-retries-per-second = 10\n\
-                 worker.invoker.waiting-calls-limit = 8"
-            .to_owned(),
-        ..Options::small()
-    };
+                 worker.invoker.waiting-calls-limit = 8";
+    let options = Options::small().with_partitions(1).with_config(config);
     let cluster = Cluster::start(3, options).await;
-    cluster.register(&uri).await;
+    cluster.register_endpoint(endpoint).await;
     // A new cluster enables rules and the backlog shortly after it starts.
     pause(&cluster, 0, false).await;
     (cluster, shop)
@@ -85,12 +79,9 @@ async fn start() -> (Cluster, Shop) {
 
 async fn pause(cluster: &Cluster, node: usize, paused: bool) {
     let url = format!("{}/limits/rules", cluster.admin(node));
-    let body = json!([{"pattern": "service:Shop/charge", "paused": paused}]).to_string();
+    let body = json!([{"pattern": "service:Shop/charge", "paused": paused}]);
     eventually("the rule is changed", async || {
-        let headers = [("content-type", "application/json")];
-        let changed = (cluster.api()).request(Method::PATCH, &url, &headers, body.clone());
-        let changed = changed.await.map_err(|error| error.to_string())?;
-        require(changed.status.is_success(), changed.text())
+        success(cluster.api().json(Method::PATCH, &url, &body).await)
     })
     .await;
 }
@@ -102,23 +93,6 @@ async fn send_all(cluster: &Cluster) {
     assert_eq!(ids.len() as u64, WAITING, "each call has its own id");
     let stored = "select count(distinct id) as found from sys_invocation";
     wait_for(cluster, 0, stored, json!(WAITING)).await;
-}
-
-/// Waits until a query returns `expected` in the column `found`.
-pub(crate) async fn wait_for(cluster: &Cluster, node: usize, query: &str, expected: Value) {
-    let url = format!("{}/query", cluster.admin(node));
-    let headers = [
-        ("content-type", "application/json"),
-        ("accept", "application/json"),
-    ];
-    eventually(query, async || {
-        let body = json!({ "query": query }).to_string();
-        let answer = cluster.api().request(Method::POST, &url, &headers, body);
-        let answer = answer.await.map_err(|error| error.to_string())?;
-        require(answer.status.is_success(), answer.text())?;
-        require(answer.json()["rows"][0]["found"] == expected, answer.text())
-    })
-    .await;
 }
 
 /// Waits until most invocations have left the leader's memory, kills it, and returns another node.

@@ -6,7 +6,8 @@ mod outage;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::observe::{require, within};
+use abide_test_cluster::{Cluster, CommandLine, Options};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -15,32 +16,25 @@ const WITHIN: Duration = Duration::from_secs(180);
 /// Waits until the only object that a command prints has a property, and returns it.
 async fn printed(
     cluster: &Cluster,
-    arguments: &[&str],
+    arguments: impl CommandLine,
     is_wanted: impl Fn(&Value) -> bool,
 ) -> Value {
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let lines = cluster.try_operator(arguments).await;
-        if let Some(line) = lines.iter().flatten().find(|line| is_wanted(line)) {
-            return line.clone();
-        }
-        assert!(Instant::now() < deadline, "{arguments:?}: {lines:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    within(WITHIN, &format!("{arguments:?}"), async || {
+        let lines = cluster.try_operator(arguments).await?;
+        let found = lines.iter().find(|line| is_wanted(line));
+        found.cloned().ok_or_else(|| format!("{lines:?}"))
+    })
+    .await
 }
 
 /// Waits until the output of `status` has a property, and returns it.
 async fn status(cluster: &Cluster, is_wanted: impl Fn(&str) -> bool) -> String {
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let output = cluster.tool(0, &["status"]).await;
+    within(WITHIN, "the status", async || {
+        let output = cluster.tool(0, "status").await;
         let output = output.stdout + &output.stderr;
-        if is_wanted(&output) {
-            return output;
-        }
-        assert!(Instant::now() < deadline, "{output}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        require(is_wanted(&output), &output).map(|()| output)
+    })
+    .await
 }
 
 /// Waits for a successful run with another backup than that in `schedule`.

@@ -5,152 +5,71 @@ use std::time::Duration;
 use abide_test_cluster::{Api, Cluster, Language, Options, Services};
 use futures::future::join_all;
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// The largest body that the test cluster accepts.
 const BODY_BYTES_MAX: usize = 1 << 20;
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
+const TEXT: &[(&str, &str)] = &[("content-type", "text/plain")];
 
-struct World {
-    cluster: Cluster,
-    api: Api,
-    _services: Services,
-}
-
-async fn world() -> World {
+async fn start() -> (Cluster, Services) {
     let services = Services::start(Language::Rust).await;
-    let options = Options {
-        config: "networking.message-size-limit = \"1 MiB\"".to_owned(),
-        ..Options::small()
-    };
+    let options = Options::small().with_config("networking.message-size-limit = \"1 MiB\"");
     let cluster = Cluster::start(1, options).await;
     cluster.register(&services.uri()).await;
-    World {
-        api: cluster.api().clone(),
-        cluster,
-        _services: services,
-    }
+    (cluster, services)
 }
 
-impl World {
-    async fn ingress(
-        &self,
-        method: Method,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: &str,
-    ) -> (u16, Value) {
-        let url = format!("{}{path}", self.cluster.ingress(0));
-        self.request(method, &url, headers, body).await
-    }
-
-    async fn admin(
-        &self,
-        method: Method,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: &str,
-    ) -> (u16, Value) {
-        let url = format!("{}{path}", self.cluster.admin(0));
-        self.request(method, &url, headers, body).await
-    }
-
-    async fn request(
-        &self,
-        method: Method,
-        url: &str,
-        headers: &[(&str, &str)],
-        body: &str,
-    ) -> (u16, Value) {
-        let answer = self
-            .api
-            .request(method, url, headers, body.to_owned())
-            .await
-            .unwrap();
-        (answer.status.as_u16(), answer.json())
-    }
+/// Sends a request such as `POST /path BODY` to a base URL. Returns the status and the body of the response.
+async fn send(base: &str, request: &str, headers: &[(&str, &str)]) -> (u16, String) {
+    let mut parts = request.splitn(3, ' ');
+    let method = parts.next().unwrap().parse().unwrap();
+    let url = format!("{base}{}", parts.next().unwrap());
+    let body = parts.next().unwrap_or_default().to_owned();
+    let answer = Api::default().request(method, &url, headers, body).await;
+    let answer = answer.unwrap();
+    (answer.status.as_u16(), answer.json().to_string())
 }
 
-#[track_caller]
-fn expect(answer: &(u16, Value), status: u16, message: &str) {
-    assert_eq!(answer.0, status, "{}", answer.1);
-    let text = answer.1.to_string();
-    assert!(text.contains(message), "{message:?} is not in {text}");
+/// Checks each line of `cases`: `REQUEST => STATUS: a part of the response`.
+async fn expect(base: &str, headers: &[(&str, &str)], cases: &str) {
+    for case in cases.lines().map(str::trim) {
+        let (request, expected) = case.split_once(" => ").unwrap();
+        let (status, message) = expected.split_once(':').unwrap();
+        let answer = send(base, request, headers).await;
+        let is_expected = answer.0.to_string() == status && answer.1.contains(message.trim());
+        assert!(is_expected, "{case}, but got {answer:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_ingress_explains_invalid_requests() {
-    let mut world = world().await;
-    let post = Method::POST;
-
-    let answer = world.ingress(post.clone(), "/Nope/hi", JSON, "1").await;
-    expect(&answer, 404, "service 'Nope' not found");
-    let answer = world
-        .ingress(post.clone(), "/RustBasics/nope", JSON, "1")
-        .await;
-    expect(&answer, 404, "the handler 'nope' was not found");
-    let answer = world.ingress(post.clone(), "/", JSON, "1").await;
-    expect(&answer, 400, "bad path");
-    let answer = world
-        .ingress(post.clone(), "/a/b/c/d/e/f/g/h/i/j", JSON, "1")
-        .await;
-    expect(&answer, 400, "bad path");
-    let answer = world
-        .ingress(post.clone(), "/RustStore/%ff/count", JSON, "1")
-        .await;
-    expect(&answer, 400, "cannot decode key");
-    let answer = world
-        .ingress(Method::PUT, "/RustBasics/echo", JSON, "\"x\"")
-        .await;
-    expect(&answer, 405, "method not allowed");
-    let text = [("content-type", "text/plain")];
-    let answer = world
-        .ingress(post.clone(), "/RustBasics/echo", &text, "x")
-        .await;
-    expect(
-        &answer,
-        400,
-        "input validation error: Content-type 'text/plain' does not match",
-    );
-    let answer = world
-        .ingress(
-            post.clone(),
-            "/RustBasics/echo/send?delay=soon",
-            JSON,
-            "\"x\"",
-        )
-        .await;
-    expect(&answer, 400, "bad delay query parameter");
-    let answer = world
-        .ingress(post.clone(), "/RustBasics/echo?delay=1s", JSON, "\"x\"")
-        .await;
-    expect(
-        &answer,
-        400,
-        "cannot use the delay query parameter with calls",
-    );
-    let keyed = [
-        ("content-type", "application/json"),
-        ("idempotency-key", "k"),
-    ];
-    let answer = world
-        .ingress(post.clone(), "/RustFlow/w/run", &keyed, "\"x\"")
-        .await;
-    expect(
-        &answer,
-        400,
-        "cannot use the idempotency key with workflow handlers",
-    );
-    let answer = world.ingress(post, "/restate/nope", JSON, "1").await;
-    expect(&answer, 404, "not found");
-    world.cluster.assert_running();
+    let (mut cluster, _services) = start().await;
+    let ingress = &cluster.ingress(0);
+    let cases = r#"POST /Nope/hi 1 => 404: service 'Nope' not found
+        POST /RustBasics/nope 1 => 404: the handler 'nope' was not found
+        POST / 1 => 400: bad path
+        POST /a/b/c/d/e/f/g/h/i/j 1 => 400: bad path
+        POST /RustStore/%ff/count 1 => 400: cannot decode key
+        PUT /RustBasics/echo "x" => 405: method not allowed
+        POST /RustBasics/echo/send?delay=soon "x" => 400: bad delay query parameter
+        POST /RustBasics/echo?delay=1s "x" => 400: cannot use the delay query parameter with calls
+        POST /restate/nope 1 => 404: not found"#;
+    expect(ingress, JSON, cases).await;
+    let text = "POST /RustBasics/echo x => 400: input validation error: Content-type 'text/plain' does not match";
+    expect(ingress, TEXT, text).await;
+    let keyed =
+        r#"POST /RustFlow/w/run "x" => 400: cannot use the idempotency key with workflow handlers"#;
+    expect(ingress, &[JSON[0], ("idempotency-key", "k")], keyed).await;
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_ids_are_rejected() {
-    let mut world = world().await;
+    let (mut cluster, _services) = start().await;
+    let (ingress, admin) = (&cluster.ingress(0), &cluster.admin(0));
     let unknown = "inv_1aVxz5VnrTfW74EXtlccSr4S3ip54ZhTIY";
     for id in [
         "x",
@@ -161,120 +80,67 @@ async fn invalid_ids_are_rejected() {
         "dp_15lNk3dHh4I0P0CdYbUf9jr",
         &"inv_1".repeat(500),
     ] {
-        let answer = world
-            .ingress(Method::GET, &format!("/restate/attach/{id}"), &[], "")
-            .await;
-        expect(&answer, 400, "bad invocation id");
-        let answer = world
-            .admin(Method::PATCH, &format!("/invocations/{id}/kill"), &[], "")
-            .await;
-        expect(&answer, 400, "invocation_id");
+        let attach = format!("GET /restate/attach/{id} => 400: bad invocation id");
+        expect(ingress, &[], &attach).await;
+        let kill = format!("PATCH /invocations/{id}/kill => 400: invocation_id");
+        expect(admin, &[], &kill).await;
     }
-    let answer = world
-        .ingress(Method::GET, &format!("/restate/output/{unknown}"), &[], "")
-        .await;
-    expect(&answer, 404, "invocation not found");
-    let answer = world
-        .ingress(Method::GET, &format!("/restate/attach/{unknown}"), &[], "")
-        .await;
-    expect(&answer, 404, "not found");
-    let answer = world
-        .admin(
-            Method::PATCH,
-            &format!("/invocations/{unknown}/cancel"),
-            &[],
-            "",
-        )
-        .await;
-    expect(&answer, 404, "does not exist");
+    let results = format!(
+        "GET /restate/output/{unknown} => 404: invocation not found
+         GET /restate/attach/{unknown} => 404: not found"
+    );
+    expect(ingress, &[], &results).await;
+    let cancel = format!("PATCH /invocations/{unknown}/cancel => 404: does not exist");
+    expect(admin, &[], &cancel).await;
     for id in ["x", "sign_1", "sign_1!!!!", "prom_1AAAA"] {
-        let answer = world
-            .ingress(
-                Method::POST,
-                &format!("/restate/awakeables/{id}/resolve"),
-                JSON,
-                "1",
-            )
-            .await;
-        expect(&answer, 400, "bad awakeable id");
+        let resolve = format!("POST /restate/awakeables/{id}/resolve 1 => 400: bad awakeable id");
+        expect(ingress, JSON, &resolve).await;
     }
-    world.cluster.assert_running();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_bodies_are_rejected() {
-    let mut world = world().await;
+    let (mut cluster, _services) = start().await;
     let large = json!("x".repeat(BODY_BYTES_MAX + 10)).to_string();
-    let url = format!("{}/RustBasics/echo", world.cluster.ingress(0));
+    let url = format!("{}/RustBasics/echo", cluster.ingress(0));
     // A server may close the connection before it has read the whole body, so an error is fine, too.
-    if let Ok(answer) = world.api.request(Method::POST, &url, JSON, large).await {
+    if let Ok(answer) = cluster.api().request(Method::POST, &url, JSON, large).await {
         assert_eq!(answer.status.as_u16(), 413, "{}", answer.text());
     }
     let fits = json!("x".repeat(BODY_BYTES_MAX / 4));
-    let answer = world.cluster.call(0, "RustBasics/echo", &fits).await;
+    let answer = cluster.call(0, "RustBasics/echo", &fits).await;
     assert_eq!(answer.expect_success(), fits);
-    world.cluster.assert_running();
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_admin_api_explains_invalid_requests() {
-    let mut world = world().await;
-    let post = Method::POST;
-    for body in ["", "{", "[1,", "\"uri\"", "{\"uri\": 5}", "{}", "\u{0}"] {
-        let (status, text) = world.admin(post.clone(), "/deployments", JSON, body).await;
-        assert!((400..500).contains(&status), "{body:?}: {status} {text}");
+    let (mut cluster, _services) = start().await;
+    let admin = &cluster.admin(0);
+    let (deep, no_uri) = ("[".repeat(100_000), r#"{"uri": "not a uri"}"#);
+    let malformed = ["", "{", "[1,", "\"uri\"", "{\"uri\": 5}", "{}", "\u{0}"];
+    for body in malformed.into_iter().chain([&*deep, no_uri]) {
+        let (status, text) = send(admin, &format!("POST /deployments {body}"), JSON).await;
+        assert!((400..500).contains(&status), "{body:.40}: {status} {text}");
     }
-    let deep = "[".repeat(100_000);
-    let (status, _) = world.admin(post.clone(), "/deployments", JSON, &deep).await;
-    assert!((400..500).contains(&status), "{status}");
-    let (status, text) = world
-        .admin(
-            post.clone(),
-            "/deployments",
-            &[("content-type", "text/plain")],
-            "{}",
-        )
-        .await;
-    assert_eq!(status, 415, "{text}");
-    let answer = world
-        .admin(
-            post.clone(),
-            "/deployments",
-            JSON,
-            "{\"uri\": \"not a uri\"}",
-        )
-        .await;
-    assert!((400..500).contains(&answer.0), "{answer:?}");
+    expect(admin, TEXT, "POST /deployments {} => 415:").await;
     // Nothing listens on the discard port.
-    let answer = world
-        .admin(
-            post.clone(),
-            "/deployments",
-            JSON,
-            "{\"uri\": \"http://127.0.0.1:9\"}",
-        )
-        .await;
-    expect(&answer, 500, "META0003");
-    let answer = world
-        .admin(Method::GET, "/deployments/dp_1nonsense", &[], "")
-        .await;
+    let unreachable = r#"POST /deployments {"uri": "http://127.0.0.1:9"} => 500: META0003"#;
+    expect(admin, JSON, unreachable).await;
+    let answer = send(admin, "GET /deployments/dp_1nonsense", &[]).await;
     assert!([400, 404].contains(&answer.0), "{answer:?}");
-    let answer = world.admin(Method::GET, "/services/Nope", &[], "").await;
-    expect(&answer, 404, "The requested service 'Nope' does not exist");
-    let answer = world
-        .admin(Method::GET, "/services/RustBasics/handlers/nope", &[], "")
-        .await;
-    expect(&answer, 404, "The requested handler 'nope'");
-    let (status, _) = world.admin(Method::GET, "/no/such/path", &[], "").await;
-    assert_eq!(status, 404);
-    let (status, _) = world.admin(Method::DELETE, "/version", &[], "").await;
-    assert_eq!(status, 405);
-    world.cluster.assert_running();
+    let cases = "GET /services/Nope => 404: The requested service 'Nope' does not exist
+        GET /services/RustBasics/handlers/nope => 404: The requested handler 'nope'
+        GET /no/such/path => 404:
+        DELETE /version => 405:";
+    expect(admin, &[], cases).await;
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_survives_garbage_on_every_port() {
-    let mut world = world().await;
+    let (mut cluster, _services) = start().await;
     let noise: Vec<u8> = (0..200_000u32)
         .map(|i| (i.wrapping_mul(2_654_435_761) >> 13) as u8)
         .collect();
@@ -296,9 +162,9 @@ async fn a_node_survives_garbage_on_every_port() {
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03".to_vec(),
     ];
     let addresses = [
-        world.cluster.node_address(0),
-        world.cluster.ingress(0).replace("http://", ""),
-        world.cluster.admin(0).replace("http://", ""),
+        cluster.node_address(0),
+        cluster.ingress(0).replace("http://", ""),
+        cluster.admin(0).replace("http://", ""),
     ];
     for address in &addresses {
         join_all(
@@ -308,12 +174,9 @@ async fn a_node_survives_garbage_on_every_port() {
         )
         .await;
     }
-    let answer = world
-        .cluster
-        .call(0, "RustBasics/echo", &json!("alive"))
-        .await;
+    let answer = cluster.call(0, "RustBasics/echo", &json!("alive")).await;
     assert_eq!(answer.expect_success(), json!("alive"));
-    world.cluster.assert_running();
+    cluster.assert_running();
 }
 
 /// Sends bytes to a port and waits briefly for a response.

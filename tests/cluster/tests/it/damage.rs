@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use abide_test_cluster::drill;
+use abide_test_cluster::observe::{self, eventually, require, until};
 use abide_test_cluster::{Cluster, Options};
+use serde_json::Value;
 
 const COUNTERS: usize = 10;
 /// The node whose disk is damaged. Among equal candidates, the first node becomes the leader.
@@ -22,10 +24,8 @@ struct World {
 
 impl World {
     async fn start() -> World {
-        let options = Options {
-            config: "default-num-partitions = 1\nworker.storage.flush-interval = \"1s\"".to_owned(),
-            ..Options::default()
-        };
+        let config = "default-num-partitions = 1\nworker.storage.flush-interval = \"1s\"";
+        let options = Options::default().with_config(config);
         let cluster = Cluster::start(3, options).await;
         drill::register(&cluster).await;
         let mut world = World {
@@ -71,23 +71,15 @@ impl World {
 
     /// Increments counters until the log is trimmed.
     async fn count_until_trimmed(&mut self) {
-        let deadline = Instant::now() + WITHIN;
-        loop {
+        eventually("the log is trimmed", async || {
             for _ in 0..10 {
                 self.count(1).await;
             }
             let logs = self.cluster.operator(&["logs", "describe"]).await;
-            if logs
-                .iter()
-                .all(|log| 1 < log["trimmed"].as_u64().unwrap_or(0))
-            {
-                return;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "the log is not trimmed: {logs:?}"
-            );
-        }
+            let is_trimmed = |log: &Value| Some(1) < log["trimmed"].as_u64();
+            require(logs.iter().all(is_trimmed), &logs)
+        })
+        .await;
     }
 
     async fn chain_version(&self) -> u64 {
@@ -181,11 +173,8 @@ async fn a_lost_or_damaged_store_is_rebuilt_from_another_replica() {
     world.wait_until_logged(rebuilt, 1).await;
     world.make_the_victim_lead().await;
 
-    let deadline = Instant::now() + WITHIN;
-    while files(&world.partitions(), |name| name.ends_with(".sst")).is_empty() {
-        assert!(Instant::now() < deadline, "the store was not flushed");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let tables = || files(&world.partitions(), |name| name.ends_with(".sst"));
+    until("the store is flushed", async || !tables().is_empty()).await;
     world.cluster.terminate(VICTIM).await;
     for table in files(&world.partitions(), |name| name.ends_with(".sst")) {
         flip(&table);
@@ -214,10 +203,7 @@ async fn a_lost_or_damaged_store_is_rebuilt_from_another_replica() {
         world.cluster.terminate(node).await;
     }
     fs::remove_dir_all(world.partitions()).unwrap();
-    for node in 0..3 {
-        world.cluster.start_node(node);
-    }
-    world.cluster.wait_until_serving().await;
+    world.cluster.start_nodes().await;
     world.count(1).await;
     world.wait_until_logged(rebuilt, 4).await;
     world.make_the_victim_lead().await;
@@ -267,14 +253,7 @@ async fn a_node_rejects_a_damaged_log_and_restores_it_once_it_is_moved_away() {
     file.set_len(bytes / 2).unwrap();
 
     world.cluster.start_node(VICTIM);
-    let deadline = Instant::now() + WITHIN;
-    while world.cluster.is_running(VICTIM) {
-        assert!(
-            Instant::now() < deadline,
-            "the victim runs with a damaged log"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    observe::exit(&mut world.cluster, VICTIM).await;
     let name = journal.file_name().unwrap().to_string_lossy();
     let logged = world.cluster.output(VICTIM);
     // The process has exited. This tells the harness.
@@ -287,14 +266,8 @@ async fn a_node_rejects_a_damaged_log_and_restores_it_once_it_is_moved_away() {
     let version = world.chain_version().await;
     fs::rename(&log, log.with_extension("damaged")).unwrap();
     world.start_the_victim().await;
-    let deadline = Instant::now() + WITHIN;
-    while world.chain_version().await <= version {
-        assert!(
-            Instant::now() < deadline,
-            "the empty log server did not become a replica"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let is_replica = async || version < world.chain_version().await;
+    until("the empty log server is a replica", is_replica).await;
     world.make_the_victim_lead().await;
     world.cluster.assert_running();
 }

@@ -9,10 +9,7 @@ use abide_test_cluster::under_load::{LONGER_THAN_THE_FAILURE_TIMEOUT, UnderLoad}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_loses_no_operation_and_applies_none_twice() {
-    let options = Options {
-        partitions: Some(Options::FEW_PARTITIONS),
-        ..Options::default()
-    };
+    let options = Options::default().with_partitions(Options::FEW_PARTITIONS);
     kill_nodes(2, options).await;
 }
 

@@ -3,15 +3,12 @@
 //! The tests need root privileges, network namespaces, nftables, loop devices and libfaketime.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use abide_test_cluster::disk::SmallDisk;
-use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::observe::{self, eventually, require};
 use abide_test_cluster::under_load::{LONGER_THAN_THE_FAILURE_TIMEOUT, UnderLoad};
 use abide_test_cluster::{Clock, Cluster, Network, Options, drill};
 use http::Method;
-
-const WITHIN: Duration = Duration::from_secs(120);
 
 fn network() -> Arc<Network> {
     Arc::new(Network::try_new(3).expect("create network namespaces, which needs root privileges"))
@@ -154,16 +151,14 @@ async fn timers_fire_once_despite_wrong_clocks() {
 async fn a_node_rejects_appends_before_its_disk_is_full_and_recovers() {
     const VICTIM: usize = 2;
     const MIB: u64 = 1 << 20;
-    let options = Options {
-        config: "log-server.min-free-space = \"128MiB\"".to_owned(),
-        ..Options::default()
-    };
+    let config = "log-server.min-free-space = \"128MiB\"";
+    let options = Options::default().with_config(config);
     let cluster = Cluster::prepare(3, options);
     let disk = SmallDisk::try_mount(&cluster.data(VICTIM), 1024 * MIB)
         .expect("mount a disk, which needs root privileges and a loop device");
     let mut load = UnderLoad::of(cluster).await;
     disk.fill(64 * MIB).unwrap();
-    wait_until_logged(&load.cluster, VICTIM, "disk nearly full; rejecting appends").await;
+    observe::logged(&load.cluster, VICTIM, "disk nearly full; rejecting appends").await;
     load.wait_for_progress("with a full disk").await;
     tokio::time::sleep(LONGER_THAN_THE_FAILURE_TIMEOUT).await;
     load.wait_for_progress("with a full disk, later").await;
@@ -174,7 +169,7 @@ async fn a_node_rejects_appends_before_its_disk_is_full_and_recovers() {
     load.print_longest_wait("a full disk");
 
     disk.make_room().unwrap();
-    wait_until_logged(
+    observe::logged(
         &load.cluster,
         VICTIM,
         "disk has enough free space; accepting appends",
@@ -185,15 +180,4 @@ async fn a_node_rejects_appends_before_its_disk_is_full_and_recovers() {
     load.kill_and_restart("kill -9 of another node", &[0]).await;
     load.finish().await;
     drop(disk);
-}
-
-async fn wait_until_logged(cluster: &Cluster, node: usize, message: &str) {
-    let deadline = Instant::now() + WITHIN;
-    while !cluster.output(node).contains(message) {
-        assert!(
-            Instant::now() < deadline,
-            "node {node} did not log: {message}"
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }

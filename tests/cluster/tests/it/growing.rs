@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_test_cluster::drill::wait_until_known;
+use abide_test_cluster::observe::{self, eventually, require};
 use abide_test_cluster::under_load::UnderLoad;
 use abide_test_cluster::{Cluster, Load, Options};
 use serde_json::Value;
@@ -106,7 +107,7 @@ async fn five_nodes_shrink_to_three() {
         assert_eq!(removed[0]["state"], "removed");
     }
     for node in [3, 4] {
-        wait_for_exit(&mut drill.cluster, node).await;
+        observe::exit(&mut drill.cluster, node).await;
         drill.cluster.kill(node);
     }
     let nodes = drill.cluster.operator(&["nodes", "list"]).await;
@@ -117,17 +118,6 @@ async fn five_nodes_shrink_to_three() {
     drill.wait_for_progress("with three nodes").await;
     // The two removed nodes have exited.
     drill.audit().await;
-}
-
-/// Waits until a removed node exits by itself.
-async fn wait_for_exit(cluster: &mut Cluster, node: usize) {
-    for attempt in 0.. {
-        if !cluster.is_running(node) {
-            return;
-        }
-        assert!(attempt < 1200, "node {node} did not exit after its removal");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,14 +141,11 @@ async fn a_node_with_an_empty_disk_replaces_its_former_self() {
     drill.cluster.wait_until_node_serves(2).await;
     let mut everywhere = set(&["N1", "N2", "N3", "N4"]);
     assert!(everywhere.remove(&removed), "{removed} was a member");
-    for attempt in 0.. {
+    eventually("the new node has all replicas", async || {
         let placed = placement(&drill.cluster).await;
-        if placed.iter().all(|replicas| *replicas == everywhere) {
-            break;
-        }
-        assert!(attempt < 600, "{placed:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        require(placed.iter().all(|it| *it == everywhere), placed)
+    })
+    .await;
     drill.wait_for_progress("with the node restarted").await;
     drill.finish().await;
 }
@@ -202,19 +189,9 @@ async fn replicas_spread_over_zones_and_leaders_stay_pinned() {
             "N4",
         ])
         .await;
-    for attempt in 0.. {
-        let rows = cluster
-            .operator(&["partitions", "leadership", "show"])
-            .await;
-        if rows
-            .iter()
-            .all(|row| row["leader"] == "N4" && row["pinned"] == "N4")
-        {
-            break;
-        }
-        assert!(attempt < 600, "{rows:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let is_pinned = |row: &Value| row["leader"] == "N4" && row["pinned"] == "N4";
+    let show = "partitions leadership show";
+    observe::rows(&cluster, show, |rows| rows.iter().all(is_pinned)).await;
     let replicas = placement(&cluster).await.remove(0);
     let other = replicas.iter().find(|name| *name != "N4").unwrap();
     let pinned = cluster

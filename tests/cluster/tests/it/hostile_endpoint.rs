@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use abide_test_cluster::observe::eventually;
 use abide_test_cluster::scripted::{
     CALL, END, ERROR, Ending, INPUT, OUTPUT, PROPOSE_RUN, SET_STATE, SLEEP, START, SUSPENSION,
     Script, ScriptedEndpoint, frame, frame_of_length, output, put_bytes_field,
@@ -254,13 +255,12 @@ async fn kill_invocation(cluster: &Cluster, node: usize, invocation: &str, name:
 
 async fn wait_until_good_answers(cluster: &Cluster) {
     for node in 0..cluster.len() {
-        for attempt in 0.. {
-            let answer = cluster.call(node, "Hostile/good", &json!(null)).await;
-            if answer.status.is_success() {
-                break;
-            }
-            assert!(attempt < 200, "node {node}: {}", answer.text());
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let call = async || {
+            cluster
+                .call(node, "Hostile/good", &json!(null))
+                .await
+                .success()
+        };
+        eventually("the node knows the service", call).await;
     }
 }

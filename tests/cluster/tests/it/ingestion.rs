@@ -10,8 +10,8 @@ use abide_ingress_grpc::proto::ingestion_svc_client::IngestionSvcClient;
 use abide_ingress_grpc::proto::{
     DeduplicationMode, IngestionDefaults, IngestionInvocation, IngestionRequest, IngestionStart,
 };
-use abide_test_cluster::drill;
 use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::{drill, observe};
 use futures::SinkExt as _;
 use futures::channel::mpsc;
 use prost::Message as _;
@@ -116,17 +116,8 @@ async fn each_record_becomes_one_invocation_while_nodes_are_killed() {
     let failures = tokio::time::timeout(WITHIN, producer).await.unwrap();
     assert!(!failures.unwrap().is_empty(), "no stream was interrupted");
 
-    let deadline = Instant::now() + WITHIN;
     let open = "select count(*) as found from sys_invocation where status <> 'completed'";
-    loop {
-        // The nodes may still be looking for each other.
-        let rows = cluster.try_operator(&["sql", open]).await;
-        if rows.as_ref().is_ok_and(|rows| rows[0]["found"] == 0) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{rows:?}");
-        sleep(Duration::from_millis(100)).await;
-    }
+    observe::wait_for(&cluster, 0, open, 0).await;
     for counter in 0..COUNTERS {
         let count = drill::count(&cluster, 0, &format!("k{counter}")).await;
         assert_eq!(count, RECORDS / COUNTERS, "k{counter}");

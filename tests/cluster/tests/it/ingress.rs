@@ -10,10 +10,8 @@ const REQUESTS: &str = include_str!("../../requests/ingress.txt");
 #[tokio::test(flavor = "multi_thread")]
 async fn responses_are_those_that_clients_expect() {
     let services = Services::start(Language::Ingress).await;
-    let options = Options {
-        config: "networking.message-size-limit = \"1 MiB\"".to_owned(),
-        ..Options::small()
-    };
+    let config = "networking.message-size-limit = \"1 MiB\"";
+    let options = Options::small().with_config(config);
     let mut cluster = Cluster::start(1, options).await;
     cluster.register(&services.uri()).await;
 

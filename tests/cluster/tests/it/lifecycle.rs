@@ -1,9 +1,7 @@
 //! Operations on invocations and state, as clients of a service with an official SDK see them.
 
-use std::time::{Duration, Instant};
-
-use abide_test_cluster::{Cluster, Language, Options, Services};
-use serde_json::{Value, json};
+use abide_test_cluster::{Cluster, Language, Options, Services, observe};
+use serde_json::json;
 
 /// Starts a node that runs `then` after two failed attempts.
 async fn start(then: &str) -> (Cluster, Services) {
@@ -11,33 +9,10 @@ async fn start(then: &str) -> (Cluster, Services) {
     let policy = format!(
         "default-retry-policy = {{ initial-interval = \"20ms\", max-attempts = 2, on-max-attempts = \"{then}\" }}"
     );
-    let cluster = Cluster::start(
-        1,
-        Options {
-            config: policy,
-            ..Options::small()
-        },
-    )
-    .await;
+    let options = Options::small().with_config(policy);
+    let cluster = Cluster::start(1, options).await;
     cluster.register(&services.uri()).await;
     (cluster, services)
-}
-
-async fn invocation(cluster: &Cluster, id: &str) -> Value {
-    let url = format!("{}/invocations/{id}", cluster.admin(0));
-    cluster.api().get(&url).await.json()
-}
-
-async fn wait_for(cluster: &Cluster, id: &str, status: &str) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
-        let seen = invocation(cluster, id).await;
-        if seen["status"] == status {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{id} is not {status}: {seen}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,8 +20,7 @@ async fn a_paused_invocation_resumes_on_another_deployment_and_restarts_from_a_g
     let (mut cluster, _first) = start("pause").await;
     let input = json!({"name": "moved", "times": 2});
     let id = cluster.send(0, "TsBasics/stepThenFail", &input).await;
-    wait_for(&cluster, &id, "paused").await;
-    let seen = invocation(&cluster, &id).await;
+    let seen = observe::invocation(&cluster, &id, "paused").await;
     assert_eq!(seen["last_failure_error_code"], "RT0007", "{seen}");
 
     // The second endpoint counts its own attempts. Its first two attempts fail, and the third succeeds.
@@ -54,7 +28,7 @@ async fn a_paused_invocation_resumes_on_another_deployment_and_restarts_from_a_g
     cluster.register(&second.uri()).await;
     let resume = cluster.operate(0, &id, "resume?deployment=latest").await;
     resume.expect_status(200);
-    wait_for(&cluster, &id, "paused").await;
+    observe::invocation(&cluster, &id, "paused").await;
     let again = cluster.operate(0, &id, "restart-as-new").await;
     again.expect_status(409);
     cluster.operate(0, &id, "resume").await.expect_status(200);
@@ -102,7 +76,7 @@ async fn a_state_change_waits_for_the_running_invocation_of_the_key() {
     let (cluster, _services) = start("pause").await;
     let slow = json!({"amount": 1, "ms": 700});
     let holder = cluster.send(0, "TsStore/k/slowAdd", &slow).await;
-    wait_for(&cluster, &holder, "running").await;
+    observe::invocation(&cluster, &holder, "running").await;
     let url = format!("{}/services/TsStore/state", cluster.admin(0));
     let change = json!({"object_key": "k", "new_state": {"count": "100".as_bytes()}});
     cluster.api().post(&url, &change).await.expect_status(202);

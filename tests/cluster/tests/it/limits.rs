@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use abide_test_cluster::{Api, Cluster, Options};
+use abide_test_cluster::observe::{self, eventually, require, until};
+use abide_test_cluster::{Cluster, Options};
 use futures::future::join_all;
 use http::Method;
 use restate_sdk::prelude::*;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 const INVOCATIONS: usize = 50;
 const LIMIT: usize = 3;
@@ -88,60 +88,37 @@ async fn world(nodes: usize) -> World {
 }
 
 async fn world_with(nodes: usize, options: Options) -> World {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let uri = format!("http://{}", listener.local_addr().unwrap());
     let meter = Meter::default();
     let service = Metered {
         meter: meter.clone(),
     };
     let endpoint = Endpoint::builder().bind(service).build();
-    tokio::spawn(HttpServer::new(endpoint).serve(listener));
+
     let cluster = Cluster::start(nodes, options).await;
-    cluster.register(&uri).await;
-    let world = World { cluster, meter };
+    cluster.register_endpoint(endpoint).await;
     for node in 0..nodes {
-        world.wait_until_known(node).await;
+        let call = async || {
+            cluster
+                .call(node, "Metered/hold", &json!(0))
+                .await
+                .success()
+        };
+        eventually("the node knows the service", call).await;
     }
-    world
+    World { cluster, meter }
 }
 
 impl World {
-    async fn wait_until_known(&self, node: usize) {
-        let deadline = Instant::now() + Duration::from_secs(20);
-        let url = format!("{}/Metered/hold", self.cluster.ingress(node));
-        while !self.api().post(&url, &json!(0)).await.status.is_success() {
-            assert!(
-                Instant::now() < deadline,
-                "node {node} does not know the service"
-            );
-            sleep(Duration::from_millis(20)).await;
-        }
-    }
-
-    fn api(&self) -> &Api {
-        self.cluster.api()
-    }
-
     async fn limit(&self, pattern: &str, limit: Option<usize>) {
         let rule = json!({"pattern": pattern, "limits": {"concurrency": limit}});
         self.change_rule(Method::PUT, rule).await;
     }
 
     async fn change_rule(&self, method: Method, rule: Value) {
-        let url = format!("{}/limits/rules", self.cluster.admin(0));
-        let headers = [("content-type", "application/json")];
-        let body = json!([rule]).to_string();
-        let deadline = Instant::now() + Duration::from_secs(20);
-        loop {
-            let changed = (self.api()).request(method.clone(), &url, &headers, body.clone());
-            let changed = changed.await.unwrap();
-            // A new cluster enables its features shortly after it starts.
-            if changed.status != 501 || deadline < Instant::now() {
-                changed.expect_success();
-                return;
-            }
-            sleep(Duration::from_millis(50)).await;
-        }
+        let rules = json!([rule]);
+        self.cluster
+            .configure(method, "/limits/rules", &rules)
+            .await;
     }
 
     async fn wait_until_leaders_know_rules(&self) {
@@ -150,29 +127,8 @@ impl World {
         self.wait_for_count(partitions, all).await;
     }
 
-    /// The result of a query that returns one number.
-    async fn count(&self, query: &str) -> Option<u64> {
-        let url = format!("{}/query", self.cluster.admin(0));
-        let headers = [
-            ("content-type", "application/json"),
-            ("accept", "application/json"),
-        ];
-        let body = json!({ "query": query }).to_string();
-        let asked = (self.api()).request(Method::POST, &url, &headers, body);
-        let answer = asked.await.unwrap().expect_success();
-        answer["rows"][0]["found"].as_u64()
-    }
-
     async fn wait_for_count(&self, query: &str, expected: u64) {
-        let deadline = Instant::now() + Duration::from_secs(20);
-        loop {
-            let count = self.count(query).await;
-            if count == Some(expected) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{query}: {count:?}");
-            sleep(Duration::from_millis(20)).await;
-        }
+        observe::wait_for(&self.cluster, 0, query, expected).await;
     }
 
     async fn send(&self, node: usize, scope: &str, limit_key: &str, number: usize) -> String {
@@ -180,7 +136,12 @@ impl World {
             "{}/restate/scope/{scope}/send/Metered/hold?limit-key={limit_key}",
             self.cluster.ingress(node)
         );
-        let sent = self.api().post(&url, &json!(number)).await.expect_success();
+        let sent = self
+            .cluster
+            .api()
+            .post(&url, &json!(number))
+            .await
+            .expect_success();
         sent["invocationId"].as_str().unwrap().to_owned()
     }
 
@@ -207,7 +168,10 @@ impl World {
         let headers: Vec<_> = (client.iter())
             .map(|(name, value)| (*name, value.as_str()))
             .collect();
-        let sent = (self.api()).request(Method::POST, &url, &headers, json!(number).to_string());
+        let sent =
+            self.cluster
+                .api()
+                .request(Method::POST, &url, &headers, json!(number).to_string());
         let sent = sent.await.unwrap().expect_success();
         sent["invocationId"].as_str().unwrap().to_owned()
     }
@@ -225,16 +189,14 @@ impl World {
 
     /// Runs invocations until the limit is in force, because leaders receive a rule shortly after the response.
     async fn wait_until_limited(&self, scope: &str, maximum: usize) {
-        let deadline = Instant::now() + Duration::from_secs(20);
-        loop {
+        eventually("the limit is in force", async || {
             self.meter.take_maximum();
             let ids = self.send_all(0, scope).await;
             self.wait_for_all(0, &ids).await;
-            if self.meter.take_maximum() == maximum {
-                return;
-            }
-            assert!(Instant::now() < deadline, "the limit is not in force");
-        }
+            let found = self.meter.take_maximum();
+            require(found == maximum, found)
+        })
+        .await;
     }
 }
 
@@ -333,10 +295,7 @@ async fn a_paused_service_starts_nothing_until_it_is_resumed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_client_has_a_limit_of_its_own_in_all_partitions() {
-    let options = Options {
-        config: "access.mode = \"watch\"\n".to_owned(),
-        ..Options::small()
-    };
+    let options = Options::small().with_config("access.mode = \"watch\"\n");
     let mut world = world_with(3, options).await;
     let clients = [world.client("shop").await, world.client("app").await];
     for (number, client) in clients.iter().enumerate() {
@@ -344,17 +303,11 @@ async fn each_client_has_a_limit_of_its_own_in_all_partitions() {
             // Nodes receive new tokens shortly after the response.
             let known =
                 "select count(*) as found from sys_invocation where client is not null and id = ";
-            let deadline = Instant::now() + Duration::from_secs(20);
-            loop {
+            until("the node knows the token", async || {
                 let id = world.send_as(client, node, number).await;
-                if world.count(&format!("{known}'{id}'")).await == Some(1) {
-                    break;
-                }
-                assert!(
-                    Instant::now() < deadline,
-                    "node {node} does not know the token"
-                );
-            }
+                world.cluster.query(0, &format!("{known}'{id}'")).await[0]["found"] == 1
+            })
+            .await;
         }
     }
     let rule = json!({"pattern": "client:*", "limits": {"concurrency": LIMIT}});

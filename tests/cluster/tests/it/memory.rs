@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::time::{Duration, Instant};
 
-use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::observe::{self, eventually, require, until};
 use abide_test_cluster::scripted::{END, Script, ScriptedEndpoint, frame, output};
 use abide_test_cluster::{Cluster, Language, Options, Services};
 use futures::future::join_all;
@@ -54,18 +53,9 @@ async fn wait_until_released(cluster: &Cluster) {
 }
 
 async fn wait_until_paused(cluster: &Cluster, id: &str) {
-    let url = format!("{}/invocations/{id}", cluster.admin(0));
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let seen = cluster.api().get(&url).await.json();
-        if seen["status"] == "paused" {
-            let failure = seen["last_failure"].to_string();
-            assert!(failure.contains("per-invocation-memory-limit"), "{seen}");
-            return;
-        }
-        assert!(Instant::now() < deadline, "{id} is not paused: {seen}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let seen = observe::invocation(cluster, id, "paused").await;
+    let failure = seen["last_failure"].to_string();
+    assert!(failure.contains("per-invocation-memory-limit"), "{seen}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,10 +76,7 @@ async fn invocations_that_need_more_memory_than_there_is_take_turns() {
     for _ in 0..INVOCATIONS {
         ids.push(cluster.send(0, "Slow/read", &input).await);
     }
-    eventually("attempts arrive", async || {
-        require(1 < endpoint.attempts(), ())
-    })
-    .await;
+    until("attempts arrive", async || 1 < endpoint.attempts()).await;
     let started = endpoint.attempts();
     assert!(started * size <= limit, "{started} inputs are in memory");
     wait_for_usage(&cluster, started * size..=limit).await;

@@ -2,43 +2,12 @@
 
 #![allow(clippy::too_many_lines, reason = "tests")]
 
-use std::time::{Duration, Instant};
-
-use abide_test_cluster::{Cluster, Language, Options, Services, ToolOutput};
+use abide_test_cluster::observe::{self, eventually};
+use abide_test_cluster::{Cluster, Language, Options, Services};
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::metrics::{Exposition, Page, expressions};
-
-/// How long the cluster may take to reach an expected state.
-const WITHIN: Duration = Duration::from_secs(60);
-
-/// Repeats a request until its response fulfils a condition.
-async fn eventually<T, F: Future<Output = T>>(
-    what: &str,
-    mut ask: impl FnMut() -> F,
-    condition: impl Fn(&T) -> bool,
-) -> T
-where
-    T: std::fmt::Debug,
-{
-    let start = Instant::now();
-    loop {
-        let answer = ask().await;
-        if condition(&answer) {
-            return answer;
-        }
-        assert!(start.elapsed() < WITHIN, "not {what}: {answer:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-}
-
-fn lines(output: &ToolOutput) -> Vec<Value> {
-    let lines = output.stdout.lines();
-    lines
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect()
-}
 
 async fn health(cluster: &Cluster, node: usize, path: &str) -> (u16, Value) {
     let url = format!("http://{}/health{path}", cluster.node_address(node));
@@ -57,13 +26,13 @@ async fn metrics_are_documented_and_expressions_use_only_existing_ones() {
     let mut cluster = Cluster::start(3, Options::small()).await;
     cluster.register(&services.uri()).await;
     let sql = "select name from sys_service where ty = 'virtual_object'";
-    let object = lines(&cluster.tool(0, &["sql", "--json", sql]).await)[0]["name"].clone();
+    let object = cluster.tool(0, &["sql", "--json", sql]).await.json()[0]["name"].clone();
     let object = object.as_str().unwrap();
     for key in 0..30 {
         let target = format!("{object}/k{key}/add");
         // A registration reaches other nodes a moment later.
-        let call = async || cluster.call(key % 3, &target, &json!(1)).await;
-        eventually("registered", call, |answer| answer.status.is_success()).await;
+        let call = async || cluster.call(key % 3, &target, &json!(1)).await.success();
+        eventually("the node knows the service", call).await;
     }
     let page = Page::read();
     for node in 0..3 {
@@ -88,14 +57,7 @@ async fn metrics_are_documented_and_expressions_use_only_existing_ones() {
 #[tokio::test(flavor = "multi_thread")]
 async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
     let mut cluster = Cluster::start(3, Options::small()).await;
-    let status = async |cluster: &Cluster| cluster.tool(0, &["status", "--json"]).await;
-    let healthy = eventually(
-        "healthy",
-        || status(&cluster),
-        |output| output.code == Some(0),
-    )
-    .await;
-    let object = &lines(&healthy)[0];
+    let object = &observe::rows(&cluster, "status", |_| true).await[0];
     assert_eq!(
         (&object["status"], &object["nodes_alive"]),
         (&json!("healthy"), &json!(3))
@@ -130,27 +92,17 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
     );
 
     cluster.kill(2);
-    let dead = |output: &ToolOutput| output.code == Some(1) && output.stdout.contains("node-dead");
-    let degraded = eventually("degraded", || status(&cluster), dead).await;
-    let problems = lines(&degraded)[0]["problems"].clone();
-    let problem = problems
-        .as_array()
-        .unwrap()
-        .iter()
-        .find(|problem| problem["code"] == "node-dead");
-    let message = problem.unwrap()["message"].as_str().unwrap();
+    let problem = observe::problem(&cluster, 0, "node-dead").await;
+    let degraded = cluster.tool(0, "status --json").await;
+    assert!(
+        degraded.code == Some(1) && degraded.stdout.contains("node-dead"),
+        "{degraded:?}"
+    );
+    let message = problem["message"].as_str().unwrap();
     assert!(message.ends_with("(node3) is dead"), "{message}");
-    let stats = async |cluster: &Cluster| {
-        let url = format!("{}/api/v1/cluster/stats", cluster.admin(0));
-        cluster.api().get(&url).await.expect_success()
-    };
-    let found = eventually(
-        "led by the others",
-        || stats(&cluster),
-        |stats| {
-            stats["status"] == "degraded" && stats["partitions_active"] == stats["partitions_total"]
-        },
-    )
+    let found = observe::shown(&cluster, "/api/v1/cluster/stats", |stats| {
+        stats["status"] == "degraded" && stats["partitions_active"] == stats["partitions_total"]
+    })
     .await;
     assert_eq!(
         (&found["nodes_total"], &found["nodes_alive"]),
@@ -172,15 +124,7 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
     cluster.kill(0);
     cluster.kill(1);
     cluster.start_node(1);
-    let url = format!("http://{}/health/live", cluster.node_address(1));
-    let api = cluster.api().clone();
-    let listening = eventually(
-        "listening",
-        || api.request(Method::GET, &url, &[], ""),
-        Result::is_ok,
-    )
-    .await;
-    listening.unwrap().expect_status(200);
+    observe::listening(&cluster.node_address(1)).await;
     assert_eq!(health(&cluster, 1, "/live").await.0, 200);
     let (code, body) = health(&cluster, 1, "/ready").await;
     assert_eq!((code, &body["ready"]), (503, &json!(false)));
@@ -196,14 +140,9 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queries_activity_and_log_filters_work_from_any_node() {
-    let mut cluster = Cluster::start(
-        3,
-        Options {
-            config: "log-format = \"json\"\nlog-filter = \"warn,abide=info\"".to_owned(),
-            ..Options::small()
-        },
-    )
-    .await;
+    let options =
+        Options::small().with_config("log-format = \"json\"\nlog-filter = \"warn,abide=info\"");
+    let mut cluster = Cluster::start(3, options).await;
     let sql = "select name, has_worker_role from nodes order by name";
     let table = cluster.tool(1, &["sql", sql]).await;
     assert_eq!(
@@ -215,7 +154,7 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
     );
     let rows = cluster.tool(2, &["sql", "--json", sql]).await;
     assert_eq!(
-        lines(&rows)[1],
+        rows.json()[1],
         json!({ "name": "node2", "has_worker_role": true })
     );
     let wrong = cluster.tool(0, &["sql", "drop table nodes"]).await;
@@ -229,8 +168,8 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
     let top = cluster
         .tool(0, &["top", "--once", "--interval", "200", "--json"])
         .await;
-    assert_eq!(lines(&top).len(), 3, "{top:?}");
-    for row in lines(&top) {
+    assert_eq!(top.json().len(), 3, "{top:?}");
+    for row in top.json() {
         assert!(row["invocations_per_second"].is_number(), "{row}");
         assert!(row["resident_bytes"].as_u64().unwrap() > 1 << 20, "{row}");
     }
@@ -238,7 +177,8 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
     let filters = async |cluster: &Cluster, arguments: &[&str]| {
         let arguments = [&["log-filter", "--json"], arguments].concat();
         let output = cluster.tool(0, &arguments).await;
-        let filters = lines(&output)
+        let filters = output
+            .json()
             .into_iter()
             .map(|row| row["filter"].as_str().unwrap().to_owned());
         (output.code, filters.collect::<Vec<_>>())
@@ -266,13 +206,8 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
 
     let url = format!("{}/api/v1/log-filter", cluster.admin(2));
     let put = async |filter: &str| {
-        let body = json!({ "filter": filter }).to_string();
-        let headers = [("content-type", "application/json")];
-        cluster
-            .api()
-            .request(Method::PUT, &url, &headers, body)
-            .await
-            .unwrap()
+        let body = json!({ "filter": filter });
+        cluster.api().json(Method::PUT, &url, &body).await.unwrap()
     };
     let changed = put("info").await.expect_success();
     assert_eq!(changed, json!({ "filter": "info", "configured": before }));

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use abide_test_cluster::{Cluster, Language, Options, Process, Services, free_port};
+use abide_test_cluster::{Cluster, Language, Options, Process, Services, free_port, observe};
 use futures::StreamExt as _;
 use http::Method;
 use serde_json::{Value, json};
@@ -93,21 +93,14 @@ fn program(name: &str) -> PathBuf {
 
 async fn listening(command: &mut Command, port: u16, folder: &Path) -> Process {
     let process = Process::start("the proxy", command, &folder.join("log"));
-    let mut process = process.expect("a proxy; run `scripts/bootstrap surroundings` first");
-    let deadline = Instant::now() + WITHIN;
-    while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
-        assert!(process.is_running(), "{}", process.output());
-        assert!(Instant::now() < deadline, "the proxy does not listen");
-        sleep(Duration::from_millis(20)).await;
-    }
+    let process = process.expect("a proxy; run `scripts/bootstrap surroundings` first");
+    observe::listening(&format!("127.0.0.1:{port}")).await;
     process
 }
 
 async fn start() -> (Cluster, Services) {
-    let options = Options {
-        config: r#"default-retry-policy = { max-attempts = 1, on-max-attempts = "kill" }"#.into(),
-        ..Options::small()
-    };
+    let config = r#"default-retry-policy = { max-attempts = 1, on-max-attempts = "kill" }"#;
+    let options = Options::small().with_config(config);
     let services = Services::start(Language::Rust).await;
     (Cluster::start(1, options).await, services)
 }
@@ -214,16 +207,8 @@ async fn a_call_waits_for_a_proxy_that_is_down() {
         .request(Method::POST, &url, &headers, "\"late\"");
     let sent = sent.await.unwrap().expect_success();
     let id = sent["invocationId"].as_str().unwrap();
-    let url = format!("{}/invocations/{id}", cluster.admin(0));
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let invocation = cluster.api().get(&url).await.json();
-        if invocation["retry_count"].as_u64() >= Some(2) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{invocation}");
-        sleep(Duration::from_millis(50)).await;
-    }
+    let has_retried = |it: &Value| it["retry_count"].as_u64() >= Some(2);
+    observe::shown(&cluster, &format!("/invocations/{id}"), has_retried).await;
     proxy.start_again().await;
     assert_eq!(cluster.attach(0, id).await.expect_success(), "late");
 }

@@ -1,26 +1,13 @@
 //! SQL queries on three nodes. Every node returns the rows of all partitions, wherever their leaders are.
 
-use std::time::{Duration, Instant};
-
+use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::{Cluster, Language, Options, Services};
 use http::Method;
 use serde_json::{Value, json};
 
-const HEADERS: &[(&str, &str)] = &[
-    ("content-type", "application/json"),
-    ("accept", "application/json"),
-];
-/// How long a registration may take to reach other nodes.
-const KNOWN_WITHIN: Duration = Duration::from_secs(20);
-
 async fn rows(cluster: &Cluster, node: usize, path: &str, text: &str) -> Vec<Value> {
-    let url = format!("{}{path}/query", cluster.admin(node));
-    let body = json!({ "query": text }).to_string();
-    let answer = cluster
-        .api()
-        .request(Method::POST, &url, HEADERS, body)
-        .await;
-    let answer = answer.unwrap();
+    let (path, body) = (format!("{path}/query"), json!({ "query": text }));
+    let answer = cluster.ask(node, Method::POST, &path, &body).await;
     answer.expect_status(200);
     assert_eq!(answer.headers["content-type"], "application/json");
     answer.json()["rows"].as_array().unwrap().clone()
@@ -28,15 +15,11 @@ async fn rows(cluster: &Cluster, node: usize, path: &str, text: &str) -> Vec<Val
 
 /// Repeats a query until it returns `count` rows.
 async fn rows_in_time(cluster: &Cluster, node: usize, text: &str, count: usize) -> Vec<Value> {
-    let start = Instant::now();
-    loop {
+    eventually(text, async || {
         let rows = rows(cluster, node, "", text).await;
-        if rows.len() == count || start.elapsed() > KNOWN_WITHIN {
-            assert_eq!(rows.len(), count, "{text}: {rows:?}");
-            return rows;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        require(rows.len() == count, &rows).map(|()| rows)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::{Answer, Api, Cluster, Options};
+use abide_test_cluster::observe::{self, require};
+use abide_test_cluster::{Api, Cluster, Options};
 use futures::future::join_all;
 use http::Method;
 use restate_sdk::prelude::*;
-use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -87,30 +87,6 @@ mod services {
     }
 }
 
-async fn ask(cluster: &Cluster, node: usize, method: Method, path: &str, body: Value) -> Answer {
-    let url = format!("{}{path}", cluster.admin(node));
-    let headers = [
-        ("content-type", "application/json"),
-        ("accept", "application/json"),
-    ];
-    let asked = (cluster.api()).request(method, &url, &headers, body.to_string());
-    asked.await.unwrap()
-}
-
-/// Waits until a query has this number as its only result.
-async fn wait_for_count(cluster: &Cluster, node: usize, query: &str, expected: u64) {
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let body = json!({ "query": query });
-        let answer = ask(cluster, node, Method::POST, "/query", body).await;
-        if answer.status.is_success() && answer.json()["rows"][0]["found"] == expected {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{query}: {}", answer.text());
-        sleep(Duration::from_millis(100)).await;
-    }
-}
-
 fn setting(name: &str, default: usize) -> usize {
     std::env::var(name).map_or(default, |value| value.parse().unwrap())
 }
@@ -131,7 +107,7 @@ impl Clients {
             sent: Arc::default(),
             answers: Arc::default(),
         };
-        let ingresses: Vec<String> = (0..3).map(|node| cluster.ingress(node)).collect();
+        let ingresses = cluster.ingresses();
         for other in 0..others {
             let (ingress, answers) = (ingresses[other % 3].clone(), clients.answers.clone());
             clients
@@ -183,15 +159,9 @@ async fn post(api: &Api, url: &str, number: usize) -> bool {
 
 async fn wait_for_starts(stamps: &Stamps, count: usize) {
     let missing = count.saturating_sub(stamps.count());
-    let deadline = Instant::now() + WITHIN + Duration::from_secs((missing / RATE) as u64);
-    while stamps.count() < count {
-        assert!(
-            Instant::now() < deadline,
-            "{} of {count} starts",
-            stamps.count()
-        );
-        sleep(Duration::from_millis(10)).await;
-    }
+    let timeout = WITHIN + Duration::from_secs((missing / RATE) as u64);
+    let have_started = async || require(count <= stamps.count(), stamps.count());
+    observe::within(timeout, &format!("{count} starts"), have_started).await;
 }
 
 /// Waits until nine tenths of the rate were used for three seconds.
@@ -211,28 +181,19 @@ async fn wait_for_full_rate(stamps: &Stamps) {
 }
 
 async fn start(stamps: &Stamps) -> Cluster {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let uri = format!("http://{}", listener.local_addr().unwrap());
     let service = Stamped {
         stamps: stamps.clone(),
     };
     let endpoint = Endpoint::builder().bind(service).bind(Unlimited).build();
-    tokio::spawn(HttpServer::new(endpoint).serve(listener));
+
     let cluster = Cluster::start(3, Options::default()).await;
-    cluster.register(&uri).await;
+    cluster.register_endpoint(endpoint).await;
     let rule = json!([{"pattern": "service:Stamped", "limits": {"rate": "100/second"}}]);
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let written = ask(&cluster, 0, Method::PATCH, "/limits/rules", rule.clone()).await;
-        // A new cluster enables its features shortly after it starts.
-        if written.status != 501 || deadline < Instant::now() {
-            written.expect_success();
-            break;
-        }
-        sleep(Duration::from_millis(50)).await;
-    }
+    cluster
+        .configure(Method::PATCH, "/limits/rules", &rule)
+        .await;
     let partitions = "select count(distinct partition_id) as found from partition_state where applied_rule_book_version > 0";
-    wait_for_count(&cluster, 0, partitions, 24).await;
+    observe::wait_for(&cluster, 0, partitions, 24).await;
     cluster
 }
 
@@ -250,9 +211,7 @@ async fn the_rate_of_a_service_holds_when_leaders_and_the_keeper_are_killed() {
             let enough = stamps.count() + between;
             wait_for_full_rate(&stamps).await;
             wait_for_starts(&stamps, enough).await;
-            cluster.kill(node);
-            cluster.start_node(node);
-            cluster.wait_until_serving().await;
+            cluster.kill_and_restart(node).await;
         }
     }
     wait_for_full_rate(&stamps).await;
@@ -263,7 +222,7 @@ async fn the_rate_of_a_service_holds_when_leaders_and_the_keeper_are_killed() {
     );
     clients.tasks.shutdown().await;
     let open = "select count(*) as found from sys_invocation where status <> 'completed'";
-    wait_for_count(&cluster, 0, open, 0).await;
+    observe::wait_for(&cluster, 0, open, 0).await;
 
     let sent = clients.sent.load(Ordering::Relaxed);
     assert!(sent <= stamps.count(), "every invocation has started");

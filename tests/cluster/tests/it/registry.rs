@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
+use abide_test_cluster::observe::until;
 use abide_test_cluster::{Answer, Cluster, Language, Options, Process, Services, beside_the_test};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -17,11 +18,7 @@ const SERVICES: usize = 24;
 
 async fn ask(cluster: &Cluster, node: usize, method: Method, path: &str, body: Value) -> Answer {
     let url = format!("{}{path}", cluster.ingress(node));
-    let headers = [("content-type", "application/json")];
-    let asked = cluster
-        .api()
-        .request(method, &url, &headers, body.to_string());
-    asked.await.unwrap()
+    cluster.api().json(method, &url, &body).await.unwrap()
 }
 
 async fn register(cluster: &Cluster, service: &str, id: &str) -> StatusCode {
@@ -49,11 +46,10 @@ async fn found(cluster: &Cluster, node: usize, service: &str) -> Vec<String> {
 /// Starts three nodes and registers an instance as soon as the registry is enabled.
 async fn start() -> Cluster {
     let cluster = Cluster::start(3, Options::small()).await;
-    let deadline = Instant::now() + WITHIN;
-    while register(&cluster, "payments", "silent").await != StatusCode::CREATED {
-        assert!(Instant::now() < deadline, "the registry is not enabled");
-        sleep(Duration::from_millis(100)).await;
-    }
+    until("the registry is enabled", async || {
+        register(&cluster, "payments", "silent").await == StatusCode::CREATED
+    })
+    .await;
     cluster
 }
 
@@ -76,8 +72,8 @@ async fn instances_are_found_at_all_nodes_until_their_leases_end() {
     }
     assert_eq!(found(&cluster, 1, "payments").await, ["alive"]);
     let since = "select id, last_heartbeat_at > registered_at as renewed from sys_instances";
-    let listed = query(&cluster, since).await;
-    assert_eq!(listed, json!([{ "id": "alive", "renewed": true }]));
+    let listed = cluster.query(0, since).await;
+    assert_eq!(listed, [json!({ "id": "alive", "renewed": true })]);
     let removed = ask(&cluster, 0, Method::DELETE, &alive, Value::Null).await;
     removed.expect_status(204);
     let renewed = ask(&cluster, 0, Method::PUT, &alive, Value::Null).await;
@@ -171,26 +167,6 @@ async fn calls_continue_while_instances_of_a_deployment_are_killed_added_and_dra
     drop(third);
 }
 
-/// The ids of running invocations.
-async fn running(cluster: &Cluster) -> Value {
-    query(
-        cluster,
-        "select id from sys_invocation where status = 'running'",
-    )
-    .await
-}
-
-async fn query(cluster: &Cluster, query: &str) -> Value {
-    let url = format!("{}/query", cluster.admin(0));
-    let json = [
-        ("content-type", "application/json"),
-        ("accept", "application/json"),
-    ];
-    let body = json!({ "query": query }).to_string();
-    let found = cluster.api().request(Method::POST, &url, &json, body);
-    found.await.unwrap().expect_success()["rows"].clone()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_is_registered_while_it_runs_and_completes_its_invocations() {
     let cluster = start().await;
@@ -201,18 +177,14 @@ async fn a_command_is_registered_while_it_runs_and_completes_its_invocations() {
         .arg(beside_the_test("conformance-services"));
     let log = cluster.folder().join("abide-run.log");
     let mut process = Process::start("abide run", &mut command, &log).unwrap();
-    let deadline = Instant::now() + WITHIN;
-    while found(&cluster, 1, "shop").await.is_empty() {
-        assert!(Instant::now() < deadline, "the service is not registered");
-        sleep(Duration::from_millis(50)).await;
-    }
+    let is_found = async || !found(&cluster, 1, "shop").await.is_empty();
+    until("the service is registered", is_found).await;
     cluster.register("registry://shop").await;
     let slow = json!({ "amount": 1, "ms": 3000 });
     let invocation = cluster.send(0, "RustStore/a/slowAdd", &slow).await;
-    while running(&cluster).await != json!([{ "id": invocation }]) {
-        assert!(Instant::now() < deadline, "the invocation does not start");
-        sleep(Duration::from_millis(50)).await;
-    }
+    let running = "select id from sys_invocation where status = 'running'";
+    let runs = async || cluster.query(0, running).await == [json!({ "id": invocation })];
+    until("the invocation runs", runs).await;
     // Only to this process, not to the service.
     let id = process.id().to_string();
     let told = Command::new("kill").args(["-s", "TERM", &id]).status();

@@ -4,16 +4,15 @@ mod dropped_handlers;
 mod ramps;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use abide_test_cluster::observe::eventually;
+use abide_test_cluster::observe::{eventually, until};
 use abide_test_cluster::{Cluster, Language, Options, Services};
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::abide::Abide;
 
-const WITHIN: Duration = Duration::from_secs(60);
 const WAITING: usize = 12;
 
 /// A cluster with the first version.
@@ -35,10 +34,7 @@ impl Shop {
         let cluster = Cluster::start(nodes, Options::small()).await;
         // The test kills the leader.
         let node = (cluster.metadata_leader().await + 1) % nodes;
-        let abide = Abide {
-            admin: cluster.admin(node),
-            ingress: cluster.ingress(node),
-        };
+        let abide = Abide::at(&cluster, node);
         let shop = Shop {
             cluster,
             services,
@@ -88,11 +84,7 @@ impl Shop {
     }
 
     async fn until(&self, what: &str, holds: impl Fn() -> bool) {
-        let deadline = Instant::now() + WITHIN;
-        while !holds() {
-            assert!(Instant::now() < deadline, "timed out until {what}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        until(what, async || holds()).await;
     }
 
     fn steps(&self) -> Vec<String> {
@@ -171,9 +163,7 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
     ];
     shop.abide.prints(&ramp);
     let leader = shop.cluster.metadata_leader().await;
-    shop.cluster.kill(leader);
-    shop.cluster.start_node(leader);
-    shop.cluster.wait_until_serving().await;
+    shop.cluster.kill_and_restart(leader).await;
     // A leader that moves back later would interrupt steps, which then run twice.
     eventually("the restarted node leads", async || {
         for partition in 0..Options::FEW_PARTITIONS {
@@ -191,8 +181,7 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
     }
     // Any node may lead the partition of the next order.
     for node in 0..shop.cluster.len() {
-        let (admin, ingress) = (shop.cluster.admin(node), shop.cluster.ingress(node));
-        let abide = Abide { admin, ingress };
+        let abide = Abide::at(&shop.cluster, node);
         shop.until("it rolls back", || {
             deployment(&abide, &url)["state"] == "standby"
         })

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use abide_test_cluster::{Cluster, Language, Options, Services};
+use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::{Cluster, Language, Options, Services, usage};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use serde_json::json;
@@ -24,17 +25,13 @@ async fn start(files: &str, options: Options) -> (Cluster, Services) {
     let services = Services::start(Language::Lifecycle).await;
     let mut cluster = Cluster::prepare(1, options);
     cluster.set_wrapper(0, &["prlimit", &format!("--nofile={files}")]);
-    cluster.start_node(0);
-    cluster.wait_until_serving().await;
+    cluster.start_nodes().await;
     cluster.register(&services.uri()).await;
     (cluster, services)
 }
 
 fn flushing_often() -> Options {
-    Options {
-        config: FLUSH_OFTEN.to_owned(),
-        ..Options::small()
-    }
+    Options::small().with_config(FLUSH_OFTEN)
 }
 
 /// Sets the soft limit on open files of a running process.
@@ -90,17 +87,10 @@ async fn attach(cluster: &Cluster, clients: usize) -> (String, Vec<TcpStream>) {
 
 /// Calls enough objects to reach all partitions. Repeats the calls that fail.
 async fn call_all_partitions(cluster: &Cluster, keys: usize) {
-    let deadline = Instant::now() + WITHIN;
     for key in 0..keys {
         let target = format!("TsStore/{key}/add");
-        loop {
-            let answer = cluster.call(0, &target, &json!(1)).await;
-            if answer.status.is_success() {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{}", answer.text());
-            sleep(Duration::from_millis(100)).await;
-        }
+        let call = async || cluster.call(0, &target, &json!(1)).await.success();
+        eventually(&target, call).await;
     }
 }
 
@@ -145,10 +135,7 @@ async fn clients_above_a_low_hard_limit_are_rejected_and_storage_continues() {
 async fn partitions_start_again_when_a_shortage_of_files_has_passed() {
     const KEYS: usize = 200;
     // The stores have more files than may stay open, so reads need descriptors.
-    let options = Options {
-        partitions: Some(48),
-        ..flushing_often()
-    };
+    let options = flushing_often().with_partitions(48);
     let (mut cluster, _services) = start("512:512", options).await;
     call_all_partitions(&cluster, KEYS).await;
     sleep(Duration::from_secs(3)).await;
@@ -179,10 +166,7 @@ fn size_of(directory: &Path) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn few_large_records_are_trimmed_and_their_space_is_freed() {
-    let options = Options {
-        partitions: Some(1),
-        ..flushing_often()
-    };
+    let options = flushing_often().with_partitions(1);
     let (mut cluster, _services) = start("1024:", options).await;
     let mut text = String::new();
     while text.len() < 1_000_000 {
@@ -194,11 +178,8 @@ async fn few_large_records_are_trimmed_and_their_space_is_freed() {
         assert!(answer.status.is_success(), "{}", answer.text());
     }
     let database = cluster.data(0).join("log/db");
-    let deadline = Instant::now() + WITHIN;
-    while 16 << 20 < size_of(&database) {
-        assert!(Instant::now() < deadline, "{} bytes", size_of(&database));
-        sleep(Duration::from_millis(100)).await;
-    }
+    let is_small = async || require(size_of(&database) <= 16 << 20, size_of(&database));
+    eventually("the space is freed", is_small).await;
     cluster.assert_running();
 }
 
@@ -206,10 +187,8 @@ async fn few_large_records_are_trimmed_and_their_space_is_freed() {
 async fn a_node_stays_within_a_low_memory_limit() {
     const LIMIT_MIB: u64 = 512;
     const STEP_BYTES: usize = 256 * 1024;
-    let options = Options {
-        config: format!("memory-limit = \"{LIMIT_MIB} MiB\"\n"),
-        ..Options::small()
-    };
+    let config = format!("memory-limit = \"{LIMIT_MIB} MiB\"\n");
+    let options = Options::small().with_config(config);
     let (mut cluster, _services) = start("4096:", options).await;
     // The journals have twice the size of the limit.
     let input = json!({"count": 4, "size": STEP_BYTES});
@@ -219,10 +198,8 @@ async fn a_node_stays_within_a_low_memory_limit() {
         assert_eq!(answer.expect_success(), json!(4 * STEP_BYTES));
     }
     drop(answers);
-    let status = fs::read_to_string(format!("/proc/{}/status", cluster.id(0).unwrap())).unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kib: u64 = peak.unwrap().trim_end_matches("kB").trim().parse().unwrap();
-    assert!(kib / 1024 < LIMIT_MIB, "the node has used {kib} KiB");
+    let peak = usage::memory_mib(cluster.id(0).unwrap(), "VmHWM");
+    assert!((1..LIMIT_MIB).contains(&peak), "the peak is {peak} MiB");
     cluster.assert_running();
 }
 
@@ -236,10 +213,8 @@ async fn only_a_node_with_little_memory_changes_its_allocators() {
     };
     let inherited = has_huge_pages(std::process::id());
     for (limit, is_small) in [("1023 MiB", true), ("1 GiB", false)] {
-        let options = Options {
-            config: format!("memory-limit = \"{limit}\"\n"),
-            ..Options::small()
-        };
+        let config = format!("memory-limit = \"{limit}\"\n");
+        let options = Options::small().with_config(config);
         let (cluster, _services) = start("4096:", options).await;
         let process = cluster.id(0).unwrap();
         assert_eq!(has_huge_pages(process), inherited && !is_small, "{limit}");

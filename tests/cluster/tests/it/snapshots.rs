@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use abide_test_cluster::drill;
+use abide_test_cluster::observe::{self, eventually, require, until};
 use abide_test_cluster::{Api, Cluster, Options};
 use restate_sdk::prelude::*;
 use serde_json::json;
@@ -38,17 +39,14 @@ async fn log(cluster: &Cluster, field: &str) -> u64 {
 async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed() {
     let place = TempDir::new().unwrap();
 
-    let options = Options {
-        partitions: Some(1),
-        config: format!(
-            "worker.snapshots.destination = \"{}\"\n\
+    let config = format!(
+        "worker.snapshots.destination = \"{}\"\n\
              worker.snapshots.num-retained = 2\n\
              worker.storage.flush-interval = \"1s\"\n\
              worker.trim-check-interval = \"200ms\"",
-            url(place.path())
-        ),
-        ..Options::small()
-    };
+        url(place.path())
+    );
+    let options = Options::small().with_partitions(1).with_config(config);
     let mut cluster = Cluster::start(3, options).await;
     drill::register(&cluster).await;
     // The victim loses its store and misses the following records. Its own log server misses them, too, so that it cannot
@@ -66,42 +64,30 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
     for number in 1..=50 {
         add(&cluster, 0, "meanwhile", number).await;
     }
-    let deadline = Instant::now() + WITHIN;
-    loop {
+    eventually("the log is trimmed", async || {
         // The log is trimmed only after the other follower has flushed its store.
         let taken = cluster
             .try_operator(&["snapshots", "create", "--trim-log"])
             .await;
-        let trimmed = log(&cluster, "trimmed").await;
-        if first < trimmed {
-            break;
-        }
-        assert!(Instant::now() < deadline, "not trimmed: {taken:?}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        require(first < log(&cluster, "trimmed").await, taken)
+    })
+    .await;
     let listed = cluster.operator(&["snapshots", "list"]).await;
     let kept = listed[0]["snapshots"].as_array().unwrap();
     assert_eq!(kept.len(), 2, "{listed:?}");
 
     cluster.start_node(VICTIM);
     cluster.wait_until_node_serves(VICTIM).await;
-    let deadline = Instant::now() + WITHIN;
     let restored = "partition store restored from a snapshot";
-    while !cluster.output(VICTIM).contains(restored) {
-        assert!(
-            Instant::now() < deadline,
-            "the victim did not log: {restored}"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    observe::logged(&cluster, VICTIM, restored).await;
     // Make the victim the leader, and check its state.
     let name = format!("node{}", VICTIM + 1);
-    while cluster.leader_of(0).await.node != VICTIM {
+    eventually("the victim leads", async || {
         let arguments = ["partitions", "move", "0", "--to", &name];
         let moved = cluster.try_operator(&arguments).await;
-        assert!(Instant::now() < deadline, "not moved: {moved:?}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        require(cluster.leader_of(0).await.node == VICTIM, moved)
+    })
+    .await;
     for counter in ["before", "meanwhile"] {
         let count = drill::count(&cluster, VICTIM, counter).await;
         assert!(count >= 50, "{counter}: {count}");
@@ -113,19 +99,16 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
 async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted() {
     let place = TempDir::new().unwrap();
 
-    let options = Options {
-        partitions: Some(1),
-        config: format!(
-            "worker.snapshots.destination = \"{}\"\n\
+    let config = format!(
+        "worker.snapshots.destination = \"{}\"\n\
              worker.snapshots.snapshot-interval-num-records = 40\n\
              worker.storage.flush-interval = \"1s\"\n\
              worker.trim-delay-interval = \"0s\"\n\
              worker.min-trim-records = 10\n\
              worker.trim-check-interval = \"100ms\"",
-            url(place.path())
-        ),
-        ..Options::small()
-    };
+        url(place.path())
+    );
+    let options = Options::small().with_partitions(1).with_config(config);
     let mut cluster = Cluster::start(1, options).await;
     drill::register(&cluster).await;
     let deadline = Instant::now() + WITHIN;
@@ -148,10 +131,8 @@ async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted(
             "only these snapshots were taken: {seen:?}"
         );
     }
-    while log(&cluster, "trimmed").await < seen[1] {
-        assert!(Instant::now() < deadline, "the log is not trimmed");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let is_trimmed = async || seen[1] <= log(&cluster, "trimmed").await;
+    until("the log is trimmed", is_trimmed).await;
     let folders = fs::read_dir(place.path().join("0")).unwrap();
     let snapshots = folders
         .map(|entry| entry.unwrap())
@@ -271,6 +252,14 @@ async fn number(cluster: &Cluster, target: &str) -> i64 {
     answer.expect_success().as_i64().unwrap()
 }
 
+async fn wait_for_accounts(cluster: &Cluster, node: usize) {
+    let url = format!("{}/Account/a0/given", cluster.ingress(node));
+    eventually(&url, async || {
+        cluster.api().post_empty(&url).await.success()
+    })
+    .await;
+}
+
 async fn sum(cluster: &Cluster, handler: &str) -> i64 {
     let mut sum = 0;
     for account in 0..ACCOUNTS {
@@ -284,34 +273,23 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     let place = TempDir::new().unwrap();
 
     let config = "worker.trim-check-interval = \"200ms\"".to_owned();
-    let mut old = Cluster::start(
-        3,
-        Options {
-            config: config.clone(),
-            partitions: Some(6),
-            ..Options::small()
-        },
-    )
-    .await;
+    let options = Options::small()
+        .with_partitions(6)
+        .with_config(config.clone());
+    let mut old = Cluster::start(3, options).await;
     drill::register(&old).await;
     let accounts = Endpoint::builder().bind(Account).build();
     old.register_endpoint(accounts).await;
     let ingresses = old.ingresses();
-    for ingress in &ingresses {
-        // Every node must know the services before the load starts.
-        let deadline = Instant::now() + WITHIN;
-        let known = format!("{ingress}/Account/a0/given");
-        while !old.api().post_empty(&known).await.status.is_success() {
-            assert!(Instant::now() < deadline, "{known}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+    // Every node must know the services before the load starts.
+    for node in 0..3 {
+        wait_for_accounts(&old, node).await;
     }
     let load = Load::start(&ingresses);
-    let deadline = Instant::now() + WITHIN;
-    while load.given.load(Ordering::SeqCst) < 300 || load.in_turn.load(Ordering::SeqCst) < 60 {
-        assert!(Instant::now() < deadline, "the load did not start");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("the load runs", async || {
+        300 <= load.given.load(Ordering::SeqCst) && 60 <= load.in_turn.load(Ordering::SeqCst)
+    })
+    .await;
 
     let to = url(place.path());
     let (given_before, turn_before) = (
@@ -354,38 +332,16 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
         ..Options::small()
     };
     let mut new = Cluster::start(3, options).await;
-    let deadline = Instant::now() + WITHIN;
-    let formed = loop {
-        match new
-            .try_operator(&["--yes", "backup", "restore", "--from", &to])
-            .await
-        {
-            Ok(formed) => break formed,
-            // The node may not listen yet.
-            Err(error) => assert!(Instant::now() < deadline, "{error}"),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    };
+    // The node may not listen yet.
+    let restore = ["--yes", "backup", "restore", "--from", &to];
+    let formed = observe::rows(&new, &restore, |_| true).await;
     assert_ne!(formed[0]["fingerprint"], created[0]["fingerprint"]);
     new.wait_until_serving().await;
-    let deadline = Instant::now() + WITHIN;
-    while !new
-        .api()
-        .post_empty(&format!("{}/Account/a0/given", new.ingress(0)))
-        .await
-        .status
-        .is_success()
-    {
-        assert!(
-            Instant::now() < deadline,
-            "the restored services are not available"
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_for_accounts(&new, 0).await;
 
     // The backup contains all payments from before its start, none from after its end, and no payment was lost in flight.
     // Payments that were running at the backup complete meanwhile.
-    let given = loop {
+    let given = eventually("all payments are taken", async || {
         let given = sum(&new, "given").await;
         assert!(
             i64::try_from(given_before).unwrap() <= given
@@ -393,15 +349,9 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
             "{given_before} <= {given} <= {given_after}"
         );
         let taken = sum(&new, "taken").await;
-        if given == taken {
-            break given;
-        }
-        assert!(
-            Instant::now() < deadline,
-            "{given} were given and {taken} taken"
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    };
+        require(given == taken, (given, taken)).map(|()| given)
+    })
+    .await;
     // One client incremented the counters in turn, so each increment in the backup implies all earlier ones.
     let mut turns = Vec::new();
     for turn in 0..IN_TURN {
@@ -418,18 +368,13 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     assert_eq!(turns, expected);
 
     // The restored cluster accepts requests and survives a restart of a node.
-    let key = "Account/a1/give";
-    new.api()
-        .post(&format!("{}/{key}", new.ingress(1)), &json!("a2"))
-        .await
-        .expect_success();
+    let given_again = new.call(1, "Account/a1/give", &json!("a2")).await;
+    given_again.expect_success();
     new.terminate(1).await;
     new.start_node(1);
     new.wait_until_node_serves(1).await;
     assert!(given < sum(&new, "given").await);
-    while sum(&new, "taken").await != sum(&new, "given").await {
-        assert!(Instant::now() < deadline, "the last payment was not taken");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let is_taken = async || sum(&new, "taken").await == sum(&new, "given").await;
+    until("the last payment is taken", is_taken).await;
     new.assert_running();
 }

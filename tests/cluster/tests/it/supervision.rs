@@ -3,35 +3,23 @@
 //!
 //! This test needs root privileges and a loop device.
 
-use std::time::{Duration, Instant};
-
 use abide_test_cluster::disk::SmallDisk;
+use abide_test_cluster::observe::{self, eventually, require};
 use abide_test_cluster::under_load::UnderLoad;
 use abide_test_cluster::{Cluster, Options};
-use serde_json::Value;
 
 const VICTIM: usize = 2;
 const DISK_BYTES: u64 = 4 << 30;
-const WITHIN: Duration = Duration::from_secs(120);
 
 /// Waits until the status of the cluster has a problem whose message contains `text`.
 async fn wait_until_reported(cluster: &Cluster, text: &str) {
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        // The exit code shows that the cluster has problems.
-        let shown = cluster.tool(0, &["status", "--json"]).await;
-        let status: Value = serde_json::from_str(&shown.stdout).unwrap_or_default();
-        let problems = status["problems"].as_array().into_iter().flatten();
-        let mut messages = problems.filter_map(|problem| problem["message"].as_str());
-        if messages.any(|message| message.contains(text)) {
-            return;
-        }
-        assert!(
-            Instant::now() < deadline,
-            "no problem contains '{text}': {shown:?}"
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    eventually(text, async || {
+        let problems = observe::status(cluster, 0).await?["problems"].take();
+        let all = problems.as_array().into_iter().flatten();
+        let mut messages = all.filter_map(|problem| problem["message"].as_str());
+        require(messages.any(|message| message.contains(text)), &problems)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,11 +36,7 @@ async fn a_node_whose_disk_hangs_stops_with_the_reason_and_others_take_over() {
 
     // The process cannot exit while one of its threads waits for the disk.
     disk.thaw().unwrap();
-    let deadline = Instant::now() + WITHIN;
-    while load.cluster.is_running(VICTIM) {
-        assert!(Instant::now() < deadline, "the node still runs");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    observe::exit(&mut load.cluster, VICTIM).await;
     load.cluster.start_node(VICTIM);
     load.cluster.wait_until_node_serves(VICTIM).await;
     load.clients.expect_up(VICTIM);

@@ -6,14 +6,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use abide_test_cluster::drill::{self, Ledger, wait_until_known};
-use abide_test_cluster::{Api, Certificates, Clients, Cluster, Load, Options, ToolOutput};
+use abide_test_cluster::observe::until;
+use abide_test_cluster::{
+    Api, Certificates, Clients, Cluster, CommandLine, Load, Options, ToolOutput,
+};
 use http::Method;
 
 const NODES: usize = 3;
 const USERS_PER_INGRESS: usize = 2;
 const DEADLINE: Duration = Duration::from_secs(30);
-/// Nodes read changed files every 10 seconds.
-const CONVERGED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The values of `tls.mode` and `access.mode`.
 type Modes = (&'static str, &'static str);
@@ -64,9 +65,9 @@ impl Secured {
     }
 
     /// Runs `abidectl` against a node, with a certificate if necessary.
-    async fn tool(&self, node: usize, arguments: &[&str]) -> ToolOutput {
+    async fn tool(&self, node: usize, arguments: impl CommandLine) -> ToolOutput {
         let certificates = ["--certificates", self.certificates.folder()];
-        let with_tls = [certificates.as_slice(), arguments].concat();
+        let with_tls = [certificates.to_vec(), arguments.words()].concat();
         match self.has_tls {
             true => self.cluster.tool(node, &with_tls).await,
             false => self.cluster.tool(node, arguments).await,
@@ -102,7 +103,7 @@ impl Secured {
     /// Waits until `abidectl status` reports no problem at any node.
     async fn wait_until_healthy(&self) {
         for node in 0..NODES {
-            wait_for("a healthy cluster", async || {
+            until("a healthy cluster", async || {
                 self.tool(node, &["status"]).await.code == Some(0)
             })
             .await;
@@ -128,17 +129,6 @@ impl Secured {
         let load = Load::rolling(USERS_PER_INGRESS);
         Clients::start(client, self.ingresses(scheme), self.ledger.clone(), load)
     }
-}
-
-/// Waits until a condition holds.
-async fn wait_for(what: &str, is_met: impl AsyncFn() -> bool) {
-    let met = async {
-        while !is_met().await {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    let met = tokio::time::timeout(CONVERGED_WITHIN, met).await;
-    met.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -232,7 +222,7 @@ async fn replace_authority(secured: &mut Secured, next: &Certificates) {
     fs::write(authority(next), &both).unwrap();
     for node in 0..NODES {
         let status = ["--certificates", next.folder(), "status"];
-        wait_for("trust in the new authority", async || {
+        until("trust in the new authority", async || {
             secured.cluster.tool(node, &status).await.code == Some(0)
         })
         .await;
@@ -243,7 +233,7 @@ async fn replace_authority(secured: &mut Secured, next: &Certificates) {
     for url in secured.ingresses("https") {
         let client = Api::with_authority(DEADLINE, &new);
         let health = format!("{url}/restate/health");
-        wait_for("a new certificate", async || {
+        until("a new certificate", async || {
             client.request(Method::GET, &health, &[], "").await.is_ok()
         })
         .await;
@@ -266,7 +256,7 @@ async fn replace_token(secured: &mut Secured, users: &Clients, authority: &[u8])
         .await;
     for url in secured.ingresses("https") {
         let url = format!("{url}/DrillCounter/unused/get");
-        wait_for("the end of the former token", async || {
+        until("the end of the former token", async || {
             revoked.post_empty(&url).await.status.as_u16() == 401
         })
         .await;

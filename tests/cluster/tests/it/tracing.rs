@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
+use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::{Cluster, Options};
 use axum::routing::post;
 use axum::{Json, Router};
@@ -14,7 +14,6 @@ use restate_sdk::prelude::*;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-const EXPORTED_WITHIN: Duration = Duration::from_secs(30);
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const CLIENT: &str = "b7ad6b7169203331";
 
@@ -80,14 +79,6 @@ async fn receiver() -> (String, Spans) {
     (format!("otlp+http+json://{address}/v1/traces"), spans)
 }
 
-async fn endpoint() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let uri = format!("http://{}", listener.local_addr().unwrap());
-    let endpoint = Endpoint::builder().bind(Callee).bind(Caller).build();
-    tokio::spawn(HttpServer::new(endpoint).serve(listener));
-    uri
-}
-
 fn attribute<'a>(span: &'a Value, key: &str) -> Option<&'a str> {
     let attributes = span["attributes"].as_array()?;
     let found = attributes.iter().find(|one| one["key"] == key)?;
@@ -120,12 +111,11 @@ fn events(span: &Value) -> Vec<String> {
 #[tokio::test]
 async fn a_trace_connects_a_request_with_the_calls_of_its_handler() {
     let (receiver, spans) = receiver().await;
-    let options = Options {
-        config: format!("tracing-endpoint = \"{receiver}\"\n"),
-        ..Options::small()
-    };
+    let config = format!("tracing-endpoint = \"{receiver}\"\n");
+    let options = Options::small().with_config(config);
     let cluster = Cluster::start(3, options).await;
-    cluster.register(&endpoint().await).await;
+    let endpoint = Endpoint::builder().bind(Callee).bind(Caller).build();
+    cluster.register_endpoint(endpoint).await;
     let client = reqwest::Client::new();
     let answer = client
         .post(format!("{}/Caller/k/go", cluster.ingress(1)))
@@ -145,16 +135,12 @@ async fn a_trace_connects_a_request_with_the_calls_of_its_handler() {
         .unwrap();
     assert_eq!(unseen.status(), 200);
 
-    let start_time = Instant::now();
-    let spans = loop {
+    let spans = eventually("the spans are exported", async || {
         let now = spans.lock().unwrap().clone();
         // Ingress; start, two attempts and end of the caller; start, attempt and end of both callees.
-        if now.len() >= 11 {
-            break now;
-        }
-        assert!(start_time.elapsed() < EXPORTED_WITHIN, "{now:#?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    };
+        require(11 <= now.len(), &now).map(|()| now)
+    })
+    .await;
     assert_eq!(spans.len(), 11, "{spans:#?}");
     let ids: BTreeSet<_> = spans.iter().map(|span| span["spanId"].as_str()).collect();
     assert_eq!(ids.len(), 11);

@@ -3,12 +3,13 @@
 use std::fs;
 use std::process::Command;
 
+use abide_test_cluster::observe;
 use serde_json::json;
 
 use super::{BACKUP, KILLED, SCRIPT, STOPPED};
 use crate::nodes::Nodes;
 use crate::release::{Programs, Release};
-use crate::script::{Request, Script, eventually};
+use crate::script::{Request, Script};
 use crate::services::Era;
 
 /// Where the current server finds the work.
@@ -81,11 +82,7 @@ fn unpack(nodes: &Nodes, release: &Release, source: Source) -> Script {
 async fn restore(nodes: &mut Nodes) {
     nodes.cluster.start_node(0);
     let address = nodes.cluster.node_address(0);
-    eventually(async || {
-        let connected = tokio::net::TcpStream::connect(&address).await;
-        connected.map_err(|error| format!("{address}: {error}"))
-    })
-    .await;
+    observe::listening(&address).await;
     let restore = format!(
         "backup restore --from file://{}/backups",
         nodes.cluster.folder().display()

@@ -3,12 +3,13 @@
 use std::fs;
 use std::process::Command;
 
+use abide_test_cluster::observe::eventually;
 use serde_json::json;
 
 use super::{BACKUP, KILLED, SCRIPT, STOPPED};
 use crate::nodes::Nodes;
 use crate::release::{NOWHERE, Release};
-use crate::script::{Request, Script, eventually};
+use crate::script::{Request, Script};
 use crate::work::Work;
 
 /// Writes the archives of a release. The clock must be in the past, so that the timers are due when a test opens them.
@@ -69,7 +70,7 @@ async fn snapshot_and_trim(nodes: &Nodes, partition: u64) {
     programs
         .operate(cluster, &format!("snapshots create {partition}"))
         .await;
-    eventually(async || {
+    eventually("the log is trimmed", async || {
         programs
             .try_operate(cluster, &format!("logs trim {partition}"))
             .await?;

@@ -9,7 +9,7 @@ use super::list::{List, read};
 use super::openapi::{add_routes, fields, items};
 use crate::nodes::Nodes;
 use crate::release::{Programs, json_values, repository};
-use crate::script::{POLL_INTERVAL, Request};
+use crate::script::Request;
 use crate::services::listen;
 use crate::work::Work;
 
@@ -60,7 +60,7 @@ pub(super) async fn list(programs: Programs, released: &List) -> List {
             && !tour.list.has_section_of(released, line)
             && Instant::now() < deadline
         {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
             tour.visit(line).await;
         }
     }

@@ -64,10 +64,8 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
 }
 
 async fn start(server: &Path) -> (Cluster, Clients) {
-    let options = Options {
-        config: "worker.storage.flush-interval = \"1s\"".to_owned(),
-        ..Options::small()
-    };
+    let config = "worker.storage.flush-interval = \"1s\"";
+    let options = Options::small().with_config(config);
     let mut cluster = Cluster::prepare(NODES, options);
     for node in 0..NODES {
         cluster.set_program(node, server.to_owned());

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use abide_test_cluster::{Process, beside_the_test, free_ports, node};
 
@@ -98,13 +98,8 @@ fn tests_find_mistakes(project: &Project) {
 
 /// Waits until the output has a line with all `words`.
 async fn line(process: &mut Process, words: &[&str]) {
-    let deadline = Instant::now() + WITHIN;
-    let matches = |line: &str| words.iter().all(|word| line.contains(word));
-    while !process.output().lines().any(matches) {
-        assert!(process.is_running(), "it exited without {words:?}");
-        assert!(Instant::now() < deadline, "no line has {words:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let find = |line: &str| words.iter().all(|word| line.contains(word)).then_some(());
+    process.wait_for_line(&format!("{words:?}"), find).await;
 }
 
 async fn dev_and_call_explain_mistakes(project: &Project) {

@@ -3,10 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use abide_test_cluster::{Api, Cluster, Language, Options, Process, Services, free_port};
-use http::Method;
+use abide_test_cluster::{Api, Cluster, Language, Options, Process, Services, free_port, observe};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -54,15 +52,7 @@ async fn nginx_forwards_requests_and_skips_failed_nodes() {
     let health = format!("{}/restate/health", front.url);
     cluster.kill(1);
     cluster.kill(2);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let answer = api.request(Method::GET, &health, &[], "").await;
-        if answer.is_ok_and(|answer| answer.status.is_success()) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "nginx does not use node 0 again");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    observe::responds(&health, 200).await;
 }
 
 struct Nginx {
@@ -126,18 +116,7 @@ impl Nginx {
             .arg(folder.path().join("nginx.conf"));
         let process = Process::start("nginx", &mut command, &folder.path().join("log")).unwrap();
         let url = format!("http://127.0.0.1:{port}");
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while tokio::net::TcpStream::connect(("127.0.0.1", port))
-            .await
-            .is_err()
-        {
-            assert!(
-                Instant::now() < deadline,
-                "nginx did not start to listen:\n{}",
-                process.output()
-            );
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        observe::listening(&format!("127.0.0.1:{port}")).await;
         Nginx {
             url,
             _process: process,

@@ -114,13 +114,8 @@ impl Comparison {
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let ledger = Ledger::default();
-    let uri = interpreter::serve(ledger.clone(), "127.0.0.1")
-        .await
-        .expect("serve the interpreter");
-    let options = Options {
-        config: arguments.config.clone(),
-        ..Options::default()
-    };
+    let uri = interpreter::serve(ledger.clone(), "127.0.0.1").await;
+    let options = Options::default().with_config(arguments.config.clone());
     let cluster = Cluster::start(arguments.nodes, options).await;
     let nodes = 0..arguments.nodes;
     let deadline = Duration::from_secs(arguments.timeout_seconds);

@@ -124,9 +124,7 @@ pub async fn run(plan: Plan) -> Report {
 
 async fn register_interpreter(cluster: &Cluster) -> World {
     let ledger = Ledger::default();
-    let uri = interpreter::serve(ledger.clone(), &cluster.test_host())
-        .await
-        .expect("serve the interpreter");
+    let uri = interpreter::serve(ledger.clone(), &cluster.test_host()).await;
     let nodes = || 0..cluster.len();
     let mut world = World::new(
         "abide",

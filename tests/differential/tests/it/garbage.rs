@@ -1,9 +1,8 @@
 //! Sends random bytes to every port, and random SQL. A node must survive both with bounded memory.
 
-use std::fs;
 use std::time::Duration;
 
-use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::{Cluster, Options, usage};
 use http::Method;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -15,8 +14,8 @@ use tokio::net::TcpStream;
 /// The number of connections to each port.
 const CONNECTIONS: usize = 200;
 const STATEMENTS: usize = 300;
-/// How much the memory of a node may grow, in bytes.
-const GROWTH_MAX: u64 = 256 << 20;
+/// How much the memory of a node may grow, in MiB.
+const GROWTH_MAX: u64 = 256;
 const SEED: u64 = 20;
 
 /// The first bytes of different protocols.
@@ -59,20 +58,16 @@ async fn send_bytes(address: &str, bytes: &[u8]) {
     let _ = tokio::time::timeout(Duration::from_millis(300), conversation).await;
 }
 
-fn resident_bytes(cluster: &Cluster) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", cluster.id(0).unwrap())).unwrap();
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))
-        .unwrap();
-    let kilobytes: u64 = line.split_whitespace().next().unwrap().parse().unwrap();
-    kilobytes << 10
+fn resident_mib(cluster: &Cluster) -> u64 {
+    let resident = usage::memory_mib(cluster.id(0).unwrap(), "VmRSS");
+    assert_ne!(resident, 0, "the node runs");
+    resident
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_survives_random_bytes_on_every_port() {
     let mut cluster = Cluster::start(1, Options::small()).await;
-    let before = resident_bytes(&cluster);
+    let before = resident_mib(&cluster);
     let mut random = StdRng::seed_from_u64(SEED);
     let without_scheme = |url: String| url.replace("http://", "");
     for address in [
@@ -87,75 +82,15 @@ async fn a_node_survives_random_bytes_on_every_port() {
     }
     cluster.wait_until_node_serves(0).await;
     cluster.assert_running();
-    let after = resident_bytes(&cluster);
-    assert!(
-        after < before + GROWTH_MAX,
-        "from {before} to {after} bytes"
-    );
+    let after = resident_mib(&cluster);
+    assert!(after < before + GROWTH_MAX, "from {before} to {after} MiB");
 }
 
-const WORDS: [&str; 60] = [
-    "SELECT",
-    "FROM",
-    "WHERE",
-    "GROUP BY",
-    "ORDER BY",
-    "LIMIT",
-    "JOIN",
-    "LEFT JOIN",
-    "ON",
-    "AS",
-    "WITH",
-    "RECURSIVE",
-    "UNION ALL",
-    "VALUES",
-    "(",
-    ")",
-    ",",
-    "*",
-    "=",
-    "<>",
-    "<",
-    "LIKE",
-    "IN",
-    "BETWEEN",
-    "AND",
-    "OR",
-    "NOT",
-    "NULL",
-    "IS",
-    "CASE WHEN",
-    "THEN",
-    "END",
-    "count",
-    "max",
-    "sum",
-    "cast",
-    "1",
-    "0",
-    "-9223372036854775808",
-    "1e308",
-    "'x'",
-    "'inv_1'",
-    "\"",
-    "'",
-    "--",
-    ";",
-    "sys_invocation",
-    "sys_journal",
-    "state",
-    "sys_inbox",
-    "sys_service",
-    "id",
-    "index",
-    "partition_key",
-    "status",
-    "target",
-    "created_at",
-    "INSERT INTO",
-    "DROP TABLE",
-    "EXPLAIN",
-];
+/// Parts of statements, separated by `|`.
+const WORDS: &str = "SELECT|FROM|WHERE|GROUP BY|ORDER BY|LIMIT|JOIN|LEFT JOIN|ON|AS|WITH|RECURSIVE|UNION ALL|VALUES|(|\
+    )|,|*|=|<>|<|LIKE|IN|BETWEEN|AND|OR|NOT|NULL|IS|CASE WHEN|THEN|END|count|max|sum|cast|1|0|\
+    -9223372036854775808|1e308|'x'|'inv_1'|\"|'|--|;|sys_invocation|sys_journal|state|sys_inbox|\
+    sys_service|id|index|partition_key|status|target|created_at|INSERT INTO|DROP TABLE|EXPLAIN";
 
 const CHOSEN_STATEMENTS: [&str; 10] = [
     "SELECT * FROM sys_invocation WHERE id = 'inv_1'",
@@ -175,12 +110,13 @@ fn statement(random: &mut StdRng, number: usize) -> String {
         return (*statement).to_owned();
     }
     let words = random.random_range(1..15);
+    let choices: Vec<&str> = WORDS.split('|').collect();
     let mut statement = String::new();
     if random.random_bool(0.7) {
         statement.push_str("SELECT * FROM sys_invocation ");
     }
     for _ in 0..words {
-        statement.push_str(WORDS.choose(random).unwrap());
+        statement.push_str(choices.choose(random).unwrap());
         statement.push(' ');
     }
     if random.random_bool(0.1) {
@@ -192,20 +128,13 @@ fn statement(random: &mut StdRng, number: usize) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_responds_to_any_sql() {
     let mut cluster = Cluster::start(1, Options::small()).await;
-    let before = resident_bytes(&cluster);
+    let before = resident_mib(&cluster);
     let mut random = StdRng::seed_from_u64(SEED);
     let url = format!("{}/query", cluster.admin(0));
     for number in 0..STATEMENTS {
         let statement = statement(&mut random, number);
-        let body = json!({ "query": statement }).to_string();
-        let headers = [
-            ("content-type", "application/json"),
-            ("accept", "application/json"),
-        ];
-        let answer = cluster
-            .api()
-            .request(Method::POST, &url, &headers, body)
-            .await;
+        let body = json!({ "query": statement });
+        let answer = cluster.api().json(Method::POST, &url, &body).await;
         let answer = answer.unwrap_or_else(|error| panic!("{statement}: {error:?}"));
         assert!(
             answer.status.is_success() || answer.json()["message"].is_string(),
@@ -215,9 +144,6 @@ async fn a_node_responds_to_any_sql() {
         );
     }
     cluster.assert_running();
-    let after = resident_bytes(&cluster);
-    assert!(
-        after < before + GROWTH_MAX,
-        "from {before} to {after} bytes"
-    );
+    let after = resident_mib(&cluster);
+    assert!(after < before + GROWTH_MAX, "from {before} to {after} MiB");
 }

@@ -43,13 +43,8 @@ fn stored() -> Vec<(String, Program, Value)> {
 
 async fn world(nodes: usize, config: &str) -> (Cluster, World) {
     let ledger = Ledger::default();
-    let uri = interpreter::serve(ledger.clone(), "127.0.0.1")
-        .await
-        .unwrap();
-    let options = Options {
-        config: config.to_owned(),
-        ..Options::small()
-    };
+    let uri = interpreter::serve(ledger.clone(), "127.0.0.1").await;
+    let options = Options::small().with_config(config);
     let cluster = Cluster::start(nodes, options).await;
     let world = World::new(
         "abide",

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use abide_test_cluster::observe::{eventually, require, until};
 use abide_test_cluster::{Cluster, Options};
 use abide_test_kafka::{Broker, Endpoint, Producer, Record};
 use serde_json::{Value, json};
@@ -11,7 +12,6 @@ use tokio::task::JoinHandle;
 
 const RECORDS: u64 = 2000;
 const KEYS: u64 = 20;
-const WITHIN: Duration = Duration::from_secs(120);
 /// The pause between records, so that records are in flight at each kill.
 const PAUSE: Duration = Duration::from_millis(4);
 
@@ -40,11 +40,8 @@ fn write_all(address: &str, written: Arc<AtomicU64>) -> JoinHandle<()> {
 }
 
 async fn wait_until_written(written: &AtomicU64, count: u64) {
-    let deadline = Instant::now() + WITHIN;
-    while written.load(Ordering::Relaxed) < count {
-        assert!(Instant::now() < deadline, "timed out writing records");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let are_written = async || count <= written.load(Ordering::Relaxed);
+    until(&format!("{count} records are written"), are_written).await;
 }
 
 /// The number of records for each key, and how many arrived out of order.
@@ -132,21 +129,18 @@ async fn killed_nodes_and_brokers_lose_no_record_and_repeat_none() {
     writing.await.unwrap();
 
     let expected = vec![RECORDS / KEYS; KEYS as usize];
-    let deadline = Instant::now() + WITHIN;
-    loop {
+    eventually("all records are counted", async || {
         let (counts, disorder) = counted(&cluster).await;
         assert_eq!(disorder, 0, "records of a key were processed out of order");
-        if counts == expected {
-            break;
-        }
+
         let repeated = counts
             .iter()
             .zip(&expected)
             .any(|(count, right)| count > right);
         assert!(!repeated, "records were processed twice: {counts:?}");
-        assert!(Instant::now() < deadline, "records are missing: {counts:?}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        require(counts == expected, counts)
+    })
+    .await;
     println!("{:?}: all records are counted", start.elapsed());
 
     // Records that are read again are detected and have no effect.

@@ -1,26 +1,21 @@
 //! A consumer that cannot progress shows in the status, and continues when the cause is gone.
 
 use std::os::unix::fs::FileExt as _;
-use std::time::{Duration, Instant};
 
+use abide_test_cluster::observe;
 use abide_test_kafka::{Producer, Record, USER};
 use serde_json::json;
 
-use crate::setup::{Setup, WITHIN, wait_for};
+use crate::setup::{Setup, wait_for};
 
 /// Waits until the status reports a failing subscription with `words`, or none if they are `None`.
 async fn wait_for_problem(setup: &Setup, words: Option<&str>) {
-    let url = format!("{}/api/v1/cluster/stats", setup.cluster.admin(0));
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let status = setup.cluster.api().get(&url).await.text();
+    observe::shown(&setup.cluster, "/api/v1/cluster/stats", |status| {
+        let status = status.to_string();
         let is_failing = status.contains("subscription-failing");
-        if words.map_or(!is_failing, |words| is_failing && status.contains(words)) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "expected {words:?}: {status}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        words.map_or(!is_failing, |words| is_failing && status.contains(words))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

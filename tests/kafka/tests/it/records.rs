@@ -3,22 +3,19 @@
 #![allow(clippy::too_many_lines, reason = "tests")]
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use abide_test_cluster::observe::until;
 use abide_test_cluster::{Cluster, Options};
 use abide_test_kafka::{Broker, Endpoint, IdentityProvider, PASSWORD, Producer, Record, USER};
 use serde_json::json;
 
-use crate::setup::{WITHIN, wait_for};
+use crate::setup::wait_for;
 
 /// Waits until the node has logged `words`, in lower or upper case.
 async fn wait_until_logged(cluster: &Cluster, words: &str) {
-    let deadline = Instant::now() + WITHIN;
-    while !cluster.output(0).to_lowercase().contains(words) {
-        let output = cluster.output(0);
-        assert!(Instant::now() < deadline, "'{words}' not in:\n{output}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let has_logged = async || cluster.output(0).to_lowercase().contains(words);
+    until(&format!("the node logs '{words}'"), has_logged).await;
 }
 
 async fn subscribe(cluster: &Cluster, source: &str, sink: &str) -> String {
@@ -134,16 +131,13 @@ async fn records_become_invocations_of_every_kind_of_handler() {
 
     // New properties restart the consumers. No record is processed twice.
     let properties = json!({ "bootstrap.servers": one.address(), "fetch.wait.max.ms": "50" });
-    let body = json!({ "properties": properties }).to_string();
-    let json = [("content-type", "application/json")];
+    let (url, body) = (
+        format!("{clusters}/registered"),
+        json!({ "properties": properties }),
+    );
     let patched = cluster
         .api()
-        .request(
-            "PATCH".parse().unwrap(),
-            &format!("{clusters}/registered"),
-            &json,
-            body,
-        )
+        .json("PATCH".parse().unwrap(), &url, &body)
         .await;
     patched.unwrap().expect_success();
     producer.write(record("orders", Some("k2"), "third")).await;
@@ -196,12 +190,9 @@ async fn a_broker_with_tls_and_scram_requires_the_right_password() {
     let producer = Producer::new(&broker.address());
     producer.write(record("secrets", None, "for alice")).await;
     assert!(endpoint.received("for alice").is_empty());
-    let body = json!({ "properties": properties(PASSWORD) }).to_string();
-    let json = [("content-type", "application/json")];
+    let body = json!({ "properties": properties(PASSWORD) });
     let url = format!("{clusters}/locked");
-    let patched = cluster
-        .api()
-        .request("PATCH".parse().unwrap(), &url, &json, body);
+    let patched = cluster.api().json("PATCH".parse().unwrap(), &url, &body);
     let shown = patched.await.unwrap().expect_success().to_string();
     assert!(!shown.contains(PASSWORD), "{shown}");
     wait_for(&endpoint, "for alice", 1).await;
@@ -266,22 +257,18 @@ async fn an_invalid_record_blocks_its_partition_and_is_reported() {
     producer.write(at(0, b"a", b"behind")).await;
     producer.write(at(1, b"b", b"beside")).await;
     wait_for(&endpoint, "beside", 1).await;
-    let deadline = Instant::now() + WITHIN;
-    while metric(&cluster, "abide_kafka_ingress_blocked", "mixed", 0).await != Some(1.0) {
-        assert!(
-            Instant::now() < deadline,
-            "the metric does not report the record"
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let blocked = async || metric(&cluster, "abide_kafka_ingress_blocked", "mixed", 0).await;
+    until("the metric reports the record", async || {
+        blocked().await == Some(1.0)
+    })
+    .await;
     wait_until_logged(&cluster, "expected utf-8").await;
     assert_eq!(endpoint.received("behind"), []);
 
     // An operator deletes the record from the topic.
     broker.delete_records("mixed", 0, poison + 1).await;
     wait_for(&endpoint, "behind", 1).await;
-    let blocked = metric(&cluster, "abide_kafka_ingress_blocked", "mixed", 0).await;
-    assert_eq!(blocked, Some(0.0));
+    assert_eq!(blocked().await, Some(0.0));
     assert_eq!(endpoint.received("poison"), []);
     cluster.assert_running();
 }

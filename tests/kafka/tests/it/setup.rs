@@ -1,25 +1,18 @@
 //! A broker, an endpoint and a cluster that knows both.
 
-use std::time::{Duration, Instant};
-
+use abide_test_cluster::observe::{eventually, require, until};
 use abide_test_cluster::{Cluster, Options};
 use abide_test_kafka::{Broker, Endpoint, Producer, Received, Record};
 use serde_json::{Value, json};
 
-pub(crate) const WITHIN: Duration = Duration::from_secs(60);
-
 /// Waits until `count` records with this value were received. Panics if there are more.
 pub(crate) async fn wait_for(endpoint: &Endpoint, body: &str, count: usize) -> Vec<Received> {
-    let deadline = Instant::now() + WITHIN;
-    loop {
+    eventually(&format!("{count} of {body} are received"), async || {
         let received = endpoint.received(body);
         assert!(received.len() <= count, "too many of {body}: {received:?}");
-        if received.len() == count {
-            return received;
-        }
-        assert!(Instant::now() < deadline, "{body}: only {received:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        require(received.len() == count, &received).map(|()| received)
+    })
+    .await
 }
 
 /// The running parts. The cluster knows the broker as `k`.
@@ -80,12 +73,8 @@ impl Setup {
 
     /// Waits until the node has logged `words` this many times.
     pub(crate) async fn wait_until_logged(&self, words: &str, count: usize) {
-        let deadline = Instant::now() + WITHIN;
-        while self.cluster.output(0).matches(words).count() < count {
-            let output = self.cluster.output(0);
-            assert!(Instant::now() < deadline, "'{words}' not in:\n{output}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let has_logged = async || count <= self.cluster.output(0).matches(words).count();
+        until(&format!("the node logs '{words}'"), has_logged).await;
     }
 
     pub(crate) async fn start_node(&mut self) {

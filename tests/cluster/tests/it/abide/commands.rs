@@ -4,7 +4,6 @@ use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use abide_test_cluster::{Process, beside_the_test, free_ports};
 
@@ -51,11 +50,8 @@ async fn two_tests_run_at_once_and_clean_up_also_after_a_signal() {
     };
     let mut waiting = test("echo begun; sleep 600");
     let mut waiting = Process::start("abide test", &mut waiting, &folder.join("log")).unwrap();
-    let deadline = Instant::now() + WITHIN;
-    while !waiting.output().contains("begun") {
-        assert!(waiting.is_running() && Instant::now() < deadline);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let has_begun = |line: &str| line.contains("begun").then_some(());
+    waiting.wait_for_line("begun", has_begun).await;
 
     let output = test(r#""$ABIDE" call RustStore/a/add 2; exit 7"#)
         .output()

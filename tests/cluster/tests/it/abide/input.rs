@@ -1,6 +1,5 @@
 //! Ordinary input is accepted, and the commands print how they have read it.
 
-use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::{Cluster, Language, Options, Services};
 
 use super::Abide;
@@ -10,10 +9,7 @@ async fn ordinary_input_is_accepted_and_shown() {
     let services = Services::start(Language::Lifecycle).await;
     let cluster = Cluster::start(1, Options::small()).await;
     cluster.register(&services.uri()).await;
-    let abide = Abide {
-        admin: cluster.admin(0),
-        ingress: cluster.ingress(0),
-    };
+    let abide = Abide::at(&cluster, 0);
     limits(&abide).await;
     names(&abide);
 
@@ -37,11 +33,7 @@ async fn limits(abide: &Abide) {
         "1,200",
     ];
     // Rates are enabled shortly after the start.
-    eventually("a rate can be set", async || {
-        let set = abide.run(&set);
-        require(set.code == Some(0), set.stderr)
-    })
-    .await;
+    abide.succeeds(&set).await;
     let set = abide.run(&set);
     assert_eq!(set.stdout, "scope t changed: 1200 at once, 1/second\n");
     assert!(
@@ -67,10 +59,7 @@ fn names(abide: &Abide) {
     for key in ["b\nc\u{202e}".to_owned(), "k".repeat(60_000)] {
         abide.prints(&["call", &format!("TsStore/{key}/add"), "1"]);
     }
-    for (command, lines) in [
-        (&["invocations", "list"][..], 5),
-        (&["state", "get", "TsStore"], 4),
-    ] {
+    for (command, lines) in [("invocations list", 5), ("state get TsStore", 4)] {
         let listed = abide.prints(command);
         assert_eq!(listed.lines().count(), lines, "{listed}");
         assert!(

@@ -14,10 +14,7 @@ async fn one_entry_of_a_large_state_can_be_repaired() {
     let services = Services::start(Language::Lifecycle).await;
     let cluster = Cluster::start(1, Options::small()).await;
     cluster.register(&services.uri()).await;
-    let abide = Abide {
-        admin: cluster.admin(0),
-        ingress: cluster.ingress(0),
-    };
+    let abide = Abide::at(&cluster, 0);
     large_value(&cluster, &abide).await;
     many_entries(&cluster, &abide).await;
     held_key(&cluster, &abide).await;
@@ -79,11 +76,9 @@ async fn held_key(cluster: &Cluster, abide: &Abide) {
     }
     let get = ["state", "get", "TsStore", "held"];
     assert_eq!(abide.json(&get), [json!({"name": "count", "value": 5})]);
-    eventually("the handler sleeps", async || {
-        let woken = abide.run(&["invocations", "wake", &holder, "--yes"]);
-        require(woken.code == Some(0), woken.stderr)
-    })
-    .await;
+    abide
+        .succeeds(&["invocations", "wake", &holder, "--yes"])
+        .await;
     abide.until(&holder, "succeeded").await;
     // The handler has written `count`, so only the other change applies.
     assert_eq!(

@@ -13,16 +13,10 @@ const MANY: usize = 1_250;
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_are_complete_and_names_have_one_meaning() {
     let services = Services::start(Language::Lifecycle).await;
-    let options = Options {
-        partitions: Some(1),
-        ..Options::small()
-    };
+    let options = Options::small().with_partitions(1);
     let cluster = Cluster::start(1, options).await;
     cluster.register(&services.uri()).await;
-    let abide = Abide {
-        admin: cluster.admin(0),
-        ingress: cluster.ingress(0),
-    };
+    let abide = Abide::at(&cluster, 0);
     names(&abide).await;
     lists(&cluster, &abide).await;
 
@@ -98,13 +92,7 @@ async fn lists(cluster: &Cluster, abide: &Abide) {
     assert_eq!(count(&["acme", "--status", "failed"]), 5);
     assert_eq!(count(&["acme", "--limit", "2000"]), MANY + 5);
     assert_eq!(count(&["--status", "scheduled", "--limit", "2000"]), MANY);
-    let get = async |path| {
-        cluster
-            .api()
-            .get(&format!("{}{path}", cluster.admin(0)))
-            .await
-            .json()
-    };
+    let get = async |path| cluster.ask(0, Method::GET, path, &json!(null)).await.json();
     assert_eq!(get("/invocations?key=9&limit=4").await["complete"], false);
     assert_eq!(get("/invocations?key=9&limit=5").await["complete"], true);
     assert_eq!(get("/api/v1/invocations?q=acme&key=9").await["count"], 5);

@@ -19,28 +19,16 @@ fn place() -> (TempDir, String) {
 }
 
 async fn counting_cluster(config: String) -> Cluster {
-    let cluster = Cluster::start(
-        1,
-        Options {
-            config,
-            partitions: Some(1),
-            ..Options::small()
-        },
-    )
-    .await;
+    let options = Options::small().with_partitions(1).with_config(config);
+    let cluster = Cluster::start(1, options).await;
     drill::register(&cluster).await;
     cluster
 }
 
 async fn empty_cluster() -> Cluster {
-    let cluster = Cluster::start(
-        1,
-        Options {
-            unprovisioned: true,
-            ..Options::small()
-        },
-    )
-    .await;
+    let mut options = Options::small();
+    options.unprovisioned = true;
+    let cluster = Cluster::start(1, options).await;
     status(&cluster, |it| it.contains("has not joined")).await;
     cluster
 }

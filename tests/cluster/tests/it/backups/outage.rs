@@ -102,14 +102,8 @@ async fn outage_after(request: &'static str) -> (Value, Value) {
          worker.snapshots.aws-secret-access-key = \"not-secret\"\n\
          worker.snapshots.object-store-retry-policy.max-attempts = 1"
     );
-    let cluster = Cluster::start(
-        1,
-        Options {
-            config,
-            ..Options::small()
-        },
-    )
-    .await;
+    let options = Options::small().with_config(config);
+    let cluster = Cluster::start(1, options).await;
     cluster
         .operator(&[
             "backup", "schedule", "--every", "1d", "--keep", "3", "--to", URL,

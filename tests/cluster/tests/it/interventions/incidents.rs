@@ -51,9 +51,7 @@ async fn the_advised_command_repairs_exactly_its_incident() {
     ];
     node.incidents(&expected).await;
     node.operate(&locked[0], "pause").await;
-    node.cluster.kill(0);
-    node.cluster.start_node(0);
-    node.cluster.wait_until_serving().await;
+    node.cluster.kill_and_restart(0).await;
     let found = node.incidents(&expected).await;
     assert_eq!(
         (&found[0]["paused"], &found[0]["advice"]),
@@ -101,9 +99,7 @@ async fn the_advised_command_repairs_exactly_its_incident() {
     node.incidents(&[]).await;
 
     // A new leader does not count the restarted ones either.
-    node.cluster.kill(0);
-    node.cluster.start_node(0);
-    node.cluster.wait_until_serving().await;
+    node.cluster.kill_and_restart(0).await;
     let counted = node.shows("api/v1/incidents", "/complete", true).await;
     assert_eq!(counted["incidents"], json!([]));
 }

@@ -4,7 +4,7 @@ mod incidents;
 mod once;
 mod waits;
 
-use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::observe::{self, eventually, require};
 use abide_test_cluster::{Cluster, Language, Options, Services};
 use http::Method;
 use serde_json::Value;
@@ -23,10 +23,7 @@ impl Node {
         let services = Services::start(Language::Interventions).await;
         let cluster = Cluster::start(1, Options::small()).await;
         cluster.register(&format!("{}/first", services.uri())).await;
-        let abide = Abide {
-            admin: cluster.admin(0),
-            ingress: cluster.ingress(0),
-        };
+        let abide = Abide::at(&cluster, 0);
         Node {
             cluster,
             services,
@@ -67,12 +64,9 @@ impl Node {
 
     /// Waits until a field in the answer of the admin API has a value.
     async fn shows(&self, path: &str, field: &str, value: impl Into<Value>) -> Value {
-        let (url, value) = (format!("{}/{path}", self.cluster.admin(0)), value.into());
-        eventually(&format!("{path} has {field} {value}"), async || {
-            let found = self.cluster.api().get(&url).await.json();
-            require(found.pointer(field) == Some(&value), &found).map(|()| found)
-        })
-        .await
+        let value = value.into();
+        let has_value = |it: &Value| it.pointer(field) == Some(&value);
+        observe::shown(&self.cluster, &format!("/{path}"), has_value).await
     }
 
     async fn has(&self, id: &str, field: &str, value: impl Into<Value>) {

@@ -1,9 +1,9 @@
 //! One intent takes effect once, and a new run is a new identity.
 
+use abide_test_cluster::observe::wait_for;
 use serde_json::json;
 
 use super::Node;
-use crate::backlog::wait_for;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_is_used_again_gets_new_random_values_and_awakeables() {
@@ -136,9 +136,7 @@ async fn attempts_and_back_offs_continue_after_a_kill() {
             .await
             .expect_status(409);
     }
-    node.cluster.kill(0);
-    node.cluster.start_node(0);
-    node.cluster.wait_until_serving().await;
+    node.cluster.kill_and_restart(0).await;
     node.has(&handler, "status", "paused").await;
     node.has(&step, "status", "completed").await;
     for name in ["deliver", "step"] {

@@ -5,10 +5,7 @@ use abide_test_cluster::{Cluster, Language, Options, Services};
 use serde_json::json;
 
 async fn start() -> Cluster {
-    let options = Options {
-        partitions: Some(1),
-        ..Options::default()
-    };
+    let options = Options::default().with_partitions(1);
     let cluster = Cluster::start(3, options).await;
     observe::healthy(&cluster).await;
     cluster
@@ -34,10 +31,7 @@ async fn remove_as_advised(cluster: &Cluster, code: &str) {
         let output = cluster.tool(0, &arguments).await;
         assert_eq!(output.code, Some(0), "{command}: {}", output.stderr);
     }
-    super::until(cluster, &["nodes", "list"], "removed", |rows| {
-        rows.len() == 2
-    })
-    .await;
+    observe::rows(cluster, &["nodes", "list"], |rows| rows.len() == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use abide_test_cluster::observe::{self, eventually, require};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{rejects, shows, text, under_load, until};
+use super::{rejects, shows, text, under_load};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overdue_snapshots_are_reported_and_backups_are_deleted_one_by_one() {
@@ -29,20 +30,11 @@ async fn overdue_snapshots_are_reported_and_backups_are_deleted_one_by_one() {
                 .is_some_and(|lsn| lsn <= row["applied"].as_u64().unwrap())
         })
     };
-    until(
-        cluster,
-        &["partitions", "list"],
-        "snapshot_lsn",
-        snapshot_lsn,
-    )
-    .await;
+    observe::rows(cluster, &["partitions", "list"], snapshot_lsn).await;
     shows(cluster, &["partitions", "list", "--replicas"]).await;
     let sql =
         "select partition_id, archived_log_lsn from partition_state where archived_log_lsn > 0";
-    until(cluster, &["sql", sql], "snapshot_lsn", |rows| {
-        rows.len() == 6
-    })
-    .await;
+    observe::rows(cluster, &["sql", sql], |rows| rows.len() == 6).await;
     rejects(
         cluster,
         &["snapshots", "create", "9"],
@@ -89,7 +81,7 @@ async fn overdue_snapshots_are_reported_and_backups_are_deleted_one_by_one() {
     .await;
     rejects(cluster, &["backup", "delete", "--at", &at], 2, "BACKUP").await;
     let typed = cluster.operator_types(1, &delete, &first).await;
-    assert!(typed.success, "{typed:?}");
+    assert!(typed.is_success(), "{typed:?}");
     assert!(
         typed.stdout.contains("deleted backup") && typed.stderr.contains("objects"),
         "{typed:?}"
@@ -129,31 +121,24 @@ async fn overdue_snapshots_are_reported_and_backups_are_deleted_one_by_one() {
     cluster
         .operator(&["snapshots", "create", "--request-timeout", "120000"])
         .await;
-    until(cluster, &["status"], "healthy", |rows| {
-        rows[0]["status"] == "healthy"
-    })
-    .await;
+    observe::rows(cluster, &["status"], |rows| rows[0]["status"] == "healthy").await;
     load.finish().await;
 }
 
 /// Waits until `status` reports overdue snapshots. It prints the status even though it exits with 1.
 async fn until_not_healthy(cluster: &abide_test_cluster::Cluster) -> Value {
-    let deadline = std::time::Instant::now() + super::WITHIN;
-    loop {
-        let output = cluster.tool(0, &["status", "--json"]).await;
-        let status: Value = serde_json::from_str(output.stdout.trim()).unwrap_or_default();
-        let problems = status["problems"].as_array().cloned().unwrap_or_default();
-        if problems
-            .iter()
-            .any(|problem| problem["code"] == "snapshots-overdue")
-            && problems.len() == 1
-        {
-            assert_eq!(output.code, Some(1), "{output:?}");
-            return status;
-        }
-        assert!(std::time::Instant::now() < deadline, "{output:?}");
-        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-    }
+    eventually("only snapshots are overdue", async || {
+        let output = cluster.tool(0, "status --json").await;
+        let status: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
+        let problems = &status["problems"];
+        require(
+            problems[0]["code"] == "snapshots-overdue" && problems[1].is_null(),
+            &output,
+        )?;
+        assert_eq!(output.code, Some(1), "{output:?}");
+        Ok(status)
+    })
+    .await
 }
 
 fn files(folder: &std::path::Path) -> Vec<String> {

@@ -1,8 +1,9 @@
 //! Logs: their segments, records and trimming.
 
+use abide_test_cluster::{Cluster, observe};
 use serde_json::Value;
 
-use super::{rejects, shows, text, texts, under_load, until};
+use super::{rejects, shows, text, texts, under_load};
 
 fn lsns(rows: &[Value]) -> Vec<u64> {
     rows.iter()
@@ -62,12 +63,9 @@ async fn logs_are_listed_dumped_sealed_and_trimmed() {
     .await;
     let sealed = cluster.operator(&["logs", "seal", "1", "--yes"]).await;
     assert!(sealed[0]["epoch"].as_u64().unwrap() > before, "{sealed:?}");
-    until(
-        cluster,
-        &["logs", "tail", "1"],
-        "in a new segment",
-        |rows| !rows[0]["segment"].is_null() && epoch(rows) > before,
-    )
+    observe::rows(cluster, &["logs", "tail", "1"], |rows| {
+        !rows[0]["segment"].is_null() && epoch(rows) > before
+    })
     .await;
     let led = text(&cluster.operator(&["partitions", "list"]).await[2]["leader"]);
     let replicas = texts(&cluster.operator(&["partitions", "list"]).await[2]["replicas"]);
@@ -82,14 +80,13 @@ async fn logs_are_listed_dumped_sealed_and_trimmed() {
         "a look at it",
     ];
     cluster.operator(&freeze).await;
-    until(
+    observe::rows(
         cluster,
         &["logs", "reconfigure", "2", "--leader", other, "--yes"],
-        "taken over",
         |rows| rows[0]["leader"] == other.as_str(),
     )
     .await;
-    until(cluster, &["partitions", "list"], "led by another", |rows| {
+    observe::rows(cluster, &["partitions", "list"], |rows| {
         rows[2]["leader"] == other.as_str() && rows[2]["state"] == "active"
     })
     .await;
@@ -143,13 +140,7 @@ async fn logs_are_listed_dumped_sealed_and_trimmed() {
         (Some(0), ""),
         "{beyond:?}"
     );
-    rejects_after_header(
-        cluster,
-        &["logs", "dump", "6"],
-        1,
-        "partition 6 does not exist",
-    )
-    .await;
+    rejects_after_header(cluster, "logs dump 6", 1, "partition 6 does not exist").await;
     rejects(cluster, &["logs", "dump", "0", "--from", "0"], 2, "--from").await;
     rejects(cluster, &["logs", "dump"], 2, "PARTITION").await;
 
@@ -199,7 +190,7 @@ async fn logs_are_listed_dumped_sealed_and_trimmed() {
         .operator_types(0, &["logs", "trim", "0", "--to", &last, "--force"], "yes")
         .await;
     assert!(
-        !typed.success && typed.stderr.contains("will only be on the disks of"),
+        !typed.is_success() && typed.stderr.contains("will only be on the disks of"),
         "{typed:?}"
     );
     let typed = cluster
@@ -209,20 +200,14 @@ async fn logs_are_listed_dumped_sealed_and_trimmed() {
             &last,
         )
         .await;
-    assert!(typed.success, "{typed:?}");
+    assert!(typed.is_success(), "{typed:?}");
     let begins = typed.json()[0]["first"].as_u64().unwrap();
     assert_eq!(begins, applied + 1, "{typed:?}");
-    until(cluster, &["logs", "describe", "0"], "trimmed", |rows| {
+    observe::rows(cluster, &["logs", "describe", "0"], |rows| {
         rows[0]["trimmed"].as_u64() >= Some(begins)
     })
     .await;
-    rejects_after_header(
-        cluster,
-        &["logs", "dump", "0", "--from", "1"],
-        1,
-        "log 0 begins at",
-    )
-    .await;
+    rejects_after_header(cluster, "logs dump 0 --from 1", 1, "log 0 begins at").await;
     load.wait_for_progress("with a trimmed log").await;
     let left = shows(cluster, &["logs", "dump", "0", "--limit", "1"]).await;
     assert!(lsns(&left)[0] >= begins, "{left:?}");
@@ -238,12 +223,7 @@ async fn logs_are_listed_dumped_sealed_and_trimmed() {
 }
 
 /// Like [`rejects`], for a dump, which prints its header before the error.
-async fn rejects_after_header(
-    cluster: &abide_test_cluster::Cluster,
-    arguments: &[&str],
-    code: i32,
-    words: &str,
-) {
+async fn rejects_after_header(cluster: &Cluster, arguments: &str, code: i32, words: &str) {
     let output = cluster.tool(0, arguments).await;
     assert_eq!(output.code, Some(code), "{output:?}");
     assert!(output.stderr.contains(words), "{output:?}");

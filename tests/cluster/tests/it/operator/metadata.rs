@@ -1,8 +1,9 @@
 //! The metadata plane, the cluster configuration, log filters and storage.
 
+use abide_test_cluster::observe;
 use serde_json::{Value, json};
 
-use super::{ids, rejects, shows, text, texts, under_load, until};
+use super::{ids, rejects, shows, text, texts, under_load};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documents_voters_log_filters_and_replication_can_be_changed() {
@@ -100,7 +101,7 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
             "note",
         )
         .await;
-    assert!(typed.success, "{typed:?}");
+    assert!(typed.is_success(), "{typed:?}");
     assert_eq!(typed.json()[0]["value"], 3);
 
     // Votes.
@@ -121,17 +122,11 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
         .operator(&["metadata-server", "remove-node", "node3", "--yes"])
         .await;
     let list = ["metadata-server", "list"];
-    until(cluster, &list, "without a vote", |rows| {
-        votes(rows) == Some(false)
-    })
-    .await;
+    observe::rows(cluster, &list, |rows| votes(rows) == Some(false)).await;
     cluster
         .operator(&["metadata-server", "add-node", &id, "--yes"])
         .await;
-    until(cluster, &list, "with a vote", |rows| {
-        votes(rows) == Some(true)
-    })
-    .await;
+    observe::rows(cluster, &list, |rows| votes(rows) == Some(true)).await;
     rejects(
         cluster,
         &["metadata-server", "remove-node", "N9", "--yes"],

@@ -11,21 +11,15 @@ mod nodes;
 mod partitions;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use abide_test_cluster::under_load::UnderLoad;
-use abide_test_cluster::{Cluster, Load, Options};
+use abide_test_cluster::{Cluster, CommandLine, Load, Options};
 use serde_json::Value;
-
-/// How long the effect of a command may take.
-const WITHIN: Duration = Duration::from_secs(120);
 
 /// Starts three nodes with six partitions and additional `config`. Clients use the first `ingresses` nodes.
 async fn under_load(ingresses: usize, config: &str) -> UnderLoad {
-    let options = Options {
-        config: format!("default-num-partitions = 6\n{config}"),
-        ..Options::default()
-    };
+    let config = format!("default-num-partitions = 6\n{config}");
+    let options = Options::default().with_config(config);
     let load = Load {
         ingresses: Some(ingresses),
         clients: 2,
@@ -56,7 +50,7 @@ fn texts(value: &Value) -> Vec<String> {
 }
 
 /// Runs a read-only command with text and with JSON output. Returns the JSON objects.
-async fn shows(cluster: &Cluster, arguments: &[&str]) -> Vec<Value> {
+async fn shows(cluster: &Cluster, arguments: impl CommandLine) -> Vec<Value> {
     let shown = cluster.tool(1, arguments).await;
     assert_eq!(shown.code, Some(0), "{arguments:?}: {}", shown.stderr);
     assert!(!shown.stdout.is_empty(), "{arguments:?} printed nothing");
@@ -69,9 +63,9 @@ async fn shows(cluster: &Cluster, arguments: &[&str]) -> Vec<Value> {
 }
 
 /// Checks that a command fails with an exit code and an error that contains `words`, with and without `--json`.
-async fn rejects(cluster: &Cluster, arguments: &[&str], code: i32, words: &str) {
+async fn rejects(cluster: &Cluster, arguments: impl CommandLine, code: i32, words: &str) {
     for json in [false, true] {
-        let mut arguments = arguments.to_vec();
+        let mut arguments = arguments.words();
         arguments.extend(json.then_some("--json"));
         let output = cluster.tool(0, &arguments).await;
         assert_eq!(output.code, Some(code), "{arguments:?}: {output:?}");
@@ -86,25 +80,5 @@ async fn rejects(cluster: &Cluster, arguments: &[&str], code: i32, words: &str) 
             "{arguments:?}: {}",
             output.stderr
         );
-    }
-}
-
-/// Repeats a command until its output fulfils a condition.
-async fn until(
-    cluster: &Cluster,
-    arguments: &[&str],
-    what: &str,
-    condition: impl Fn(&[Value]) -> bool,
-) -> Vec<Value> {
-    let deadline = Instant::now() + WITHIN;
-    loop {
-        let rows = cluster.try_operator(arguments).await;
-        if let Ok(rows) = &rows
-            && condition(rows)
-        {
-            return rows.clone();
-        }
-        assert!(Instant::now() < deadline, "not {what}: {rows:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

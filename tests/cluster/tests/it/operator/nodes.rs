@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use abide_test_cluster::observe;
 use serde_json::Value;
 
-use super::{ids, rejects, texts, under_load, until};
+use super::{ids, rejects, texts, under_load};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drain_reports_what_it_waits_for_and_times_out() {
@@ -58,13 +59,7 @@ async fn a_drain_reports_what_it_waits_for_and_times_out() {
                 .is_some_and(|waits| waits.iter().any(|wait| wait["partition"] == 0))
     };
     let look = ["nodes", "drain", "node3", "--yes"];
-    let left = until(
-        cluster,
-        &look,
-        "drained except for the frozen partition",
-        frozen_only,
-    )
-    .await;
+    let left = observe::rows(cluster, &look, frozen_only).await;
     assert_eq!(left[0]["state"], "draining");
     // With two nodes for three replicas, the cluster is degraded.
     let status = cluster.tool(1, &["status", "--json"]).await;
@@ -88,12 +83,9 @@ async fn a_drain_reports_what_it_waits_for_and_times_out() {
     let again = cluster.tool(0, &["nodes", "undrain", "node3"]).await;
     assert_eq!(again.code, Some(0), "{again:?}");
     assert!(again.stderr.contains("is already active"), "{again:?}");
-    until(
-        cluster,
-        &["partitions", "placement", "show"],
-        "on three nodes",
-        |rows| rows.iter().all(|row| texts(&row["replicas"]).len() == 3),
-    )
+    observe::rows(cluster, &["partitions", "placement", "show"], |rows| {
+        rows.iter().all(|row| texts(&row["replicas"]).len() == 3)
+    })
     .await;
     load.wait_for_progress("with the node undrained").await;
     load.finish().await;
@@ -126,7 +118,7 @@ async fn a_dead_node_is_removed_only_if_no_data_is_lost() {
     .await;
     load.cluster.kill(2);
     let cluster = &load.cluster;
-    until(cluster, &["nodes", "list"], "seen as dead", |rows| {
+    observe::rows(cluster, &["nodes", "list"], |rows| {
         rows.iter()
             .any(|row| row["name"] == "node3" && row["liveness"] == "dead")
     })
@@ -164,13 +156,13 @@ async fn a_dead_node_is_removed_only_if_no_data_is_lost() {
         .operator_types(0, &["nodes", "remove", "node3"], "node2")
         .await;
     assert!(
-        !wrong.success && wrong.stderr.contains("Type node3"),
+        !wrong.is_success() && wrong.stderr.contains("Type node3"),
         "{wrong:?}"
     );
     let removed = cluster
         .operator_types(0, &["nodes", "remove", "node3", "--json"], "node3")
         .await;
-    assert!(removed.success, "{removed:?}");
+    assert!(removed.is_success(), "{removed:?}");
     assert_eq!(removed.json()[0]["state"], "removed");
     rejects(
         cluster,
@@ -189,10 +181,9 @@ async fn a_dead_node_is_removed_only_if_no_data_is_lost() {
     load.cluster
         .wait_until_node_serves_within(2, Duration::from_secs(120))
         .await;
-    until(
+    observe::rows(
         &load.cluster,
         &["partitions", "placement", "show"],
-        "on three nodes",
         |rows| rows.iter().all(|row| texts(&row["replicas"]).len() == 3),
     )
     .await;

@@ -1,6 +1,8 @@
 //! Placement of leaders and replicas.
 
-use super::{ids, rejects, shows, text, texts, under_load, until};
+use abide_test_cluster::observe;
+
+use super::{ids, rejects, shows, text, texts, under_load};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_and_leaders_move_to_the_requested_nodes_and_stay_there() {
@@ -35,7 +37,7 @@ async fn replicas_and_leaders_move_to_the_requested_nodes_and_stay_there() {
     let show = ["partitions", "placement", "show", "0"];
     let mut both = [first.clone(), second.clone()];
     both.sort();
-    until(cluster, &show, "on two nodes", |rows| {
+    observe::rows(cluster, &show, |rows| {
         texts(&rows[0]["replicas"]) == both && texts(&rows[0]["next"]).is_empty()
     })
     .await;
@@ -44,7 +46,7 @@ async fn replicas_and_leaders_move_to_the_requested_nodes_and_stay_there() {
         .operator(&["partitions", "placement", "unfreeze", "0"])
         .await;
     assert!(thawed[0]["frozen"].is_null(), "{thawed:?}");
-    until(cluster, &show, "on three nodes again", |rows| {
+    observe::rows(cluster, &show, |rows| {
         texts(&rows[0]["replicas"]).len() == 3 && texts(&rows[0]["next"]).is_empty()
     })
     .await;
@@ -151,19 +153,16 @@ async fn replicas_and_leaders_move_to_the_requested_nodes_and_stay_there() {
         "a look at it",
     ];
     cluster.operator(&freeze).await;
-    let moved = until(
-        cluster,
-        &["partitions", "move", "3", "--to", other],
-        "moved",
-        |_| true,
-    )
+    let moved = observe::rows(cluster, &["partitions", "move", "3", "--to", other], |_| {
+        true
+    })
     .await;
     assert_eq!(
         (&moved[0]["leader"], &moved[0]["partition"]),
         (&other.as_str().into(), &3.into())
     );
     let list = ["partitions", "list"];
-    until(cluster, &list, "led by the other", |rows| {
+    observe::rows(cluster, &list, |rows| {
         rows[3]["leader"] == other.as_str() && rows[3]["state"] == "active"
     })
     .await;
@@ -177,7 +176,7 @@ async fn replicas_and_leaders_move_to_the_requested_nodes_and_stay_there() {
         pinned.iter().all(|row| row["pinned"] == third.as_str()),
         "{pinned:?}"
     );
-    until(cluster, &list, "led by the pinned node", |rows| {
+    observe::rows(cluster, &list, |rows| {
         rows[3..5]
             .iter()
             .all(|row| row["leader"] == third.as_str() && row["state"] == "active")
@@ -251,9 +250,9 @@ async fn replicas_and_leaders_move_to_the_requested_nodes_and_stay_there() {
 
     // A change of all partitions requires a confirmation.
     for arguments in [
-        &["partitions", "leadership", "pin", "0-5", "--node", "node1"][..],
-        &["partitions", "leadership", "freeze", "0-5", "--reason", "x"],
-        &["partitions", "placement", "freeze", "0-5", "--reason", "x"],
+        "partitions leadership pin 0-5 --node node1",
+        "partitions leadership freeze 0-5 --reason x",
+        "partitions placement freeze 0-5 --reason x",
     ] {
         rejects(cluster, arguments, 1, "All 6 partitions of the cluster").await;
     }

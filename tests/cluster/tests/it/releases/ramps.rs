@@ -141,9 +141,7 @@ mod drills {
         let mut shop = Shop::with(1, "old").await;
         shop.ramp(&["--every", "1s", "--min-invocations", "1"]);
         shop.fail(4).await;
-        shop.cluster.kill(0);
-        shop.cluster.start_node(0);
-        shop.cluster.wait_until_serving().await;
+        shop.cluster.kill_and_restart(0).await;
         shop.send_many(30, "look", "").await;
         // Several times the duration of the stage.
         tokio::time::sleep(Duration::from_secs(4)).await;
@@ -154,21 +152,12 @@ mod drills {
     #[tokio::test(flavor = "multi_thread")]
     async fn counts_that_cannot_be_recovered_need_new_successes() {
         let mut shop = Shop::with(1, "old").await;
-        let (url, json) = (
-            format!("{}/services/Cart", shop.cluster.admin(0)),
-            [("content-type", "application/json")],
-        );
-        let changed = shop.cluster.api().request(
-            Method::PATCH,
-            &url,
-            &json,
-            r#"{"journal_retention": "0s"}"#,
-        );
-        changed.await.unwrap().expect_success();
+        let retention = json!({"journal_retention": "0s"});
+        shop.cluster
+            .configure(Method::PATCH, "/services/Cart", &retention)
+            .await;
         shop.ramp(&["--every", "5s"]);
-        shop.cluster.kill(0);
-        shop.cluster.start_node(0);
-        shop.cluster.wait_until_serving().await;
+        shop.cluster.kill_and_restart(0).await;
         tokio::time::sleep(Duration::from_secs(7)).await;
         shop.until_held("may have lost counts").await;
         shop.send_many(30, "look", "").await;

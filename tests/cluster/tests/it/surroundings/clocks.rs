@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use abide_test_cluster::observe::{self, KEYS, eventually, require};
+use abide_test_cluster::observe::{self, KEYS, eventually, require, until};
 use abide_test_cluster::{Clock, Cluster, Options, Timers};
+use http::Method;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -15,15 +16,14 @@ const SEVERAL_CLEANUPS: Duration = Duration::from_secs(4);
 
 /// Starts a cluster whose counters are 2, and expire after 90 days.
 async fn start(nodes: usize) -> (Cluster, Vec<Clock>) {
-    let options = Options {
-        config: "worker.cleanup-interval = \"1s\"".to_owned(),
-        ..Options::small()
-    };
+    let options = Options::small().with_config("worker.cleanup-interval = \"1s\"");
     let mut cluster = Cluster::prepare(nodes, options);
     let clocks = Clock::install(&mut cluster);
     counters::start(&mut cluster).await;
     let retention = json!({ "state_retention": "90 days" });
-    counters::configure(&cluster, "/services/DrillCounter", &retention).await;
+    cluster
+        .configure(Method::PATCH, "/services/DrillCounter", &retention)
+        .await;
     observe::all_nodes_lead(&cluster).await;
     count_to(&cluster, 0, 1).await;
     count_to(&cluster, 0, 2).await;
@@ -45,10 +45,8 @@ async fn assert_outvoted(cluster: &Cluster, wrong: usize) {
     println!("  {message}");
     assert!(message.contains(cluster.name(wrong)), "{message}");
     observe::leaders_leave(cluster, observer, &[wrong]).await;
-    eventually("the node is ready", async || {
-        require(observe::is_ready(cluster, wrong).await, "not ready")
-    })
-    .await;
+    let is_ready = async || observe::is_ready(cluster, wrong).await;
+    until("the node is ready", is_ready).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,8 +77,7 @@ async fn a_node_that_starts_a_year_ahead_deletes_nothing() {
     // All nodes restart, so that none remembers the time of another.
     (0..3).for_each(|node| cluster.kill(node));
     clocks[0].set_offset(Clock::YEAR);
-    (0..3).for_each(|node| cluster.start_node(node));
-    cluster.wait_until_serving().await;
+    cluster.start_nodes().await;
     assert_unchanged(&cluster, 0).await;
     assert_outvoted(&cluster, 0).await;
     clocks[0].set_offset(0);
@@ -138,10 +135,7 @@ async fn a_single_node_postpones_deletions_if_it_starts_a_year_later() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pause_ends_at_its_date_after_the_machine_was_suspended() {
     let (cluster, clocks) = start(1).await;
-    let abide = Abide {
-        admin: cluster.admin(0),
-        ingress: cluster.ingress(0),
-    };
+    let abide = Abide::at(&cluster, 0);
     abide.prints(&["limits", "pause", "service:DrillCounter", "--until", "1h"]);
     let held = eventually("a call waits for the rule", async || {
         let id = abide.prints(&["call", "DrillCounter/k0/get", "--send"]);

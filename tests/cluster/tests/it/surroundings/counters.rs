@@ -1,11 +1,10 @@
 //! Counters in all partitions, whose values the tests know.
 
 use abide_test_cluster::drill;
-use abide_test_cluster::observe::{self, KEYS, eventually, require};
+use abide_test_cluster::observe::{self, KEYS};
 use abide_test_cluster::{Answer, Cluster};
 use futures::future::join_all;
 use http::Method;
-use serde_json::Value;
 
 /// Starts the nodes and registers the counters.
 pub async fn start(cluster: &mut Cluster) {
@@ -16,18 +15,6 @@ pub async fn start(cluster: &mut Cluster) {
 pub async fn register(cluster: &Cluster) {
     drill::register(cluster).await;
     observe::healthy(cluster).await;
-}
-
-/// Changes a setting through the admin API. A new cluster enables its features shortly after it starts.
-pub async fn configure(cluster: &Cluster, path: &str, setting: &Value) {
-    let url = format!("{}{path}", cluster.admin(0));
-    let json = [("content-type", "application/json")];
-    eventually(&format!("{path} is set"), async || {
-        let request = (cluster.api()).request(Method::PATCH, &url, &json, setting.to_string());
-        let answer = request.await.map_err(|error| error.to_string())?;
-        require(answer.status.is_success(), answer.text())
-    })
-    .await;
 }
 
 /// Adds to each counter with the idempotency key `count`, and checks that the result is `count`.

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::counters::{self, count_to, values};
 
-const PROVISION: [&str; 3] = ["provision", "--if-needed", "--yes"];
+const PROVISION: &str = "provision --if-needed --yes";
 
 /// Starts three nodes whose counters are 2.
 async fn start() -> Cluster {
@@ -117,23 +117,12 @@ async fn a_majority_of_old_data_is_critical_when_the_third_node_returns() {
     cluster.start_node(0);
     let problem = observe::problem(&cluster, 2, "data-diverged").await;
     assert_eq!(problem["severity"], "critical");
-    eventually("the third node exits", async || {
-        require(!cluster.is_running(0), "it runs")
-    })
-    .await;
+    observe::exit(&mut cluster, 0).await;
     assert!(!has_set_data_aside(&cluster, 0));
     assert!(cluster.data(0).join("log").exists());
     assert!(!cluster.output(0).contains("panicked at"));
     // The problem outlasts the process that has found it.
     observe::problem(&cluster, 1, "data-diverged").await;
-}
-
-async fn provision(cluster: &Cluster, node: usize, arguments: &[&str]) {
-    eventually("the cluster is provisioned", async || {
-        let output = cluster.tool(node, arguments).await;
-        require(output.code == Some(0), output.stderr)
-    })
-    .await;
 }
 
 fn unprovisioned() -> Options {
@@ -146,7 +135,7 @@ fn unprovisioned() -> Options {
 #[tokio::test(flavor = "multi_thread")]
 async fn provisioning_waits_for_nodes_that_are_still_starting() {
     let mut cluster = Cluster::start(3, unprovisioned()).await;
-    provision(&cluster, 0, &PROVISION).await;
+    observe::succeeds(&cluster, 0, PROVISION).await;
     cluster.wait_until_serving().await;
     counters::register(&cluster).await;
     count_to(&cluster, 0, 1).await;
@@ -155,16 +144,12 @@ async fn provisioning_waits_for_nodes_that_are_still_starting() {
     (0..3).for_each(|node| cluster.kill(node));
     let empty = cluster.add_node();
     let live = format!("http://{}/health/live", cluster.node_address(empty));
-    eventually("the empty node runs", async || {
-        let code = observe::probe(&live).await;
-        require(code == Some(200), code)
-    })
-    .await;
+    observe::responds(&live, 200).await;
     for node in 0..3 {
         cluster.set_wrapper(node, &["sh", "-c", "sleep 5; exec \"$@\"", "slow"]);
         cluster.start_node(node);
     }
-    provision(&cluster, empty, &PROVISION).await;
+    observe::succeeds(&cluster, empty, PROVISION).await;
     cluster.wait_until_serving().await;
     let status = observe::status(&cluster, empty).await.unwrap();
     assert_eq!(status["fingerprint"], fingerprint);
@@ -179,7 +164,7 @@ async fn two_clusters_behind_one_list_of_addresses_are_critical() {
         let alone = ("ABIDE_METADATA_CLIENT__ADDRESSES".into(), "[]".into());
         cluster.set_environment(node, vec![alone]);
         cluster.start_node(node);
-        provision(&cluster, node, &PROVISION).await;
+        observe::succeeds(&cluster, node, PROVISION).await;
         cluster.wait_until_node_serves(node).await;
     }
     for node in 0..2 {

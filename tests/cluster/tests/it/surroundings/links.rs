@@ -6,9 +6,8 @@ use std::time::{Duration, Instant};
 use abide_test_cluster::observe::{self, eventually, probe, require};
 use abide_test_cluster::under_load::UnderLoad;
 use abide_test_cluster::{Cluster, Load, Network, Options};
+use http::Method;
 use serde_json::{Value, json};
-
-use super::counters;
 
 /// A cluster under load in a network of its own, with the timeouts of production.
 struct Scene {
@@ -84,11 +83,7 @@ async fn assert_link_reported(cluster: &Cluster, observer: usize, ends: [usize; 
 
 async fn write_metadata(cluster: &Cluster, node: usize) {
     let put = ["metadata", "put", "-k", "note", "--value", "{}", "--yes"];
-    eventually("the metadata accepts a write", async || {
-        let output = cluster.tool(node, &put).await;
-        require(output.code == Some(0), output.stderr)
-    })
-    .await;
+    observe::succeeds(cluster, node, &put).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,7 +113,11 @@ async fn cut_one_link(cut: impl Fn(&Scene, usize, usize)) {
     let mut scene = Scene::start(3).await;
     // All partitions need the keeper of this rate, wherever it is.
     let rule = json!([{"pattern": "service:DrillCounter", "limits": {"rate": "1000/second"}}]);
-    counters::configure(&scene.load.cluster, "/limits/rules", &rule).await;
+    scene
+        .load
+        .cluster
+        .configure(Method::PATCH, "/limits/rules", &rule)
+        .await;
     for distance in 0..3 {
         let [one, other, middle] = scene.nodes(distance).await;
         let leader = (one + 3 - distance) % 3;
@@ -165,11 +164,7 @@ async fn an_isolated_node_is_live_but_not_ready() {
         let health = format!("http://{}/health", cluster.node_address(isolated));
         let at_ingress = format!("{}/health", cluster.ingress(isolated));
         for url in [&format!("{health}/ready"), &health, &at_ingress] {
-            eventually(&format!("{url} answers 503"), async || {
-                let code = probe(url).await;
-                require(code == Some(503), code)
-            })
-            .await;
+            observe::responds(url, 503).await;
         }
         assert_eq!(probe(&format!("{health}/live")).await, Some(200));
         observe::all_partitions_serve(cluster, &[one, other]).await;
@@ -209,14 +204,10 @@ async fn the_defaults_work_with_long_round_trips() {
 #[tokio::test(flavor = "multi_thread")]
 async fn five_voters_replace_a_leader_that_reaches_only_one_of_them() {
     let mut scene = Scene::start(5).await;
-    eventually("all nodes vote", async || {
-        let rows = scene.load.cluster.try_operator(&["nodes", "list"]).await?;
-        let votes = |row: &Value| {
-            row["metadata_server"] == "leader" || row["metadata_server"] == "follower"
-        };
-        require(rows.iter().all(votes), &rows)
-    })
-    .await;
+    let votes =
+        |row: &Value| row["metadata_server"] == "leader" || row["metadata_server"] == "follower";
+    let cluster = &scene.load.cluster;
+    observe::rows(cluster, "nodes list", |rows| rows.iter().all(votes)).await;
     let [leader, dead, reached, one, other] = scene.nodes(0).await;
     scene.begin("one voter is dead, and two are cut off", &[leader, dead]);
     scene.load.cluster.kill(dead);
@@ -232,10 +223,7 @@ async fn five_voters_replace_a_leader_that_reaches_only_one_of_them() {
 
 /// Starts three nodes that share one core, and then restarts them.
 async fn start_on_one_core(partitions: u16) {
-    let options = Options {
-        partitions: Some(partitions),
-        ..Options::default()
-    };
+    let options = Options::default().with_partitions(partitions);
     let mut cluster = Cluster::prepare(3, options);
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let (_, cores) = status.split_once("Cpus_allowed_list:").unwrap();

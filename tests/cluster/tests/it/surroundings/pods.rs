@@ -93,10 +93,7 @@ async fn members(cluster: &Cluster) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_pod_that_has_left_its_own_set_is_removed() {
-    let options = Options {
-        partitions: Some(1),
-        ..Options::default()
-    };
+    let options = Options::default().with_partitions(1);
     let mut cluster = Cluster::prepare(4, options);
     let kubernetes = Kubernetes::start(&cluster).await;
     kubernetes.scale("shop", 1, 3);
@@ -109,10 +106,7 @@ async fn only_a_pod_that_has_left_its_own_set_is_removed() {
     // Without the volume, only a pod of the same set can take the name.
     cluster.wipe(2);
     kubernetes.start_pod(&mut cluster, 2, "other");
-    eventually("the pod stops", async || {
-        require(!cluster.is_running(2), "it runs")
-    })
-    .await;
+    observe::exit(&mut cluster, 2).await;
     assert!(cluster.output(2).contains("the name 'abide-3' belongs to"));
     cluster.kill(2);
     kubernetes.start_pod(&mut cluster, 2, "shop");
@@ -123,8 +117,5 @@ async fn only_a_pod_that_has_left_its_own_set_is_removed() {
     observe::healthy(&cluster).await;
     kubernetes.scale("shop", 1, 2);
     kill(&mut cluster, 2).await;
-    eventually("the node is removed", async || {
-        require(members(&cluster).await == 3, "it is a member")
-    })
-    .await;
+    observe::rows(&cluster, "nodes list", |rows| rows.len() == 3).await;
 }

@@ -54,10 +54,7 @@ async fn run(nodes: usize, seeds: Range<u64>) -> BTreeMap<String, usize> {
     // Handlers wait connected at first, and then suspended.
     let config = "worker.invoker.inactivity-timeout = \"300ms\"\n\
         default-retry-policy = { initial-interval = \"1h\", max-interval = \"1h\" }";
-    let options = Options {
-        config: config.to_owned(),
-        ..Options::small()
-    };
+    let options = Options::small().with_config(config);
     let mut operator =
         Operator::new(Cluster::start(nodes, options).await, Ledger::operated()).await;
     for seed in seeds {
@@ -68,9 +65,7 @@ async fn run(nodes: usize, seeds: Range<u64>) -> BTreeMap<String, usize> {
             operator.operate().await;
             if number == OPERATIONS / 2 && 1 < nodes {
                 let node = 1 + seed as usize % (nodes - 1);
-                operator.cluster.kill(node);
-                operator.cluster.start_node(node);
-                operator.cluster.wait_until_serving().await;
+                operator.cluster.kill_and_restart(node).await;
             }
         }
         operator.finish().await;

@@ -183,7 +183,7 @@ impl Operator {
 
     async fn release(&mut self) -> bool {
         let uri = interpreter::serve(self.ledger.clone(), "127.0.0.1").await;
-        let registered = self.cluster.register(&uri.unwrap()).await;
+        let registered = self.cluster.register(&uri).await;
         assert_eq!(registered["id"], self.current().await);
         self.deployments.push(text(&registered["id"]).to_owned());
         true
