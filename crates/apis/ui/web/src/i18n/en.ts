@@ -203,6 +203,7 @@ export const en = {
         save: "Save",
         saved: (pattern: string) => `Saved rule ${pattern}`,
         delete: "Delete",
+        exists: (pattern: string) => `A rule for ${pattern} exists already. Edit that rule instead.`,
         deleteTitle: (pattern: string) => `Delete rule ${pattern}?`,
         deleteText: "Waiting invocations start as soon as no other rule holds them back.",
         deleted: (pattern: string) => `Deleted rule ${pattern}`,

@@ -202,6 +202,7 @@ export const zh: Messages = {
         save: "保存",
         saved: (pattern) => `已保存规则 ${pattern}`,
         delete: "删除",
+        exists: (pattern) => `已有 ${pattern} 的规则，请编辑该规则。`,
         deleteTitle: (pattern) => `删除规则 ${pattern}？`,
         deleteText: "如果没有其他规则限制，等待中的调用会立即开始。",
         deleted: (pattern) => `已删除规则 ${pattern}`,

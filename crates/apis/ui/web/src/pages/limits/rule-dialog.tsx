@@ -4,6 +4,7 @@ import { toast } from "../../components/dialog";
 import { Field, FormDialog } from "../../components/form-dialog";
 import { type Rule, isPaused, saveRule } from "../../data/limits";
 import { messages } from "../../i18n";
+import { ApiError } from "../../lib/api";
 
 interface RuleDialogProps {
     /** Null adds a rule. */
@@ -22,7 +23,10 @@ export function RuleDialog({ rule, onClose, onChange }: RuleDialogProps) {
     const [enabled, setEnabled] = useState(!rule?.disabled);
     const save = async () => {
         const concurrency = limit === "" ? null : Number(limit);
-        await saveRule({ pattern, concurrency, rate: rate || null, paused, description, disabled: !enabled }, rule);
+        const draft = { pattern, concurrency, rate: rate || null, paused, description, disabled: !enabled };
+        await saveRule(draft, rule).catch((error: Error) => {
+            throw !rule && error instanceof ApiError && error.status === 409 ? new Error(t.exists(pattern)) : error;
+        });
         toast(t.saved(pattern));
         onChange();
     };
