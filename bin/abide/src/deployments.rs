@@ -7,12 +7,13 @@ mod traffic;
 
 use std::time::{Duration, Instant};
 
+use abide_admin_types::traffic::{DeploymentTraffic, TrafficState};
 use abide_terminal::{Answer, confirm, json_lines, note};
 use abide_types::DeploymentId;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use self::traffic::{Share, Traffic};
+use self::traffic::Shares;
 use crate::cli::{Cli, Deployments, DeploymentsCommand as Command, Ramp};
 use crate::failure::Failure;
 use crate::server::{Server, parameters, route};
@@ -26,7 +27,7 @@ pub(crate) async fn run(
     options: &Deployments,
     cli: &Cli,
 ) -> Result<String, Failure> {
-    let traffic = Traffic::load(server).await?;
+    let traffic = Shares::load(server).await?;
     match options.command.as_ref().unwrap_or(&Command::List) {
         Command::List => return Ok(traffic.show(cli.json)),
         Command::Check(options) => {
@@ -55,7 +56,7 @@ pub(crate) async fn run(
             );
         }
     }
-    Ok(Traffic::load(server).await?.show(cli.json))
+    Ok(Shares::load(server).await?.show(cli.json))
 }
 
 /// The id for the id or the URL of a deployment. An id is not looked up, because invocations can outlive their deployment.
@@ -63,7 +64,7 @@ pub(crate) async fn id_of(server: &Server, name: &str) -> Result<String, Failure
     if name.trim().parse::<DeploymentId>().is_ok() {
         return Ok(name.trim().to_owned());
     }
-    Ok(Traffic::load(server).await?.find(name)?.id.clone())
+    Ok(Shares::load(server).await?.find(name)?.id.clone())
 }
 
 /// The value of `--deployment` for the admin API: `keep`, `latest` or an id.
@@ -100,10 +101,10 @@ async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> 
     }
     let (mut percent, mut held, mut held_at) = (0, None, None::<Instant>);
     loop {
-        let traffic = Traffic::load(server).await?;
+        let traffic = Shares::load(server).await?;
         let share = traffic.find(id)?;
         let Some(ramp) = &share.ramp else {
-            if share.state == "current" {
+            if share.state == TrafficState::Current {
                 break;
             }
             let reason = traffic
@@ -118,7 +119,7 @@ async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> 
         };
         let is_news = ramp.held != held && held_at.is_none_or(|at| HELD_INTERVAL <= at.elapsed());
         if ramp.percent != percent || is_news {
-            note!("{ramp}");
+            note!("{}", traffic::progress(ramp));
             (percent, held, held_at) =
                 (ramp.percent, ramp.held.clone(), is_news.then(Instant::now));
         }
@@ -130,7 +131,12 @@ async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> 
     Ok(())
 }
 
-async fn remove(server: &Server, share: &Share, force: bool, cli: &Cli) -> Result<String, Failure> {
+async fn remove(
+    server: &Server,
+    share: &DeploymentTraffic,
+    force: bool,
+    cli: &Cli,
+) -> Result<String, Failure> {
     let id = &share.id;
     let plan = format!(
         "{} ({id}) will be removed, even if invocations need it",

@@ -22,16 +22,17 @@ use abide_terminal::{json_lines, note};
 use serde_json::{Value, json};
 
 pub(crate) use self::details::first_line;
-pub(crate) use self::latest::{Filter, Latest, by_ids, latest};
+pub(crate) use self::latest::{Filter, by_ids, latest};
 pub(crate) use self::list::elapsed;
 use self::names::{Purpose, resolve};
 pub(crate) use self::replay::request as replay_request;
-pub(crate) use self::search::{Match, Pages};
+pub(crate) use self::search::Pages;
 pub(crate) use self::sentence::{advice, sentence};
-pub(crate) use self::waiting::{Chain, explain};
+pub(crate) use self::waiting::explain;
 use crate::cli::{Cli, Invocations, InvocationsCommand as Command, List};
 use crate::deployments::chosen;
 use crate::failure::Failure;
+use crate::json::with_short_times;
 use crate::server::Server;
 
 /// Runs `abide invocations`.
@@ -80,10 +81,8 @@ async fn why(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     let chain = waiting::explain(server, id).await?;
     let advice = sentence::advice(&chain);
     if json {
-        let mut links: Vec<Value> = chain.links.iter().map(|link| json!(link)).collect();
-        for fields in links.iter_mut().filter_map(Value::as_object_mut) {
-            fields.retain(|_, value| !value.is_null());
-        }
+        let line = |link| with_short_times(json!(link), &["/until"]);
+        let mut links: Vec<Value> = chain.links.iter().map(line).collect();
         if let (Some(last), Some(advice)) = (links.last_mut(), advice) {
             last["hint"] = Value::String(advice);
         }

@@ -15,6 +15,7 @@ mod failure;
 mod incidents;
 mod init;
 mod invocations;
+mod json;
 mod limits;
 mod local;
 mod mcp;

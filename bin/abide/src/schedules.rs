@@ -7,15 +7,16 @@ mod files;
 mod requests;
 mod show;
 
+use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
 use abide_input::time::{self, Context, Direction};
 use abide_terminal::{Answer, confirm};
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use self::requests::{Schedule, all, delete, get, post, put};
+use self::requests::{Request, Schedule, all, delete, get, post, put};
 use crate::call::{check_json, name_and_value, parts, text_or_stdin};
 use crate::cli::{Cli, Schedules, SchedulesCommand as Command, SetSchedule};
 use crate::failure::Failure;
+use crate::json::WithJson;
 use crate::server::{Server, route};
 
 /// Runs `abide schedules`.
@@ -34,17 +35,21 @@ pub(crate) async fn run(
         }
         Command::Pause { name, note } => {
             let body = json!({ "note": note.as_deref().unwrap_or_default() });
-            let paused = post(server, name, "pause", Some(&body)).await?;
+            let paused: Schedule = post(server, name, "pause", Some(&body)).await?;
             Ok(done(paused, format!("{name} paused"), cli.json))
         }
         Command::Resume { name } => {
-            let resumed = post(server, name, "resume", None).await?;
+            let resumed: Schedule = post(server, name, "resume", None).await?;
             Ok(done(resumed, format!("{name} resumed"), cli.json))
         }
         Command::Trigger { name } => {
-            let run: Value = post(server, name, "trigger", None).await?;
-            let id = run["invocation_id"].as_str().unwrap_or_default().to_owned();
-            Ok(done(run.into(), id, cli.json))
+            let run: WithJson<TriggerScheduleResponse> =
+                post(server, name, "trigger", None).await?;
+            Ok(done(
+                Request::from(run.json),
+                run.body.invocation_id,
+                cli.json,
+            ))
         }
         Command::Backfill { name, from, until } => {
             backfill(server, name, (from, until.as_deref()), cli.json).await
@@ -62,7 +67,7 @@ pub(crate) async fn run(
     }
 }
 
-fn done(response: Schedule, text: String, json: bool) -> String {
+fn done<S>(response: Schedule<S>, text: String, json: bool) -> String {
     match json {
         true => response.json_line(),
         false => format!("{text}\n"),
@@ -89,7 +94,7 @@ async fn backfill(
     };
     let (from, until) = (read(from)?, until.map(read).transpose()?);
     let body = json!({ "from": from, "until": until });
-    let started = post(server, name, "backfill", Some(&body)).await?;
+    let started: Schedule = post(server, name, "backfill", Some(&body)).await?;
     let [from, until] =
         [from, until.unwrap_or(context.now)].map(|at| show::local(at, &context.zone));
     let text = format!(
@@ -99,21 +104,18 @@ async fn backfill(
 }
 
 async fn details(server: &Server, name: &str, json: bool) -> Result<String, Failure> {
-    #[derive(Deserialize)]
-    struct Times {
-        times: Vec<jiff::Timestamp>,
-    }
     let mut schedule = get(server, name).await?;
-    let next: Times = server.get(&route(&["schedules", name, "times"])).await?;
+    let next: ScheduleTimesResponse = server.get(&route(&["schedules", name, "times"])).await?;
+    let next: Vec<_> = next.times.iter().map(|at| at.0).collect();
     if json {
-        schedule.fields["next_times"] = json!(next.times);
+        schedule.fields["next_times"] = json!(next);
         return Ok(schedule.json_line());
     }
-    Ok(show::details(&schedule, &next.times))
+    Ok(show::details(&schedule, &next))
 }
 
 /// The request that creates a schedule from the command line.
-fn definition(options: &SetSchedule) -> Result<Schedule, Failure> {
+fn definition(options: &SetSchedule) -> Result<Request, Failure> {
     let target = parts(&options.target)?;
     let (service, key, handler) = match target[..] {
         [service, key, handler] => (service, Some(key), handler),
@@ -152,8 +154,9 @@ fn definition(options: &SetSchedule) -> Result<Schedule, Failure> {
         // The server has the defaults.
         fields.retain(|_, value| !value.is_null());
     }
-    Ok(Schedule {
+    Ok(Request {
         fields: body,
         payload,
+        state: (),
     })
 }

@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use abide_admin_types::error::ErrorDescriptionResponse;
 use abide_input::{address, text};
 use abide_terminal::{note, root_cause};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -267,10 +268,6 @@ fn base(url: &str) -> Result<String, Failure> {
 }
 
 async fn rejection(response: Response) -> Rejection {
-    #[derive(Deserialize)]
-    struct Body {
-        message: String,
-    }
     let status = response.status();
     let header = |name: &str| {
         let value = response.headers().get(name)?;
@@ -280,7 +277,7 @@ async fn rejection(response: Response) -> Rejection {
     let invocation = header("x-restate-id");
     // The status is an error already. A second one in its body adds nothing.
     let text = response.text().await.unwrap_or_default();
-    let message = match serde_json::from_str::<Body>(&text) {
+    let message = match serde_json::from_str::<ErrorDescriptionResponse>(&text) {
         Ok(body) => plain(&body.message).to_owned(),
         Err(_) if text.trim().is_empty() => format!("the server responded with {status}"),
         Err(_) => text.trim().to_owned(),

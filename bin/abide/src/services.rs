@@ -1,14 +1,17 @@
 //! `abide services`: lists, shows and registers services.
 
+use abide_admin_types::deployments::RegisterDeploymentResponse;
+use abide_admin_types::figures::{HandlerFigures, ServiceFigures};
+use abide_admin_types::services::{ListServicesResponse, ServiceMetadata, ServiceType};
 use abide_input::names::closest;
 use abide_terminal::{inline, json_lines, note, or_dash, short_duration, size, table};
 use reqwest::{Method, StatusCode};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::cli::{Register, Services, ServicesCommand};
 use crate::failure::Failure;
+use crate::json::{WithJson, items};
 use crate::server::{Server, decode, parameters, route};
 
 /// From this much state in an attempt on average, `figures` suggests lazy state.
@@ -30,11 +33,10 @@ pub(crate) async fn run(
     }
 }
 
-/// The services of a response. They are JSON because `--json` prints all of their fields.
-#[derive(Deserialize)]
-struct Listed {
-    #[serde(default)]
-    services: Vec<Value>,
+/// The registered services.
+pub(crate) async fn all(server: &Server) -> Result<Vec<ServiceMetadata>, Failure> {
+    let ListServicesResponse { services } = server.get("/services").await?;
+    Ok(services)
 }
 
 /// Fails if a service or a handler is not registered and resembles one that is. Other names can be those of removed
@@ -47,16 +49,19 @@ pub(crate) async fn check_names(
     if service.or(handler).is_none() {
         return Ok(());
     }
-    let Listed { services } = server.get("/services").await?;
-    let wanted = (services.iter()).filter(|it| service.is_none_or(|name| it["name"] == name));
-    let handlers = wanted.filter_map(|it| it["handlers"].as_array()).flatten();
-    let names = [
-        ("service", service, services.iter().collect::<Vec<_>>()),
+    let services = all(server).await?;
+    let wanted = (services.iter()).filter(|it| service.is_none_or(|name| it.name == name));
+    let handlers = wanted.flat_map(|it| &it.handlers).map(|it| &*it.name);
+    let names: [(_, _, Vec<_>); 2] = [
+        (
+            "service",
+            service,
+            services.iter().map(|it| &*it.name).collect(),
+        ),
         ("handler", handler, handlers.collect()),
     ];
     for (kind, name, known) in names {
-        let known = known.iter().filter_map(|it| it["name"].as_str());
-        let Some(name) = name.filter(|name| known.clone().all(|it| it != *name)) else {
+        let Some(name) = name.filter(|name| !known.contains(name)) else {
             continue;
         };
         let what = format!("{kind} '{}'", inline(name));
@@ -78,8 +83,8 @@ async fn get_of<T: DeserializeOwned>(
 ) -> Result<T, Failure> {
     match server.get(path).await {
         Err(failure) if failure.has_status(404) => {
-            let Listed { services } = server.get("/services").await?;
-            let known = services.iter().filter_map(|it| it["name"].as_str());
+            let services = all(server).await?;
+            let known = services.iter().map(|it| &*it.name);
             Err(failure.advise(404, || match closest(service, known) {
                 Some(meant) => format!("did you mean {meant}?"),
                 None => "run `abide services` to see all services".to_owned(),
@@ -90,27 +95,27 @@ async fn get_of<T: DeserializeOwned>(
 }
 
 async fn list(server: &Server, json: bool) -> Result<String, Failure> {
-    let Listed { services } = server.get("/services").await?;
+    let listed: WithJson<ListServicesResponse> = server.get("/services").await?;
     if json {
-        return Ok(json_lines(services));
+        return Ok(json_lines(items(&listed.json, "services")));
     }
-    if services.is_empty() {
+    if listed.body.services.is_empty() {
         note!(
             "there are no services yet; register one with `abide services register URL` or `abide dev`"
         );
         return Ok(String::new());
     }
-    Ok(overview(&services))
+    Ok(overview(&listed.body.services))
 }
 
-fn overview(services: &[Value]) -> String {
+fn overview(services: &[ServiceMetadata]) -> String {
     let rows = services.iter().map(|service| {
         vec![
-            text(&service["name"]),
-            kind(&service["ty"]).to_owned(),
+            service.name.clone(),
+            kind(&service.ty).to_owned(),
             handler_names(service),
-            or_dash(service["revision"].as_u64()),
-            text(&service["deployment_id"]),
+            service.revision.to_string(),
+            service.deployment_id.clone(),
         ]
     });
     table(
@@ -121,19 +126,18 @@ fn overview(services: &[Value]) -> String {
 
 async fn show(server: &Server, name: &str, json: bool) -> Result<String, Failure> {
     let path = route(&["services", name]);
-    let service: Value = get_of(server, name, &path).await?;
+    let service: WithJson<ServiceMetadata> = get_of(server, name, &path).await?;
     if json {
-        return Ok(json_lines([service]));
+        return Ok(json_lines([service.json]));
     }
-    let is_keyed = service["ty"] != "Service";
-    let handlers = service["handlers"].as_array();
-    let rows = handlers.into_iter().flatten().map(|handler| {
+    let is_keyed = service.body.ty != ServiceType::Service;
+    let rows = service.body.handlers.into_iter().map(|handler| {
         let key = if is_keyed { "/KEY" } else { "" };
         vec![
-            format!("{name}{key}/{}", text(&handler["name"])),
-            or_dash(handler["ty"].as_str().map(str::to_lowercase)),
-            text(&handler["input_description"]),
-            text(&handler["output_description"]),
+            format!("{name}{key}/{}", handler.name),
+            or_dash(handler.ty.map(|ty| ty.as_str().to_lowercase())),
+            handler.input_description,
+            handler.output_description,
         ]
     });
     Ok(table(&["HANDLER", "TYPE", "INPUT", "OUTPUT"], rows))
@@ -154,7 +158,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
         // Such a server would give it all traffic.
         server.get::<Value>("/api/v1/traffic").await?;
     }
-    let Listed { services: before } = server.get("/services").await?;
+    let before = all(server).await?;
     let response = server
         .admin(Method::POST, "/deployments", Some(&body))
         .await
@@ -163,19 +167,16 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
             None => "check that the service runs and that the server can reach this URL; in a container, `localhost` is the container itself".to_owned(),
         }))?;
     let is_known = response.status() == StatusCode::OK && !options.force;
-    let registered: Value = decode(response).await?;
+    let registered: WithJson<RegisterDeploymentResponse> = decode(response).await?;
     if is_known {
         note!("the URL is registered already; use `--force` to discover its services again");
     }
-    let services = registered["services"]
-        .as_array()
-        .map_or(&[][..], Vec::as_slice);
-    let id = text(&registered["id"]);
-    let former = |service: &Value| before.iter().find(|it| it["name"] == service["name"]);
+    let RegisterDeploymentResponse { id, services, .. } = &registered.body;
+    let former = |service: &ServiceMetadata| before.iter().find(|it| it.name == service.name);
     if is_known
         && services
             .iter()
-            .any(|it| former(it).is_none_or(|it| it["deployment_id"] != id))
+            .any(|it| former(it).is_none_or(|it| it.deployment_id != *id))
     {
         note!(
             "the traffic has not changed; run `abide deployments promote {id}` to send new invocations there"
@@ -185,10 +186,9 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     } else if !is_known {
         let was_private = services
             .iter()
-            .filter(|it| former(it).is_some_and(|it| it["public"] == false));
-        for service in was_private {
-            let name = text(&service["name"]);
-            match service["public"] == true {
+            .filter(|it| former(it).is_some_and(|it| !it.public));
+        for ServiceMetadata { name, public, .. } in was_private {
+            match public {
                 true => note!(
                     "warning: {name} was private and is now public; register new versions with `--standby` to keep a service private"
                 ),
@@ -197,7 +197,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
         }
     }
     Ok(match json {
-        true => json_lines([registered]),
+        true => json_lines([registered.json]),
         false => overview(services),
     })
 }
@@ -208,32 +208,22 @@ async fn figures(
     last: &str,
     json: bool,
 ) -> Result<String, Failure> {
-    #[derive(Deserialize)]
-    struct Figures {
-        complete: bool,
-        totals: Vec<Value>,
-    }
     let path = route(&["api", "v1", "services", service, "figures"])
         + &parameters(&[("last", Some(last))]);
-    let Figures { complete, totals } = get_of(server, service, &path).await?;
-    if !complete {
+    let figures: WithJson<ServiceFigures> = get_of(server, service, &path).await?;
+    if !figures.body.complete {
         note!("the figures are incomplete: a node has not answered");
     }
     if json {
-        return Ok(json_lines(totals));
+        return Ok(json_lines(items(&figures.json, "totals")));
     }
+    let totals = figures.body.totals;
     let rows = totals.iter().map(|total| {
-        let names = ["handler", "deployment"].map(|field| text(&total[field]));
-        let counts =
-            ["succeeded", "failed", "failed_attempts"].map(|field| or_dash(total[field].as_u64()));
-        let times = ["p50_ms", "p99_ms"].map(|field| {
-            or_dash(
-                total[field]
-                    .as_f64()
-                    .map(|it| short_duration(it.ceil() as u64)),
-            )
-        });
-        [&names[..], &counts, &times].concat()
+        let it = &total.counts;
+        let counts = [it.succeeded, it.failed, it.failed_attempts].map(|it| it.to_string());
+        let times =
+            [it.p50_ms, it.p99_ms].map(|ms| or_dash(ms.map(|it| short_duration(it.ceil() as u64))));
+        [&names(total)[..], &counts, &times].concat()
     });
     let times = table(
         &[
@@ -250,29 +240,26 @@ async fn figures(
     Ok(format!("{times}\n{}", bytes(&totals)))
 }
 
+fn names(total: &HandlerFigures) -> [String; 2] {
+    [total.handler.clone(), or_dash(total.deployment.as_ref())]
+}
+
 /// What the attempts of each handler have sent to the service.
-fn bytes(totals: &[Value]) -> String {
+fn bytes(totals: &[HandlerFigures]) -> String {
     let rows = totals.iter().map(|total| {
-        let number = |field: &str| total[field].as_u64();
-        let each = |field, per| number(field)?.checked_div(number(per)?);
-        let state = each("state_bytes", "attempts");
+        let it = &total.counts;
+let each = |bytes: Option<u64>, per: Option<u64>| bytes?.checked_div(per?);
+let state = each(it.state_bytes, it.attempts);
         if let Some(state) = state.filter(|it| LARGE_STATE_BYTES <= *it) {
             note!(
                 "hint: each attempt of {} receives {} of state; enable lazy state in the SDK to send only the entries that it reads",
-                text(&total["handler"]),
+                total.handler,
                 size(state)
             );
         }
-        let names = ["handler", "deployment"].map(|field| text(&total[field]));
-        let counts = ["attempts", "replays"].map(|field| or_dash(number(field)));
-        let sizes = [
-            number("sent_bytes"),
-            each("sent_bytes", "attempts"),
-            state,
-            each("replayed_bytes", "replays"),
-            number("largest_journal_bytes"),
-        ];
-        [&names[..], &counts, &sizes.map(|it| or_dash(it.map(size)))].concat()
+        let counts = [it.attempts, it.replays].map(or_dash);
+let sizes = [it.sent_bytes, each(it.sent_bytes, it.attempts), state, each(it.replayed_bytes, it.replays), it.largest_journal_bytes];
+[&names(total)[..], &counts, &sizes.map(|it| or_dash(it.map(size)))].concat()
     });
     table(
         &[
@@ -291,23 +278,16 @@ fn bytes(totals: &[Value]) -> String {
 }
 
 /// The names of the handlers of a service, in one line.
-pub(crate) fn handler_names(service: &Value) -> String {
-    let handlers = service["handlers"].as_array().into_iter().flatten();
-    let names: Vec<&str> = handlers
-        .filter_map(|handler| handler["name"].as_str())
-        .collect();
+pub(crate) fn handler_names(service: &ServiceMetadata) -> String {
+    let names: Vec<&str> = service.handlers.iter().map(|it| &*it.name).collect();
     names.join(", ")
 }
 
-fn kind(ty: &Value) -> &str {
-    match ty.as_str().unwrap_or_default() {
-        "Service" => "service",
-        "VirtualObject" => "object",
-        "Workflow" => "workflow",
-        other => other,
+fn kind(ty: &ServiceType) -> &str {
+    match ty {
+        ServiceType::Service => "service",
+        ServiceType::VirtualObject => "object",
+        ServiceType::Workflow => "workflow",
+        ServiceType::Other(other) => other,
     }
-}
-
-fn text(value: &Value) -> String {
-    or_dash(value.as_str())
 }

@@ -5,11 +5,12 @@
 mod change;
 mod values;
 
+use abide_admin_types::state::StatePageEntry;
 use abide_terminal::{Answer, confirm, inline, json_lines, note, size, table};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::values::{Entry, Object, Part, shown};
+use self::values::{Object, Part, shown};
 use crate::call::{check_json, text_or_stdin};
 use crate::cli::{Cli, State};
 use crate::failure::Failure;
@@ -135,7 +136,7 @@ async fn entries(
         return Ok(json_lines(
             entries
                 .iter()
-                .map(|entry| to_json(&entry.name, entry.text())),
+                .map(|entry| to_json(&entry.name, values::text(entry))),
         ));
     }
     if entries.is_empty() {
@@ -145,10 +146,10 @@ async fn entries(
         }
         return Ok(String::new());
     }
-    let row = |entry: Entry| {
+    let row = |entry: StatePageEntry| {
         let end = if entry.is_cut { "…" } else { "" };
-        let text = entry.text().trim_end().replace('\n', " ") + end;
-        vec![entry.name, size(entry.size), text]
+        let text = values::text(&entry).trim_end().replace('\n', " ") + end;
+        vec![entry.name, size(entry.size as u64), text]
     };
     Ok(table(
         &["NAME", "SIZE", "VALUE"],

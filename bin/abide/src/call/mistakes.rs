@@ -2,31 +2,15 @@
 
 use std::time::Duration;
 
+use abide_admin_types::services::{ServiceMetadata, ServiceType};
 use abide_input::names::closest;
-use serde::Deserialize;
 
 use crate::failure::Failure;
 use crate::server::Server;
+use crate::services;
 
 /// The error of the ingress is shown if the admin API does not list the services within this time.
 const TIMEOUT: Duration = Duration::from_secs(2);
-
-#[derive(Deserialize)]
-struct Listed {
-    services: Vec<Service>,
-}
-
-#[derive(Deserialize)]
-struct Service {
-    name: String,
-    ty: String,
-    handlers: Vec<Handler>,
-}
-
-#[derive(Deserialize)]
-struct Handler {
-    name: String,
-}
 
 /// Adds a hint to the failure, or replaces it if the target does not fit the registered services.
 pub(super) async fn explain(server: &Server, parts: &[&str], failure: Failure) -> Failure {
@@ -37,9 +21,9 @@ pub(super) async fn explain(server: &Server, parts: &[&str], failure: Failure) -
         rejection.hint = (rejection.invocation.as_ref())
             .map(|id| format!("run `abide invocations show {id}` to see what happened"));
     } else if matches!(rejection.status, 400 | 404) {
-        let listed = tokio::time::timeout(TIMEOUT, server.get::<Listed>("/services")).await;
+        let listed = tokio::time::timeout(TIMEOUT, services::all(server)).await;
         if let Ok(Ok(listed)) = listed
-            && let Some((message, hint)) = mistake(&listed.services, parts)
+            && let Some((message, hint)) = mistake(&listed, parts)
         {
             rejection.message = message;
             rejection.hint = Some(hint);
@@ -54,7 +38,7 @@ pub(super) async fn explain(server: &Server, parts: &[&str], failure: Failure) -
 }
 
 /// The message and the hint for a target that no service has.
-fn mistake(services: &[Service], parts: &[&str]) -> Option<(String, String)> {
+fn mistake(services: &[ServiceMetadata], parts: &[&str]) -> Option<(String, String)> {
     let (name, key, handler) = match *parts {
         [name, handler] => (name, None, handler),
         [name, key, handler] => (name, Some(key), handler),
@@ -72,7 +56,7 @@ fn mistake(services: &[Service], parts: &[&str]) -> Option<(String, String)> {
     };
     let handlers: Vec<&str> = service.handlers.iter().map(|it| &*it.name).collect();
     let meant = closest(handler, handlers.iter().copied());
-    let (message, place) = match (service.ty != "Service", key) {
+    let (message, place) = match (service.ty != ServiceType::Service, key) {
         (true, None) => (format!("{name} needs a key"), "/KEY"),
         (false, Some(_)) => (format!("{name} does not take a key"), ""),
         _ if handlers.contains(&handler) => return None,
@@ -89,20 +73,28 @@ fn mistake(services: &[Service], parts: &[&str]) -> Option<(String, String)> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use abide_admin_types::services::HandlerMetadata;
     use expect_test::expect;
-    use serde_json::json;
 
     use super::*;
 
     #[test]
     fn a_wrong_target_is_corrected() {
-        let services: Vec<Service> = serde_json::from_value(json!([
-            {"name": "Acct", "ty": "VirtualObject", "handlers": [{"name": "get"}, {"name": "deposit"}]},
-            {"name": "Greeter", "ty": "Service", "handlers": [{"name": "greet"}]},
-        ]))
-        .unwrap();
+        let handler = |name: &str| HandlerMetadata {
+            name: name.to_owned(),
+            ..HandlerMetadata::default()
+        };
+        let service = |name: &str, ty, handlers: &str| ServiceMetadata {
+            name: name.to_owned(),
+            ty,
+            handlers: handlers.split(' ').map(handler).collect(),
+            ..ServiceMetadata::default()
+        };
+        let services = [
+            service("Acct", ServiceType::VirtualObject, "get deposit"),
+            service("Greeter", ServiceType::Service, "greet"),
+        ];
         let targets = "Acct/get Acct/ada Greeter/ada/greet acct/ada/get Shop/buy Acct/ada/Deposit Acct/ada/x Acct/ada/get";
         let lines = targets.split(' ').map(|target| {
             let parts: Vec<&str> = target.split('/').collect();

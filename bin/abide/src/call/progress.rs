@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use abide_admin_types::waiting::{Advice, Chain};
 use abide_terminal::note;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -12,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::cli::ADMIN_VARIABLE;
 use crate::dev::event::retry_hint;
 use crate::failure::Failure;
-use crate::invocations::{Chain, advice, explain, sentence};
+use crate::invocations::{advice, explain, sentence};
 use crate::server::{Server, decode};
 
 /// Time before the first look at the call. The pauses then grow up to [`INTERVAL_MAX`].
@@ -105,8 +106,8 @@ fn print(id: &str, chain: &Result<Chain, String>) {
 /// The advice of `why`, except for failing code: there it is about releases, which a developer does not need.
 fn hint(chain: &Chain) -> Option<String> {
     let last = chain.links.last()?;
-    match (chain.advice.as_deref(), &*last.waits_for) {
-        (Some("release"), "retry") => Some(retry_hint(&last.id)),
+    match (&chain.advice, &*last.waits_for) {
+        (Some(Advice::Release), "retry") => Some(retry_hint(&last.id)),
         _ => advice(chain),
     }
 }

@@ -3,15 +3,16 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use abide_admin_types::invocations::SummarizedInvocation;
+use abide_admin_types::replays::{ReplayResult, ReplayResults};
 use abide_terminal::{Answer, confirm, count, json_lines, note, piece};
 use reqwest::Method;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::traffic::Traffic;
+use super::traffic::Shares;
 use crate::cli::{Check, Cli, Filter, Move};
 use crate::failure::Failure;
-use crate::invocations::{Match, Pages, first_line};
+use crate::invocations::{Pages, first_line};
 use crate::progress::Progress;
 use crate::server::{Server, route};
 
@@ -19,27 +20,6 @@ use crate::server::{Server, route};
 const BATCH: usize = 100;
 /// The most causes that are shown.
 const CAUSES_MAX: usize = 50;
-
-#[derive(Deserialize)]
-struct Results {
-    results: Vec<Replayed>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Replayed {
-    invocation_id: String,
-    target: Option<String>,
-    verdict: String,
-    #[serde(default)]
-    other_result: bool,
-    step: Option<u32>,
-    reason: Option<String>,
-    /// The reason without ids and numbers. Older servers lack it.
-    cause: Option<String>,
-    message: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    moved: Option<bool>,
-}
 
 /// The numbers of results.
 #[derive(Default)]
@@ -58,7 +38,7 @@ struct Causes(BTreeMap<[String; 3], (usize, String)>);
 
 pub(super) async fn check(
     server: &Server,
-    traffic: &Traffic,
+    traffic: &Shares,
     options: &Check,
     json: bool,
 ) -> Result<String, Failure> {
@@ -119,7 +99,7 @@ pub(super) async fn check(
 
 pub(super) async fn move_all(
     server: &Server,
-    traffic: &Traffic,
+    traffic: &Shares,
     options: &Move,
     cli: &Cli,
 ) -> Result<String, Failure> {
@@ -189,13 +169,14 @@ async fn replay(
                 for batch in page.chunks(BATCH) {
                     // Completed invocations can have outlived their journals.
                     let matches = batch.iter().filter(|it| 0 < it.journal_size);
-                    body["invocation_ids"] = matches.clone().map(|it| it.id.clone()).collect();
-                    let Results { results } =
+                    body["invocation_ids"] =
+                        matches.clone().map(|it| it.invocation.id.clone()).collect();
+                    let ReplayResults { results } =
                         server.persistently(Method::POST, path, Some(&body)).await?;
                     let results = matches.zip(&results).filter(|(_, it)| it.target.is_some());
                     for (found, result) in results.clone() {
                         if let Some(verdict) = counts.add(result) {
-                            causes.add(found, verdict, result);
+                            causes.add(&found.invocation, verdict, result);
                         }
                     }
                     let lines = results.filter(|_| json).map(|(_, it)| json!(it));
@@ -214,7 +195,7 @@ async fn replay(
 }
 
 impl Causes {
-    fn add(&mut self, found: &Match, verdict: &str, result: &Replayed) {
+    fn add(&mut self, found: &SummarizedInvocation, verdict: &str, result: &ReplayResult) {
         let handler = format!("{}/{}", found.service, found.handler);
         let reason = first_line(result.reason.as_deref().unwrap_or_default());
         let line = format!(
@@ -244,8 +225,8 @@ impl Causes {
 
 impl Counts {
     /// Returns the verdict of a result that has not passed.
-    fn add<'a>(&mut self, result: &'a Replayed) -> Option<&'a str> {
-        let verdict = match (&*result.verdict, result.moved) {
+    fn add<'a>(&mut self, result: &'a ReplayResult) -> Option<&'a str> {
+        let verdict = match (result.verdict.as_str(), result.moved) {
             _ if result.other_result => {
                 self.other_results += 1;
                 return None;

@@ -1,102 +1,61 @@
-//! The deployments with their shares of new invocations. Start at [`Traffic::load`].
+//! The deployments with their shares of new invocations. Start at [`Shares::load`].
 
-use std::fmt;
-
+use abide_admin_types::traffic::{
+    DeploymentTraffic, RampStatus, Release, ServiceTraffic, Traffic, TrafficState,
+};
 use abide_input::address;
 use abide_terminal::{json_lines, note, since, table, until};
 use jiff::Timestamp;
 use reqwest::Method;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
 
 use crate::failure::Failure;
+use crate::json::{WithJson, items, with_short_times};
 use crate::server::Server;
 
-#[derive(Deserialize)]
-pub(super) struct Traffic {
-    deployments: Vec<Share>,
-    releases: Vec<Release>,
-}
+pub(super) struct Shares(WithJson<Traffic>);
 
-#[derive(Serialize, Deserialize)]
-pub(super) struct Share {
-    pub(super) id: String,
-    pub(super) address: String,
-    created_at: Timestamp,
-    pub(super) state: String,
-    pub(super) services: Vec<Service>,
-    pub(super) ramp: Option<Ramp>,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct Service {
-    pub(super) name: String,
-    revision: u32,
-    pub(super) percent: u8,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct Ramp {
-    pub(super) percent: u8,
-    pub(super) next_at: Option<Timestamp>,
-    pub(super) held: Option<String>,
-    candidate: Tally,
-    current: Tally,
-    /// For `--json`.
-    #[serde(flatten)]
-    other: Map<String, Value>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Tally {
-    attempted: u64,
-    failing: u64,
-    /// Older servers lack these.
-    #[serde(flatten)]
-    other: Map<String, Value>,
-}
-
-#[derive(Deserialize)]
-struct Release {
-    deployment: String,
-    reason: Option<String>,
-    evidence: Option<String>,
-}
-
-impl Traffic {
+impl Shares {
     pub(super) async fn load(server: &Server) -> Result<Self, Failure> {
         let traffic = server
             .persistently(Method::GET, "/api/v1/traffic", None)
             .await;
-        traffic.map_err(|failure| failure.advise(404, || "upgrade the server".to_owned()))
+        traffic
+            .map(Self)
+            .map_err(|failure| failure.advise(404, || "upgrade the server".to_owned()))
+    }
+
+    fn all(&self) -> &[DeploymentTraffic] {
+        &self.0.body.deployments
     }
 
     /// The deployment with an id or an address.
-    pub(super) fn find(&self, name: &str) -> Result<&Share, Failure> {
+    pub(super) fn find(&self, name: &str) -> Result<&DeploymentTraffic, Failure> {
         let url = address::url(name).map_or_else(|_| name.to_owned(), |url| url.to_string());
-        let is_named = |it: &&Share| {
+        let is_named = |it: &&DeploymentTraffic| {
             it.id == name.trim() || it.address == name || address::is_same(&it.address, &url)
         };
-        let found: Vec<_> = self.deployments.iter().filter(is_named).collect();
+        let found: Vec<_> = self.all().iter().filter(is_named).collect();
         only(&found, &format!("deployment '{name}'"))
     }
 
     /// The deployment that a rollback of a deployment, of a service, or without a name is about.
-    pub(super) fn to_roll_back(&self, name: Option<&str>) -> Result<&Share, Failure> {
-        let has = |share: &Share, name: &str| share.services.iter().any(|it| it.name == name);
-        if let Some(name) = name.filter(|name| !self.deployments.iter().any(|it| has(it, name))) {
+    pub(super) fn to_roll_back(&self, name: Option<&str>) -> Result<&DeploymentTraffic, Failure> {
+        let has =
+            |share: &DeploymentTraffic, name: &str| share.services.iter().any(|it| it.name == name);
+        if let Some(name) = name.filter(|name| !self.all().iter().any(|it| has(it, name))) {
             return self.find(name);
         }
-        let has_earlier = |service: &Service| {
-            (self.deployments.iter()).any(|it| it.state == "previous" && has(it, &service.name))
+        let has_earlier = |service: &ServiceTraffic| {
+            (self.all().iter())
+                .any(|it| it.state == TrafficState::Previous && has(it, &service.name))
         };
         let wanted = self
-            .deployments
+            .all()
             .iter()
             .filter(|it| name.is_none_or(|name| has(it, name)));
         let mut found: Vec<_> = wanted.clone().filter(|it| it.ramp.is_some()).collect();
         if found.is_empty() {
-            let is_current = |service: &&Service| {
+            let is_current = |service: &&ServiceTraffic| {
                 0 < service.percent && name.is_none_or(|name| name == service.name)
             };
             found.extend(wanted.filter(|it| {
@@ -120,47 +79,52 @@ impl Traffic {
     }
 
     fn last_release_of(&self, id: &str) -> Option<&Release> {
-        self.releases.iter().rfind(|it| it.deployment == id)
+        self.0.body.releases.iter().rfind(|it| it.deployment == id)
     }
 
     pub(super) fn show(&self, json: bool) -> String {
         if json {
-            return json_lines(self.deployments.iter().map(|share| {
-                let mut line = json!(share);
+            let lines = items(&self.0.json, "deployments")
+                .into_iter()
+                .zip(self.all());
+            return json_lines(lines.map(|(mut line, share)| {
                 line["evidence"] = self.evidence_of(&share.id).into();
-                line
+                with_short_times(line, &["/created_at", "/ramp/next_at"])
             }));
         }
-        if self.deployments.is_empty() {
+        if self.all().is_empty() {
             note!("there are no deployments yet; register one with `abide services register URL`");
             return String::new();
         }
-        let rows = self.deployments.iter().map(|share| {
+        let rows = self.all().iter().map(|share| {
             let services = share
                 .services
                 .iter()
                 .map(|it| format!("{} {}%", it.name, it.percent));
             let age = Timestamp::now()
-                .duration_since(share.created_at)
+                .duration_since(share.created_at.0)
                 .as_millis();
             vec![
                 share.id.clone(),
                 share.address.clone(),
-                share.state.clone(),
+                share.state.as_str().to_owned(),
                 since(age.try_into().unwrap_or(0)),
                 services.collect::<Vec<_>>().join(", "),
             ]
         });
         let mut text = table(&["ID", "ADDRESS", "STATE", "AGE", "NEW INVOCATIONS"], rows);
-        for Share {
+        for DeploymentTraffic {
             id, ramp, state, ..
-        } in &self.deployments
+        } in self.all()
         {
             match (ramp, self.reason_of(id)) {
-                (Some(ramp), _) => text += &format!("\n{id}: {ramp}\n"),
+                (Some(ramp), _) => text += &format!("\n{id}: {}\n", progress(ramp)),
                 (None, Some(reason)) => text += &format!("\n{id} was rolled back: {reason}\n"),
                 (None, None) => {
-                    if let Some(evidence) = self.evidence_of(id).filter(|_| state == "current") {
+                    if let Some(evidence) = self
+                        .evidence_of(id)
+                        .filter(|_| *state == TrafficState::Current)
+                    {
                         text += &format!("\n{id} was promoted by its ramp: {evidence}\n");
                     }
                 }
@@ -170,7 +134,7 @@ impl Traffic {
     }
 }
 
-fn only<'a>(found: &[&'a Share], what: &str) -> Result<&'a Share, Failure> {
+fn only<'a>(found: &[&'a DeploymentTraffic], what: &str) -> Result<&'a DeploymentTraffic, Failure> {
     match found {
         [only] => Ok(only),
         [] => Err(Failure::NotFound {
@@ -190,32 +154,30 @@ fn only<'a>(found: &[&'a Share], what: &str) -> Result<&'a Share, Failure> {
     }
 }
 
-impl fmt::Display for Ramp {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            candidate, current, ..
-        } = self;
-        write!(
-            f,
-            "ramp at {}%; failing: {} of {}, against {} of {}",
-            self.percent,
-            candidate.failing,
-            candidate.attempted,
-            current.failing,
-            current.attempted
-        )?;
-        for name in ["succeeded", "unfinished"] {
-            if let (Some(own), Some(other)) = (candidate.other.get(name), current.other.get(name)) {
-                write!(f, "; {name}: {own}, against {other}")?;
-            }
+/// The stage of a ramp, its counts, and what happens next.
+pub(super) fn progress(ramp: &RampStatus) -> String {
+    let (candidate, current) = (&ramp.candidate, &ramp.current);
+    let mut text = format!(
+        "ramp at {}%; failing: {} of {}, against {} of {}",
+        ramp.percent, candidate.failing, candidate.attempted, current.failing, current.attempted
+    );
+    for (name, counts) in [
+        ("succeeded", candidate.succeeded.zip(current.succeeded)),
+        ("unfinished", candidate.unfinished.zip(current.unfinished)),
+    ] {
+        if let Some((own, other)) = counts {
+            text += &format!("; {name}: {own}, against {other}");
         }
-        match (&self.held, self.next_at) {
-            (Some(reason), _) => write!(f, "; held, because {reason}"),
-            (None, Some(at)) => {
-                let left = at.duration_since(Timestamp::now()).as_millis();
-                write!(f, "; next stage: {}", until(left.try_into().unwrap_or(0)))
-            }
-            (None, None) => write!(f, "; this is the last stage"),
+    }
+    match (&ramp.held, ramp.next_at) {
+        (Some(reason), _) => format!("{text}; held, because {reason}"),
+        (None, Some(at)) => {
+            let left = at.0.duration_since(Timestamp::now()).as_millis();
+            format!(
+                "{text}; next stage: {}",
+                until(left.try_into().unwrap_or(0))
+            )
         }
+        (None, None) => text + "; this is the last stage",
     }
 }

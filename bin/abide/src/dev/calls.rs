@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use abide_admin_types::invocations::SummarizedInvocation;
 use abide_service_protocol::ErrorCode;
 use tokio::sync::mpsc::Sender;
 
 use super::event::{CallEvent, Change, Event};
-use crate::invocations::{Filter, Latest, by_ids, first_line, latest};
+use crate::invocations::{Filter, by_ids, first_line, latest};
 use crate::server::Server;
 
 /// Pause between two looks at the invocations.
@@ -37,7 +38,10 @@ pub(crate) async fn watch(server: Server, events: Sender<Event>) {
     }
 }
 
-async fn look(server: &Server, calls: &Calls) -> Result<Vec<Latest>, crate::failure::Failure> {
+async fn look(
+    server: &Server,
+    calls: &Calls,
+) -> Result<Vec<SummarizedInvocation>, crate::failure::Failure> {
     let (mut rows, _) = latest(server, &Filter::default(), WINDOW).await?;
     let older = calls.open_without(&rows);
     rows.extend(by_ids(server, &older).await?);
@@ -47,12 +51,12 @@ async fn look(server: &Server, calls: &Calls) -> Result<Vec<Latest>, crate::fail
 /// The invocations as they were reported.
 #[derive(Debug, Default)]
 struct Calls {
-    known: HashMap<String, Latest>,
+    known: HashMap<String, SummarizedInvocation>,
 }
 
 impl Calls {
     /// Known invocations that have not ended and are not among these rows.
-    fn open_without(&self, rows: &[Latest]) -> Vec<&str> {
+    fn open_without(&self, rows: &[SummarizedInvocation]) -> Vec<&str> {
         let open = self
             .known
             .values()
@@ -61,7 +65,7 @@ impl Calls {
     }
 
     /// Remembers the rows and returns what has changed, the oldest invocation first.
-    fn update(&mut self, mut rows: Vec<Latest>) -> Vec<CallEvent> {
+    fn update(&mut self, mut rows: Vec<SummarizedInvocation>) -> Vec<CallEvent> {
         rows.sort_by_key(|row| row.created_at);
         let mut changes = Vec::new();
         for row in &rows {
@@ -81,7 +85,7 @@ impl Calls {
     }
 }
 
-fn change(before: Option<&Latest>, now: &Latest) -> Option<Change> {
+fn change(before: Option<&SummarizedInvocation>, now: &SummarizedInvocation) -> Option<Change> {
     let was = |status: &str| before.is_some_and(|before| before.status == status);
     let failure = || {
         let failure = now.last_failure.as_deref();
@@ -90,7 +94,7 @@ fn change(before: Option<&Latest>, now: &Latest) -> Option<Change> {
     match now.status.as_str() {
         "completed" if was("completed") => None,
         "completed" => {
-            let millis = now.modified_at.as_millisecond() - now.created_at.as_millisecond();
+            let millis = now.modified_at.0.as_millisecond() - now.created_at.0.as_millisecond();
             let duration_ms = u64::try_from(millis).unwrap_or(0);
             Some(match &now.completion_failure {
                 Some(failure) => Change::Failed {
@@ -106,12 +110,12 @@ fn change(before: Option<&Latest>, now: &Latest) -> Option<Change> {
             let attempts = before.map_or(0, |before| before.retry_count);
             match failure() {
                 Some(failure) if now.retry_count > attempts => Some(Change::Retrying {
-                    attempts: now.retry_count,
+                    attempts: now.retry_count.into(),
                     is_new: before.is_none_or(|before| before.last_failure != now.last_failure),
                     is_unreachable: now.last_failure_error_code.as_deref()
                         == Some(ErrorCode::Rt0010.as_str()),
                     failure,
-                    next_at: now.next_retry_at,
+                    next_at: now.next_retry_at.map(|at| at.0),
                 }),
                 _ if before.is_none() => Some(Change::Started),
                 _ => None,
@@ -124,25 +128,23 @@ fn change(before: Option<&Latest>, now: &Latest) -> Option<Change> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use abide_admin_types::Time;
     use jiff::Timestamp;
 
-    fn row(id: &str, status: &str, retry_count: u64) -> Latest {
-        Latest {
+    fn row(id: &str, status: &str, retry_count: u32) -> SummarizedInvocation {
+        SummarizedInvocation {
             id: id.to_owned(),
             target: "Greeter/greet".to_owned(),
             status: status.to_owned(),
-            created_at: Timestamp::from_second(1).unwrap(),
-            modified_at: Timestamp::from_second(3).unwrap(),
+            created_at: Time(Timestamp::from_second(1).unwrap()),
+            modified_at: Time(Timestamp::from_second(3).unwrap()),
             retry_count,
-            next_retry_at: None,
             last_failure: (retry_count > 0).then(|| "[500] boom\nstack".to_owned()),
-            last_failure_error_code: None,
-            completion_result: None,
-            completion_failure: None,
+            ..SummarizedInvocation::default()
         }
     }
 
-    fn changes(calls: &mut Calls, rows: Vec<Latest>) -> Vec<Change> {
+    fn changes(calls: &mut Calls, rows: Vec<SummarizedInvocation>) -> Vec<Change> {
         let changes = calls.update(rows).into_iter();
         changes.map(|call| call.change).collect()
     }
@@ -173,7 +175,7 @@ mod tests {
             ("RT0010", "hint: check that the service runs"),
             ("RT0007", "hint: only terminal errors end a call"),
         ] {
-            let failing = Latest {
+            let failing = SummarizedInvocation {
                 last_failure_error_code: Some(code.to_owned()),
                 ..row("a", "backing-off", 1)
             };

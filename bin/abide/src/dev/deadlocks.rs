@@ -3,11 +3,12 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use abide_admin_types::waiting::{Action, Chain};
 use jiff::Timestamp;
 use tokio::sync::mpsc::Sender;
 
 use super::event::{CallEvent, Change, Event};
-use crate::invocations::{Chain, Filter, explain, latest, sentence};
+use crate::invocations::{Filter, explain, latest, sentence};
 use crate::server::Server;
 
 /// Pause between two searches.
@@ -58,7 +59,7 @@ fn deadlock(chain: &Chain) -> Option<(String, CallEvent)> {
         target: last.target.clone(),
         change: Change::Deadlock {
             reason: sentence(chain, Timestamp::now()),
-            has_timeout: cycle.any(|link| link.actions.iter().any(|it| it == "wake")),
+            has_timeout: cycle.any(|link| link.actions.contains(&Action::Wake)),
         },
     };
     Some((first.clone(), event))

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use abide_admin_types::deployments::{DetailedDeploymentResponse, HttpVersionName};
+use abide_admin_types::services::ServiceMetadata;
 use abide_service_protocol::replay::{Probe, Recording, Verdict};
 use abide_service_protocol::{FrameDecoder, MessageType, decode_control, frame, proto};
 use bytes::{Bytes, BytesMut};
@@ -84,12 +86,12 @@ async fn has_secret_headers(server: &Server, id: &str) -> Option<bool> {
 }
 
 async fn endpoint(server: &Server, service: &str) -> Option<Endpoint> {
-    let service: Value = server.get(&route(&["services", service])).await.ok()?;
-    let path = route(&["deployments", service["deployment_id"].as_str()?]);
-    let deployment: Value = server.get(&path).await.ok()?;
+    let service: ServiceMetadata = server.get(&route(&["services", service])).await.ok()?;
+    let path = route(&["deployments", &service.deployment_id]);
+    let DetailedDeploymentResponse { fields, .. } = server.get(&path).await.ok()?;
     Some(Endpoint {
-        uses_http_11: deployment["http_version"] == "HTTP/1.1",
-        ..Endpoint::parse(deployment["uri"].as_str()?).ok()?
+        uses_http_11: fields.http_version == Some(HttpVersionName::Http11),
+        ..Endpoint::parse(&fields.uri?).ok()?
     })
 }
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use abide_admin_types::services::ServiceMetadata;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::Sender;
@@ -40,7 +40,7 @@ struct Service {
     endpoint: Endpoint,
     events: Sender<Event>,
     /// The services as they were registered.
-    registered: Option<Value>,
+    registered: Option<Vec<ServiceMetadata>>,
     /// The last problem, which is reported once.
     reported: Option<Event>,
 }
@@ -85,9 +85,8 @@ impl Service {
             if let Err(failure) = self.endpoint.register(&self.server).await {
                 return Ok(Err(failure));
             }
-            let services = found.as_array().into_iter().flatten();
-            let services = services.map(|service| Registered {
-                name: service["name"].as_str().unwrap_or_default().to_owned(),
+            let services = found.iter().map(|service| Registered {
+                name: service.name.clone(),
                 handlers: handler_names(service),
             });
             let event = Event::Registered {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use abide_admin_types::invocations::{BatchOperationResult, Succeeded};
 use abide_terminal::{Answer, confirm, count, inline, json_lines, note, report};
 use reqwest::{Method, StatusCode};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::conditions::{check_spelling, with_ids};
 use super::details::{Invocation, missing};
@@ -126,20 +126,6 @@ const BATCH: usize = 1000;
 /// The most errors of a batch that are shown.
 const ERRORS_MAX: usize = 10;
 
-/// The response to a batch.
-#[derive(Deserialize)]
-struct Batch {
-    /// Ids, or for restarts objects with the old and the new id.
-    succeeded: Vec<Value>,
-    failed: Vec<Refused>,
-}
-
-#[derive(Deserialize)]
-struct Refused {
-    invocation_id: String,
-    error: String,
-}
-
 /// Shows the number of matches, asks, and then changes them.
 pub(super) async fn change_matches(
     server: &Server,
@@ -174,7 +160,8 @@ pub(super) async fn change_matches(
         if let Action::Resume(deployment) | Action::Restart(deployment) = action {
             body["deployment"] = deployment.into();
         }
-        let batch: Batch = decode(server.admin(Method::POST, &path, Some(&body)).await?).await?;
+        let batch: BatchOperationResult =
+            decode(server.admin(Method::POST, &path, Some(&body)).await?).await?;
         refused.extend(
             batch
                 .failed
@@ -182,9 +169,12 @@ pub(super) async fn change_matches(
                 .map(|it| (it.invocation_id, it.error)),
         );
         let lines = batch.succeeded.iter().filter(|_| cli.json);
-        let lines = lines.map(|done| match done.get("old_invocation_id") {
-            Some(id) => json!({ "id": id, "action": action.name(), "new_invocation_id": done["new_invocation_id"] }),
-            None => json!({ "id": done, "action": action.name() }),
+        let lines = lines.map(|done| match done {
+            Succeeded::Id(id) => json!({ "id": id, "action": action.name() }),
+            Succeeded::Restarted {
+                old_invocation_id: id,
+                new_invocation_id: new,
+            } => json!({ "id": id, "action": action.name(), "new_invocation_id": new }),
         });
         progress.add(ids.len(), &json_lines(lines))?;
     }
@@ -208,7 +198,10 @@ async fn report_refusals(
     while !refused.is_empty()
         && let Some(page) = pages.next(server).await?
     {
-        for error in page.iter().filter_map(|it| refused.remove(&it.id)) {
+        for error in page
+            .iter()
+            .filter_map(|it| refused.remove(&it.invocation.id))
+        {
             failed += 1;
             if failed <= ERRORS_MAX {
                 report(&error, None);

@@ -1,30 +1,12 @@
 //! The latest invocations, from the memory of the leaders. Start at [`latest`].
 
-use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
+use abide_admin_types::invocations::{InvocationSummary, SummarizedInvocation};
 
 use crate::failure::Failure;
 use crate::server::{Server, parameters, quote};
 
 /// The most invocations in one response.
 const PAGE: usize = 200;
-
-/// An invocation in a list.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Latest {
-    pub(crate) id: String,
-    pub(crate) target: String,
-    pub(crate) status: String,
-    pub(crate) created_at: Timestamp,
-    pub(crate) modified_at: Timestamp,
-    #[serde(default)]
-    pub(crate) retry_count: u64,
-    pub(crate) next_retry_at: Option<Timestamp>,
-    pub(crate) last_failure: Option<String>,
-    pub(crate) last_failure_error_code: Option<String>,
-    pub(crate) completion_result: Option<String>,
-    pub(crate) completion_failure: Option<String>,
-}
 
 /// Invocations to list.
 #[derive(Debug, Default)]
@@ -33,27 +15,13 @@ pub(crate) struct Filter<'a> {
     pub(crate) status: Option<&'a str>,
 }
 
-#[derive(Deserialize)]
-struct Page {
-    latest: Vec<Latest>,
-    complete: bool,
-    next: Option<String>,
-    counts: Vec<Count>,
-}
-
-#[derive(Deserialize)]
-struct Count {
-    status: String,
-    count: u64,
-}
-
 /// Up to `limit` invocations, the newest first, and the number of all. That is `None` unless all leaders have counted theirs.
 pub(crate) async fn latest(
     server: &Server,
     filter: &Filter<'_>,
     limit: usize,
-) -> Result<(Vec<Latest>, Option<u64>), Failure> {
-    let mut found: Vec<Latest> = Vec::new();
+) -> Result<(Vec<SummarizedInvocation>, Option<u64>), Failure> {
+    let mut found: Vec<SummarizedInvocation> = Vec::new();
     let mut next = None;
     loop {
         let size = (limit - found.len()).min(PAGE).to_string();
@@ -64,7 +32,7 @@ pub(crate) async fn latest(
             ("limit", Some(&size)),
         ]);
         let path = format!("/api/v1/invocations/summary{query}");
-        let page: Page = server.get(&path).await?;
+        let page: InvocationSummary = server.get(&path).await?;
         found.extend(page.latest);
         next = page.next;
         if found.len() >= limit || next.is_none() {
@@ -81,14 +49,18 @@ pub(crate) async fn latest(
 }
 
 /// The invocations with these ids.
-pub(crate) async fn by_ids(server: &Server, ids: &[&str]) -> Result<Vec<Latest>, Failure> {
+pub(crate) async fn by_ids(
+    server: &Server,
+    ids: &[&str],
+) -> Result<Vec<SummarizedInvocation>, Failure> {
     if ids.is_empty() {
         return Ok(Vec::new());
     }
     let ids: Vec<String> = ids.iter().map(|id| quote(id)).collect();
     let query = format!(
-        "select id, target, status, created_at, modified_at, coalesce(retry_count, 0) as retry_count, next_retry_at, \
-         last_failure, last_failure_error_code, completion_result, completion_failure from sys_invocation where id in ({})",
+        "select id, target, target_service_name as service, target_handler_name as handler, status, created_at, modified_at, \
+         coalesce(retry_count, 0) as retry_count, next_retry_at, last_failure, last_failure_error_code, completion_result, \
+         completion_failure from sys_invocation where id in ({})",
         ids.join(", ")
     );
     server.rows(&query).await

@@ -1,14 +1,17 @@
 //! `abide invocations list`.
 
+use abide_admin_types::invocations::SummarizedInvocation;
 use abide_terminal::{json_lines, note, since, table};
 use jiff::Timestamp;
+use serde_json::json;
 
 use super::conditions::{check_spelling, with_ids};
 use super::details::first_line;
-use super::latest::{Filter, Latest, latest, shown_status};
+use super::latest::{Filter, latest, shown_status};
 use super::search;
 use crate::cli::{self, List};
 use crate::failure::Failure;
+use crate::json::with_short_times;
 use crate::server::Server;
 
 const LIMIT: usize = 50;
@@ -37,9 +40,8 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
         check_spelling(server, &filter).await?;
     }
     if json {
-        let rows = found
-            .iter()
-            .filter_map(|row| serde_json::to_value(row).ok());
+        let times = ["/created_at", "/modified_at", "/next_retry_at"];
+        let rows = found.iter().map(|row| with_short_times(json!(row), &times));
         return Ok(json_lines(rows));
     }
     if found.is_empty() {
@@ -54,7 +56,7 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
             row.id.clone(),
             row.target.clone(),
             status(row).to_owned(),
-            since(elapsed(row.created_at)),
+            since(elapsed(row.created_at.0)),
             details(row),
         ]
     });
@@ -62,13 +64,14 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
 }
 
 /// Notes if there are more than `limit`.
-async fn find(server: &Server, filter: &cli::Filter, limit: usize) -> Result<Vec<Latest>, Failure> {
+async fn find(
+    server: &Server,
+    filter: &cli::Filter,
+    limit: usize,
+) -> Result<Vec<SummarizedInvocation>, Failure> {
     let (found, count) = match remembered(server, filter, limit).await? {
         Some(found) => found,
-        None => {
-            let found = search::newest(server, filter, limit).await?;
-            (found.invocations, found.count)
-        }
+        None => search::newest(server, filter, limit).await?,
     };
     let shown = found.len();
     match count {
@@ -88,7 +91,7 @@ async fn remembered(
     server: &Server,
     filter: &cli::Filter,
     limit: usize,
-) -> Result<Option<(Vec<Latest>, Option<u64>)>, Failure> {
+) -> Result<Option<(Vec<SummarizedInvocation>, Option<u64>)>, Failure> {
     let (service, status) = (filter.service.as_deref(), filter.status.as_deref());
     let conditions = [
         &filter.search,
@@ -106,15 +109,15 @@ async fn remembered(
     Ok((!is_short).then_some((found, count)))
 }
 
-fn status(row: &Latest) -> &str {
+fn status(row: &SummarizedInvocation) -> &str {
     shown_status(
         &row.status,
-        row.completion_result.as_deref(),
+        row.completion_result.as_ref().map(|it| it.as_str()),
         row.completion_failure.as_deref(),
     )
 }
 
-fn details(row: &Latest) -> String {
+fn details(row: &SummarizedInvocation) -> String {
     let failure = match row.status.as_str() {
         "completed" => &row.completion_failure,
         _ => &row.last_failure,

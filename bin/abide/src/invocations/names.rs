@@ -5,11 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use abide_admin_types::invocations::{FoundInvocation, SummarizedInvocation};
+use abide_admin_types::services::{ServiceMetadata, ServiceType};
 use abide_terminal::note;
 use abide_types::InvocationId;
 use reqwest::Method;
 
-use super::search::{Match, Pages};
+use super::search::Pages;
 use crate::cli::Filter;
 use crate::failure::Failure;
 use crate::server::{Server, route};
@@ -110,10 +112,10 @@ async fn begins_with_service(server: &Server, name: &str) -> Result<bool, Failur
     };
     let path = route(&["services", service]);
     match server
-        .persistently::<serde_json::Value>(Method::GET, &path, None)
+        .persistently::<ServiceMetadata>(Method::GET, &path, None)
         .await
     {
-        Ok(service) => Ok(service["ty"] != "Service"),
+        Ok(service) => Ok(service.ty != ServiceType::Service),
         Err(failure) if failure.has_status(404) => Ok(false),
         // The client may not know whether it exists.
         Err(failure) if failure.has_status(403) => Ok(true),
@@ -121,12 +123,16 @@ async fn begins_with_service(server: &Server, name: &str) -> Result<bool, Failur
     }
 }
 
-fn readings(text: &str, found: &Match) -> BTreeSet<Reading> {
-    let Match {
-        service, handler, ..
-    } = found;
+fn readings(text: &str, found: &FoundInvocation) -> BTreeSet<Reading> {
+    let SummarizedInvocation {
+        id,
+        service,
+        key,
+        handler,
+        ..
+    } = &found.invocation;
     let mut readings = BTreeSet::new();
-    if let Some(key) = &found.key {
+    if let Some(key) = key {
         if text == key {
             readings.insert(Reading::Key {
                 service: service.clone(),
@@ -138,7 +144,7 @@ fn readings(text: &str, found: &Match) -> BTreeSet<Reading> {
     }
     if found.idempotency_key.as_deref() == Some(text) {
         readings.insert(Reading::IdempotencyKey {
-            invocation: found.id.clone(),
+            invocation: id.clone(),
         });
     }
     for (name, value) in &found.labels {
@@ -175,17 +181,17 @@ impl Choice {
                             .is_none_or(|shared| shared.contains(it))
                     });
                     choice.shared = Some(readings);
-                    choice.add(found, is_target);
+                    choice.add(found.invocation, is_target);
                 }
             }
         }
         Ok(choice)
     }
 
-    fn add(&mut self, found: Match, is_target: bool) {
+    fn add(&mut self, found: SummarizedInvocation, is_target: bool) {
         let (is_unfinished, created) = (
             found.status != "completed",
-            found.created_at.as_millisecond(),
+            found.created_at.0.as_millisecond(),
         );
         let class = (is_target, is_unfinished);
         match self

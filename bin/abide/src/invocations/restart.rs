@@ -1,8 +1,8 @@
 //! `abide invocations restart`: runs completed invocations again, from the beginning or from a step.
 
+use abide_admin_types::invocations::RestartAsNewInvocationResponse;
 use abide_terminal::{json_lines, note};
 use reqwest::Method;
-use serde::{Deserialize, Serialize};
 
 use super::change::{Action, change_matches};
 use super::details::Invocation;
@@ -12,11 +12,6 @@ use crate::cli::{Cli, Restart};
 use crate::deployments::chosen;
 use crate::failure::Failure;
 use crate::server::{Server, decode, parameters, route};
-
-#[derive(Serialize, Deserialize)]
-struct Restarted {
-    new_invocation_id: String,
-}
 
 /// Starts the new invocation and returns its id. With conditions, it restarts all matches.
 pub(super) async fn restart(
@@ -60,7 +55,7 @@ pub(super) async fn restart(
             })
             .advise(422, || "start the workflow with another key".to_owned())
     })?;
-    let restarted: Restarted = decode(response).await?;
+    let restarted: RestartAsNewInvocationResponse = decode(response).await?;
     Ok(match cli.json {
         true => json_lines(serde_json::to_value(&restarted)),
         false => format!("{}\n", restarted.new_invocation_id),

@@ -1,15 +1,11 @@
 //! Finds invocations by their names and by conditions. Start at [`newest`] and [`Pages`].
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
+use abide_admin_types::invocations::{FoundInvocation, InvocationSearch, SummarizedInvocation};
 use jiff::Timestamp;
 use reqwest::Method;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 
-use super::latest::Latest;
 use crate::cli::Filter;
 use crate::failure::Failure;
 use crate::server::{Server, parameters};
@@ -17,34 +13,11 @@ use crate::server::{Server, parameters};
 /// The most invocations in one response.
 const PAGE: usize = 1000;
 
-/// A response.
-#[derive(Deserialize)]
-pub(super) struct Found<T> {
-    pub(super) invocations: Vec<T>,
-    pub(super) count: Option<u64>,
-    next: Option<String>,
-}
-
-/// An invocation of [`Pages`].
-#[derive(Deserialize)]
-pub(crate) struct Match {
-    pub(crate) id: String,
-    pub(crate) service: String,
-    pub(super) key: Option<String>,
-    pub(crate) handler: String,
-    pub(super) idempotency_key: Option<String>,
-    pub(super) labels: BTreeMap<String, String>,
-    pub(super) status: String,
-    pub(crate) invoked_by_id: Option<String>,
-    pub(crate) created_at: Timestamp,
-    pub(crate) journal_size: u32,
-}
-
-async fn get<T: DeserializeOwned>(
+async fn get(
     server: &Server,
     filter: &Filter,
     more: &[(&str, Option<&str>)],
-) -> Result<Found<T>, Failure> {
+) -> Result<InvocationSearch, Failure> {
     let conditions = [
         ("q", filter.search.as_deref()),
         ("service", filter.service.as_deref()),
@@ -59,59 +32,40 @@ async fn get<T: DeserializeOwned>(
         "/api/v1/invocations{}",
         parameters(&[&conditions, more].concat())
     );
-    let found: Value = server.persistently(Method::GET, &path, None).await?;
+    let found: InvocationSearch = server.persistently(Method::GET, &path, None).await?;
     // Otherwise a change would reach all invocations.
-    let first = found["invocations"].get(0);
-    if filter.incident.is_some() && first.is_some_and(|it| it.get("incident").is_none()) {
+    let first = found.invocations.first();
+    if filter.incident.is_some() && first.is_some_and(|it| it.incident.is_none()) {
         return Err(Failure::Negative {
             message: "cannot select an incident: the server is too old".to_owned(),
             hint: Some("upgrade all nodes of the cluster".to_owned()),
         });
     }
-    serde_json::from_value(found).map_err(|error| Failure::Response {
-        url: path,
-        detail: error.to_string(),
-    })
+    Ok(found)
 }
 
-/// The newest matches.
+/// The newest matches, and the number of all.
 pub(super) async fn newest(
     server: &Server,
     filter: &Filter,
     limit: usize,
-) -> Result<Found<Latest>, Failure> {
+) -> Result<(Vec<SummarizedInvocation>, Option<u64>), Failure> {
     let size = limit.min(PAGE).to_string();
-    let mut found: Found<Latest> = get(server, filter, &[("limit", Some(&size))]).await?;
-    if limit <= PAGE || found.count <= Some(PAGE as u64) {
-        return Ok(found);
-    }
-    // Only the order of the ids has pages.
-    found.invocations.clear();
-    let mut after = None;
-    loop {
-        let page = page(server, filter, after.as_deref()).await?;
-        found.invocations.extend::<Vec<Latest>>(page.invocations);
-        found.invocations.sort_by_key(|it| Reverse(it.created_at));
-        found.invocations.truncate(limit);
-        after = page.next;
-        if after.is_none() {
-            return Ok(found);
+    let mut found = get(server, filter, &[("limit", Some(&size))]).await?;
+    if PAGE < limit && Some(PAGE as u64) < found.count {
+        // Only the order of the ids has pages.
+        found.invocations.clear();
+        let mut pages = Pages::all(filter.clone());
+        while let Some(page) = pages.next(server).await? {
+            found.invocations.extend(page);
+            found
+                .invocations
+                .sort_by_key(|it| Reverse(it.invocation.created_at));
+            found.invocations.truncate(limit);
         }
     }
-}
-
-async fn page<T: DeserializeOwned>(
-    server: &Server,
-    filter: &Filter,
-    after: Option<&str>,
-) -> Result<Found<T>, Failure> {
-    let limit = PAGE.to_string();
-    let more = [
-        ("order", Some("id")),
-        ("limit", Some(&*limit)),
-        ("after", after),
-    ];
-    get(server, filter, &more).await
+    let newest = found.invocations.into_iter().map(|it| it.invocation);
+    Ok((newest.collect(), found.count))
 }
 
 /// All matches, page by page.
@@ -136,11 +90,14 @@ impl Pages {
     }
 
     pub(crate) async fn count(server: &Server, filter: Filter) -> Result<Self, Failure> {
-        let found: Found<Match> = get(server, &filter, &[("limit", Some("1"))]).await?;
+        let found = get(server, &filter, &[("limit", Some("1"))]).await?;
         Ok(Self {
             filter,
             count: found.count.unwrap_or_default(),
-            newest: found.invocations.first().map(|it| it.created_at),
+            newest: found
+                .invocations
+                .first()
+                .map(|it| it.invocation.created_at.0),
             after: None,
         })
     }
@@ -150,23 +107,38 @@ impl Pages {
     pub(super) async fn callers_first(mut self, server: &Server) -> Result<Vec<String>, Failure> {
         let mut all = Vec::new();
         while let Some(page) = self.next(server).await? {
-            all.extend(
-                page.into_iter()
-                    .map(|it| (it.invoked_by_id.map(|_| it.created_at), it.id)),
-            );
+            for FoundInvocation {
+                invoked_by_id,
+                invocation,
+                ..
+            } in page
+            {
+                all.push((invoked_by_id.map(|_| invocation.created_at), invocation.id));
+            }
         }
         all.sort_by_key(|(called_at, _)| *called_at);
         Ok(all.into_iter().map(|(_, id)| id).collect())
     }
 
-    pub(crate) async fn next(&mut self, server: &Server) -> Result<Option<Vec<Match>>, Failure> {
+    pub(crate) async fn next(
+        &mut self,
+        server: &Server,
+    ) -> Result<Option<Vec<FoundInvocation>>, Failure> {
         let Some(newest) = self.newest else {
             return Ok(None);
         };
-        let mut found: Found<Match> = page(server, &self.filter, self.after.as_deref()).await?;
+        let limit = PAGE.to_string();
+        let more = [
+            ("order", Some("id")),
+            ("limit", Some(&*limit)),
+            ("after", self.after.as_deref()),
+        ];
+        let mut found = get(server, &self.filter, &more).await?;
         self.newest = found.next.as_ref().and(self.newest);
         self.after = found.next;
-        found.invocations.retain(|it| it.created_at <= newest);
+        found
+            .invocations
+            .retain(|it| it.invocation.created_at.0 <= newest);
         Ok(Some(found.invocations))
     }
 }

@@ -1,9 +1,8 @@
 //! Describes a chain of waiting invocations in one sentence. Start at [`sentence`].
 
+use abide_admin_types::waiting::{Advice, Chain, Link};
 use abide_terminal::{count, duration, inline};
 use jiff::Timestamp;
-
-use super::waiting::{Chain, Link};
 
 /// One sentence, such as `Shop/order waits for the result of Payment/charge (inv_…), which is paused.`
 pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
@@ -45,7 +44,7 @@ fn named(chain: &Chain, id: &str) -> String {
 fn clause(link: &Link, now: Timestamp) -> String {
     let [key, name] =
         [&link.key, &link.name].map(|text| inline(text.as_deref().unwrap_or_default()));
-    let when = when(link.until, now);
+    let when = when(link.until.map(|at| at.0), now);
     match &*link.waits_for {
         "key" => format!("waits for the key '{key}', held by "),
         "queue" => match link.ahead.unwrap_or_default() {
@@ -109,30 +108,30 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         "run `abide invocations resume {} --deployment latest`",
         link.id
     );
-    Some(match chain.advice.as_deref() {
-        Some(command @ ("cancel" | "kill")) => format!("{} to end it", run(command)),
-        Some("resume") => format!("{} to continue it", run("resume")),
-        Some("resume-on-latest") => format!(
+    Some(match &chain.advice {
+        Some(end @ (Advice::Cancel | Advice::Kill)) => format!("{} to end it", run(end.as_str())),
+        Some(Advice::Resume) => format!("{} to continue it", run("resume")),
+        Some(Advice::ResumeOnLatest) => format!(
             "it is pinned to an old deployment; run `abide deployments move {} --to {} --resume` to move all compatible invocations, or {on_latest} to skip the check",
             link.deployment.as_ref()?,
             link.latest_deployment.as_ref()?,
         ),
-        Some("release") => format!(
+        Some(Advice::Release) => format!(
             "if the code is at fault, register a fix or run `abide deployments rollback`, and then {on_latest}; otherwise remove the cause and {}",
             run("resume")
         ),
-        Some("start-service") => format!(
+        Some(Advice::StartService) => format!(
             "check that its deployment runs, then {} to try again now",
             run("resume")
         ),
-        Some("wake") => format!("{} to continue it now", run("wake")),
-        Some("complete-awakeable") => {
+        Some(Advice::Wake) => format!("{} to continue it now", run("wake")),
+        Some(Advice::CompleteAwakeable) => {
             format!(
                 "run `abide invocations complete {} VALUE` to resolve it",
                 link.awakeables.first()?
             )
         }
-        Some("change-rule") => {
+        Some(Advice::ChangeRule) => {
             "run `abide limits` to see all rules and what waits for them".to_owned()
         }
         _ if link.blocked_by.as_deref() == Some("cluster-paused") => {

@@ -1,8 +1,10 @@
 //! Registers the services at a URL. Start at [`Endpoint`].
 
+use abide_admin_types::deployments::RegisterDeploymentResponse;
+use abide_admin_types::services::ServiceMetadata;
 use abide_service_protocol::ErrorCode;
 use reqwest::{Client, Method, Url};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::net::TcpStream;
 
 use crate::failure::Failure;
@@ -60,7 +62,10 @@ impl Endpoint {
     }
 
     /// Its services, without the fields that differ in each registration. Registers nothing.
-    pub(crate) async fn discover(&mut self, server: &Server) -> Result<Value, Failure> {
+    pub(crate) async fn discover(
+        &mut self,
+        server: &Server,
+    ) -> Result<Vec<ServiceMetadata>, Failure> {
         let lacks_http_2 =
             |failure: &Failure| (failure.to_string()).contains(ErrorCode::Meta0014.as_str());
         self.uses_http_11 = false;
@@ -69,12 +74,9 @@ impl Endpoint {
             self.uses_http_11 = true;
             found = self.post(server, true).await;
         }
-        let mut services = found?["services"].take();
-        for service in services.as_array_mut().into_iter().flatten() {
-            if let Some(fields) = service.as_object_mut() {
-                fields.remove("deployment_id");
-                fields.remove("revision");
-            }
+        let mut services = found?.services;
+        for service in &mut services {
+            (service.deployment_id, service.revision) = Default::default();
         }
         Ok(services)
     }
@@ -84,7 +86,11 @@ impl Endpoint {
         self.post(server, false).await.map(drop)
     }
 
-    async fn post(&self, server: &Server, dry_run: bool) -> Result<Value, Failure> {
+    async fn post(
+        &self,
+        server: &Server,
+        dry_run: bool,
+    ) -> Result<RegisterDeploymentResponse, Failure> {
         let body = json!({
             "uri": self.url.as_str(),
             "use_http_11": self.uses_http_11,

@@ -4,9 +4,9 @@ use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use abide_admin_types::deployments::ListDeploymentsResponse;
 use abide_terminal::note;
 use reqwest::Method;
-use serde::Deserialize;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -73,22 +73,17 @@ pub(super) async fn keep_registered(server: &Server, registration: &Registration
 
 /// Says how the service receives invocations, unless a deployment runs on its instances.
 async fn advise(server: &Server, service: &str) {
-    #[derive(Deserialize)]
-    struct Listed {
-        deployments: Vec<Deployment>,
-    }
-    #[derive(Deserialize)]
-    struct Deployment {
-        uri: Option<String>,
-    }
     let uri = format!("registry://{service}");
-    let listed = timeout(HEARTBEAT, server.get::<Listed>("/deployments"));
+    let listed = timeout(
+        HEARTBEAT,
+        server.get::<ListDeploymentsResponse>("/deployments"),
+    );
     // Without access to the admin API, the user cannot register deployments.
     let Ok(Ok(listed)) = listed.await else {
         return;
     };
     let is_deployed = listed.deployments.iter().any(|deployment| {
-        let path = deployment.uri.as_deref().unwrap_or_default();
+        let path = deployment.fields.uri.as_deref().unwrap_or_default();
         let path = path.strip_prefix(&uri);
         path.is_some_and(|path| path.is_empty() || path.starts_with('/'))
     });

@@ -6,7 +6,7 @@ use abide_terminal::{Answer, confirm, count, json_lines, note, report};
 use serde_json::{Value, json};
 
 use super::files::{FIELDS, declared};
-use super::requests::{Schedule, all, delete, get, put};
+use super::requests::{Request, Schedule, all, delete, get, put};
 use crate::cli::{Apply, Cli};
 use crate::failure::Failure;
 use crate::server::{Server, parameters};
@@ -18,10 +18,10 @@ const READ_FIELDS: [&str; 4] = ["interval", "start", "end", "max_runs"];
 #[derive(Debug)]
 enum Change {
     Create {
-        request: Schedule,
+        request: Request,
     },
     Update {
-        request: Schedule,
+        request: Request,
         differences: Vec<Difference>,
     },
     Delete {
@@ -50,9 +50,9 @@ pub(super) async fn apply(server: &Server, options: &Apply, cli: &Cli) -> Result
     let same = declared.len() - changes.len();
     if options.prune {
         for schedule in all(server).await? {
-            let name = schedule["name"].as_str().unwrap_or_default();
+            let name = schedule.fields["name"].as_str().unwrap_or_default();
             if !declared.contains_key(name) {
-                let version = schedule["version"].as_u64().unwrap_or_default();
+                let version = schedule.fields["version"].as_u64().unwrap_or_default();
                 changes.push((name.to_owned(), Change::Delete { version }));
             }
         }
@@ -80,7 +80,7 @@ async fn compare(
         Err(failure) if failure.has_status(404) => None,
         Err(failure) => return Err(failure),
     };
-    let mut request = Schedule::from(definition.clone());
+    let mut request = Request::from(definition.clone());
     request.fields["dry_run"] = true.into();
     // The server writes values in its own format.
     let wanted = put(server, name, &request).await?;
@@ -106,12 +106,12 @@ async fn compare(
     }))
 }
 
-fn differences(existing: &Schedule, wanted: &Schedule) -> Vec<Difference> {
+fn differences<S>(existing: &Schedule<S>, wanted: &Schedule<S>) -> Vec<Difference> {
     let fields = FIELDS.into_iter().filter(|field| match *field {
         "payload" => existing.payload_text() != wanted.payload_text(),
         field => existing.fields[field] != wanted.fields[field],
     });
-    let value = |schedule: &Schedule, field: &str| match (field, &schedule.payload) {
+    let value = |schedule: &Schedule<S>, field: &str| match (field, &schedule.payload) {
         ("payload", Some(json)) => serde_json::from_str(json.get()).unwrap_or_default(),
         _ => schedule.fields[field].clone(),
     };
@@ -212,7 +212,7 @@ mod tests {
         let existing = json!({"service": "Greeter", "interval": "1h", "jitter": "5s", "runs": 7});
         let wanted = json!({"service": "Greeter", "interval": "30m", "payload": 1, "runs": 0});
         let change = Change::Update {
-            request: Schedule::default(),
+            request: Request::default(),
             differences: differences(&existing.into(), &wanted.into()),
         };
         expect![[r#"

@@ -1,5 +1,6 @@
 //! Requests to the admin API about schedules.
 
+use abide_admin_types::schedules::ScheduleState;
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -9,18 +10,23 @@ use serde_json::value::RawValue;
 use crate::failure::Failure;
 use crate::server::{Server, decode, route};
 
-/// The JSON of a schedule, or of a request for one.
-#[derive(Debug, Clone, Default, Deserialize, Serialize)]
-pub(super) struct Schedule {
+/// A request for a schedule. The server parses its fields, so they stay as the user wrote them.
+pub(super) type Request = Schedule<()>;
+
+/// The JSON of a schedule.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub(super) struct Schedule<S = ScheduleState> {
     /// All fields except for the payload.
     #[serde(flatten)]
     pub(super) fields: Value,
     /// As text, because a [`Value`] would round its numbers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) payload: Option<Box<RawValue>>,
+    #[serde(flatten, skip_serializing)]
+    pub(super) state: S,
 }
 
-impl Schedule {
+impl<S> Schedule<S> {
     /// The payload on one line. JSON has line breaks only between its tokens.
     pub(super) fn payload_text(&self) -> Option<String> {
         Some(one_line(self.payload.as_ref()?.get()))
@@ -33,11 +39,15 @@ impl Schedule {
     }
 }
 
-impl From<Value> for Schedule {
+impl From<Value> for Request {
     fn from(mut fields: Value) -> Self {
         let payload = fields.as_object_mut().and_then(|it| it.remove("payload"));
         let payload = payload.and_then(|it| serde_json::value::to_raw_value(&it).ok());
-        Self { fields, payload }
+        Self {
+            fields,
+            payload,
+            state: (),
+        }
     }
 }
 
@@ -46,10 +56,10 @@ fn one_line(json: &str) -> String {
 }
 
 /// All schedules, without their payloads.
-pub(super) async fn all(server: &Server) -> Result<Vec<Value>, Failure> {
+pub(super) async fn all(server: &Server) -> Result<Vec<Schedule>, Failure> {
     #[derive(Deserialize)]
     struct Listed {
-        schedules: Vec<Value>,
+        schedules: Vec<Schedule>,
     }
     let listed: Listed = server.get("/schedules").await?;
     Ok(listed.schedules)
@@ -62,7 +72,7 @@ pub(super) async fn get(server: &Server, name: &str) -> Result<Schedule, Failure
 }
 
 /// Creates or replaces a schedule. Returns it.
-pub(super) async fn put(server: &Server, name: &str, body: &Schedule) -> Result<Schedule, Failure> {
+pub(super) async fn put(server: &Server, name: &str, body: &Request) -> Result<Schedule, Failure> {
     let path = route(&["schedules", name]);
     let written = server.admin_with(Method::PUT, &path, Some(body)).await;
     decode(written.map_err(|failure| advise(failure, name))?).await
@@ -113,7 +123,7 @@ mod tests {
     #[test]
     fn a_payload_keeps_its_numbers() {
         let json = r#"{"name":"x","payload":[51.248178375505404, 100000000000000000001, 1e999]}"#;
-        let schedule: Schedule = serde_json::from_str(json).expect("a schedule");
+        let schedule: Request = serde_json::from_str(json).expect("a schedule");
         assert_eq!(schedule.fields["name"], "x");
         assert_eq!(schedule.json_line(), format!("{json}\n"));
     }

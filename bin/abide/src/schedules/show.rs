@@ -1,5 +1,6 @@
 //! Schedules as text. Start at [`list`] and [`details`].
 
+use abide_admin_types::schedules::{Run, ScheduleState, Skip};
 use abide_terminal::{inline, json_lines, note, or_dash, since, table, until};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -8,22 +9,22 @@ use serde_json::Value;
 use super::requests::Schedule;
 
 /// The schedules as a table or as JSON lines.
-pub(super) fn list(schedules: Vec<Value>, json: bool) -> String {
+pub(super) fn list(schedules: Vec<Schedule>, json: bool) -> String {
     if json {
-        return json_lines(schedules);
+        return json_lines(schedules.into_iter().map(|it| it.fields));
     }
     if schedules.is_empty() {
         note!("there are no schedules yet; create one with `abide schedules set`");
         return String::new();
     }
-    let rows = schedules.iter().map(|schedule| {
+    let rows = schedules.iter().map(|Schedule { fields, state, .. }| {
         vec![
-            text(schedule, "name").to_owned(),
-            target(schedule),
-            times(schedule),
-            next_run(schedule),
-            or_dash(schedule["last_run"]["status"].as_str()),
-            or_dash(remark(schedule)),
+            text(fields, "name").to_owned(),
+            target(fields),
+            times(fields),
+            next_run(state),
+            or_dash(state.last_run.as_ref().map(|run| run.status.as_str())),
+            or_dash(remark(state)),
         ]
     });
     let header = ["NAME", "HANDLER", "TIMES", "NEXT RUN", "LAST RUN", "REMARK"];
@@ -32,13 +33,14 @@ pub(super) fn list(schedules: Vec<Value>, json: bool) -> String {
 
 /// A schedule with its next times.
 pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
-    let (payload, schedule) = (schedule.payload_text(), &schedule.fields);
+    let (payload, state) = (schedule.payload_text(), &schedule.state);
+    let (schedule, zone) = (&schedule.fields, zone(&schedule.fields));
     let option = |name: &str| match &schedule[name] {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),
         other => Some(other.to_string()),
     };
-    let moment = |name: &str| time(&schedule[name]).map(|at| local(at, &zone(schedule)));
+    let moment = |name: &str| Some(local(option(name)?.parse().ok()?, &zone));
     let lines = [
         ("name", option("name")),
         ("handler", Some(target(schedule))),
@@ -50,9 +52,9 @@ pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
         ("jitter", option("jitter")),
         ("overlap", option("overlap")),
         ("catch-up window", option("catch_up_window")),
-        ("runs", Some(runs(schedule))),
-        ("backfill", backfill(schedule)),
-        ("paused", paused(schedule)),
+        ("runs", Some(runs(schedule, state.runs))),
+        ("backfill", backfill(state, &zone)),
+        ("paused", paused(state)),
         ("problem", option("problem")),
     ];
     let mut shown = String::new();
@@ -62,9 +64,8 @@ pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
             shown.push_str(&format!("{name:<17}{value}\n"));
         }
     }
-    shown.push_str(&history(schedule));
+    shown.push_str(&history(&state.history, &zone));
     if !next.is_empty() {
-        let zone = zone(schedule);
         let rows = next
             .iter()
             .map(|at| vec![local(*at, &zone), until(distance(Timestamp::now(), *at))]);
@@ -97,27 +98,21 @@ fn times(schedule: &Value) -> String {
     format!("{} ({zone})", cron.join(", "))
 }
 
-fn next_run(schedule: &Value) -> String {
-    if schedule["paused"] == true {
+fn next_run(state: &ScheduleState) -> String {
+    if state.paused {
         return "paused".to_owned();
     }
-    let next = time(&schedule["next_run_at"]);
-    or_dash(next.map(|at| until(distance(Timestamp::now(), at))))
+    or_dash((state.next_run_at).map(|at| until(distance(Timestamp::now(), at.0))))
 }
 
 /// What an operator should know first.
-fn remark(schedule: &Value) -> Option<&str> {
-    let remarks = [
-        &schedule["problem"],
-        &schedule["note"],
-        &schedule["last_run"]["failure"],
-    ];
-    let remark = remarks.into_iter().find_map(Value::as_str)?;
-    remark.lines().next()
+fn remark(state: &ScheduleState) -> Option<&str> {
+    let failure = state.last_run.as_ref().and_then(|run| run.failure.as_ref());
+    let mut remarks = [&state.problem, &state.note].into_iter().chain(failure);
+    remarks.find_map(|remark| remark.lines().next())
 }
 
-fn runs(schedule: &Value) -> String {
-    let runs = schedule["runs"].as_u64().unwrap_or_default();
+fn runs(schedule: &Value, runs: u64) -> String {
     match schedule["max_runs"].as_u64() {
         Some(most) => format!("{runs} of {most}"),
         None => runs.to_string(),
@@ -125,20 +120,15 @@ fn runs(schedule: &Value) -> String {
 }
 
 /// The latest runs and skipped times, the latest first.
-fn history(schedule: &Value) -> String {
-    let runs = schedule["history"]
-        .as_array()
-        .map_or(&[][..], Vec::as_slice);
+fn history(runs: &[Run], zone: &TimeZone) -> String {
     if runs.is_empty() {
         return String::new();
     }
-    let zone = zone(schedule);
     let rows = runs.iter().map(|run| {
-        let at = time(&run["scheduled_at"]).map(|at| local(at, &zone));
         vec![
-            or_dash(at),
-            text(run, "status").to_owned(),
-            or_dash(run["invocation_id"].as_str()),
+            local(run.scheduled_at.0, zone),
+            run.status.as_str().to_owned(),
+            or_dash(run.invocation_id.as_ref()),
             or_dash(reason(run)),
         ]
     });
@@ -146,39 +136,29 @@ fn history(schedule: &Value) -> String {
     format!("\n{}", table(&header, rows))
 }
 
-fn reason(run: &Value) -> Option<&str> {
-    match run["reason"].as_str() {
-        Some("missed") => Some("no leader was available in time"),
-        Some("still-running") => Some("the previous run had not ended"),
-        Some(other) => Some(other),
-        None => run["failure"].as_str()?.lines().next(),
+fn reason(run: &Run) -> Option<&str> {
+    match &run.reason {
+        Some(Skip::Missed) => Some("no leader was available in time"),
+        Some(Skip::StillRunning) => Some("the previous run had not ended"),
+        Some(Skip::Other(other)) => Some(other),
+        None => run.failure.as_ref()?.lines().next(),
     }
 }
 
-fn backfill(schedule: &Value) -> Option<String> {
-    let until = time(&schedule["backfill"]["until"])?;
-    let until = local(until, &zone(schedule));
-    Some(match schedule["queued_backfills"].as_array() {
-        Some(queued) => format!("until {until}, then {} more", queued.len()),
-        None => format!("until {until}"),
+fn backfill(state: &ScheduleState, zone: &TimeZone) -> Option<String> {
+    let until = local(state.backfill.as_ref()?.until.0, zone);
+    Some(match state.queued_backfills.len() {
+        0 => format!("until {until}"),
+        queued => format!("until {until}, then {queued} more"),
     })
 }
 
-fn paused(schedule: &Value) -> Option<String> {
-    let since = time(&schedule["modified_at"]).filter(|_| schedule["paused"] == true)?;
-    let since = since_time(since);
-    Some(match text(schedule, "note") {
-        "" => since,
-        note => format!("{since}, {note}"),
+fn paused(state: &ScheduleState) -> Option<String> {
+    let since = since(distance(state.modified_at.0, Timestamp::now()));
+    state.paused.then(|| match &*state.note {
+        "" => format!("since {since}"),
+        note => format!("since {since}, {note}"),
     })
-}
-
-fn since_time(at: Timestamp) -> String {
-    format!("since {}", since(distance(at, Timestamp::now())))
-}
-
-fn time(value: &Value) -> Option<Timestamp> {
-    value.as_str()?.parse().ok()
 }
 
 /// Milliseconds between two moments. Clocks can differ, so that the second one is earlier.
@@ -212,6 +192,7 @@ mod tests {
             "name": "report", "service": "Greeter", "handler": "greet", "payload": "Ada",
             "cron": ["0 9 * * MON-FRI"], "time_zone": "UTC", "overlap": "skip", "catch_up_window": "1h",
             "runs": 3, "max_runs": 5, "paused": false,
+            "created_at": "2027-01-01T00:00:00Z", "modified_at": "2027-01-01T00:00:00Z",
             "history": [
                 {
                     "scheduled_at": "2027-01-29T09:00:00Z", "started_at": "2027-01-29T09:00:00Z",
@@ -220,6 +201,7 @@ mod tests {
                 {"scheduled_at": "2027-01-28T09:00:00Z", "status": "skipped", "reason": "missed"},
             ],
         });
+        let schedule = serde_json::from_str(&schedule.to_string()).expect("a schedule");
         expect![[r#"
             name:            report
             handler:         Greeter/greet
@@ -233,6 +215,6 @@ mod tests {
             Fri 2027-01-29 09:00:00 UTC  failed   inv_1       no coffee
             Thu 2027-01-28 09:00:00 UTC  skipped  -           no leader was available in time
         "#]]
-        .assert_eq(&details(&schedule.into(), &[]));
+        .assert_eq(&details(&schedule, &[]));
     }
 }

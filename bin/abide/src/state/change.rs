@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use abide_admin_types::state::StateEntryChange;
 use abide_terminal::note;
 use reqwest::Method;
 use serde::Deserialize;
@@ -27,17 +28,13 @@ pub(super) async fn entry(
     version: &str,
     value: Option<String>,
 ) -> Result<(), Failure> {
-    #[derive(Deserialize)]
-    struct Changed {
-        status: String,
-        version: String,
-    }
     let path = object.path(name)? + &parameters(&[("version", Some(version))]);
     let response = match value {
         Some(value) => server.send_bytes(Method::PUT, &path, value).await,
         None => server.admin(Method::DELETE, &path, None).await,
     };
-    let changed: Changed = decode(response.map_err(|failure| advise(failure, object))?).await?;
+    let changed: StateEntryChange =
+        decode(response.map_err(|failure| advise(failure, object))?).await?;
     let is_done = changed.status == "applied"
         || changed.version == version
         || next_version(server, object, Some(name), version).await? == changed.version;

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
+use abide_admin_types::state::{StatePage, StatePageEntry, StateSummary};
 use abide_terminal::inline;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use reqwest::header::ETAG;
 use reqwest::{Method, Response};
-use serde::Deserialize;
 
 use crate::failure::Failure;
 use crate::server::{Server, parameters, route};
@@ -53,34 +53,10 @@ pub(super) struct Part<'a> {
     pub(super) value_bytes: Option<usize>,
 }
 
-/// An entry. Those of a [`Summary`] have no value.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Entry {
-    pub(super) name: String,
-    pub(super) size: u64,
-    pub(super) is_cut: bool,
-    value: Option<String>,
-    value_base64: String,
-}
-
-impl Entry {
-    /// The value as text, or its bytes in hexadecimal.
-    pub(super) fn text(&self) -> String {
-        let binary = || {
-            BASE64_STANDARD
-                .decode(&self.value_base64)
-                .unwrap_or_default()
-        };
-        (self.value.clone()).unwrap_or_else(|| hexadecimal(&binary()))
-    }
-}
-
-/// The version of a whole state, and its entries.
-#[derive(Debug, Deserialize)]
-pub(super) struct Summary {
-    pub(super) version: String,
-    pub(super) entries: Vec<Entry>,
+/// The value of an entry as text, or its bytes in hexadecimal.
+pub(super) fn text(entry: &StatePageEntry) -> String {
+    let binary = BASE64_STANDARD.decode(entry.value_base64.as_deref().unwrap_or_default());
+    (entry.value.clone()).unwrap_or_else(|| hexadecimal(&binary.unwrap_or_default()))
 }
 
 /// The entries in the order of their names, and whether the limit has left out others.
@@ -88,12 +64,7 @@ pub(super) async fn entries(
     server: &Server,
     object: Object<'_>,
     part: Part<'_>,
-) -> Result<(Vec<Entry>, bool), Failure> {
-    #[derive(Deserialize)]
-    struct Page {
-        entries: Vec<Entry>,
-        next: Option<String>,
-    }
+) -> Result<(Vec<StatePageEntry>, bool), Failure> {
     let path = route(&["api", "v1", "state-entries", object.service, object.key]);
     let limit = part.limit.unwrap_or(usize::MAX);
     let value_bytes = part.value_bytes.map(|bytes| bytes.to_string());
@@ -107,7 +78,7 @@ pub(super) async fn entries(
             ("cursor", cursor.as_deref()),
         ]);
         let page = server.get(&format!("{path}{query}")).await;
-        let page: Page = page.map_err(|failure| failure.advise(404, older_node))?;
+        let page: StatePage = page.map_err(|failure| failure.advise(404, older_node))?;
         entries.extend(page.entries);
         if page.next.is_none() || limit <= entries.len() {
             return Ok((entries, page.next.is_some()));
@@ -122,7 +93,7 @@ pub(super) fn older_node() -> String {
 }
 
 /// The server reads all values for this.
-pub(super) async fn summary(server: &Server, object: Object<'_>) -> Result<Summary, Failure> {
+pub(super) async fn summary(server: &Server, object: Object<'_>) -> Result<StateSummary, Failure> {
     let path = route(&["api", "v1", "state", object.service, object.key]);
     server.get(&path).await
 }
@@ -193,10 +164,10 @@ mod tests {
     fn binary_values_are_shown_in_hexadecimal() {
         assert_eq!(shown(b"\"x\""), "\"x\"");
         assert_eq!(shown(&[0xff, 0x01]), "0xff01");
-        let entry = Entry {
-            value_base64: "/wE=".to_owned(),
-            ..Entry::default()
+        let entry = StatePageEntry {
+            value_base64: Some("/wE=".to_owned()),
+            ..StatePageEntry::default()
         };
-        assert_eq!(entry.text(), "0xff01");
+        assert_eq!(text(&entry), "0xff01");
     }
 }

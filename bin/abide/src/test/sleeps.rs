@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use abide_admin_types::waiting::{Action, Chain};
 use reqwest::Method;
 
 use crate::dev::deadlocks::chains;
-use crate::invocations::Chain;
 use crate::server::{Server, route};
 
 /// Pause between two looks at the invocations.
@@ -43,7 +43,7 @@ pub(super) async fn skip(server: Server, after: Duration) {
 
 /// Whether only the timer of the first invocation can end the wait. A timeout must not overtake the work that it guards.
 fn is_next_to_wake(chain: &Chain) -> bool {
-    let mut timers = (chain.links.iter()).map(|link| link.actions.iter().any(|it| it == "wake"));
+    let mut timers = (chain.links.iter()).map(|link| link.actions.contains(&Action::Wake));
     let is_working = (chain.links.last())
         .is_some_and(|last| matches!(&*last.waits_for, "run" | "running" | "ready" | "retry"));
     timers.next() == Some(true) && !is_working && (chain.end == "deadlock" || !timers.any(|it| it))

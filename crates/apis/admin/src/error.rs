@@ -3,6 +3,7 @@
 //! Clients compare many of these texts, so they are part of the interface: see `docs/interfaces/admin-api.md`, "Errors".
 
 use abide_access::Denied;
+use abide_admin_types::error::ErrorDescriptionResponse;
 use abide_input::ByteCount;
 use abide_invoker::{DiscoverError, SerdesError};
 use abide_partition_client::api::RouteError;
@@ -18,8 +19,6 @@ use abide_types::{AwakeableId, DeploymentId, IdError, InvocationId, Subscription
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::engine::StoreError;
 use crate::ports::OperatorError;
@@ -260,15 +259,6 @@ impl ReleaseError {
 /// Maximum number of invocations or deployments in one batch.
 pub(crate) const BATCH_MAX: usize = 1000;
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = ErrorDescriptionResponse)]
-pub(crate) struct Body {
-    /// Description of the error.
-    message: String,
-    /// The documented code of the error, such as META0003.
-    restate_code: Option<&'static str>,
-}
-
 impl AdminError {
     #[expect(clippy::too_many_lines, reason = "a flat match")]
     fn status(&self) -> StatusCode {
@@ -456,9 +446,9 @@ impl IntoResponse for AdminError {
         if let Self::Path { .. } = self {
             return (status, self.to_string()).into_response();
         }
-        let body = Json(Body {
+        let body = Json(ErrorDescriptionResponse {
             message: self.message(),
-            restate_code: self.code(),
+            restate_code: self.code().map(str::to_owned),
         });
         match status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use abide_admin_types::error::ErrorDescriptionResponse as Body;
 use utoipa::openapi::{Content, Header, OpenApi, Ref, RefOr, Response, ResponseBuilder};
 use utoipa::{IntoResponses, PartialSchema as _, ToSchema as _};
-
-use crate::error::Body;
 
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";

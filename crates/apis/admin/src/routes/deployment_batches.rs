@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use abide_admin_types::error::ErrorDescriptionResponse;
+use abide_admin_types::services;
 use abide_types::DeploymentId;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -19,7 +21,7 @@ use crate::request::{Json, Rejection};
 #[derive(Deserialize, ToSchema)]
 #[schema(as = BulkDeleteDeploymentsRequest)]
 pub(super) struct DeleteBody {
-    #[schema(max_items = 1000)]
+    #[schema(value_type = Vec<services::DeploymentId>, max_items = 1000)]
     deployment_ids: Vec<DeploymentIdText>,
     /// Required.
     #[serde(default)]
@@ -30,7 +32,7 @@ pub(super) struct DeleteBody {
 #[derive(Serialize, ToSchema)]
 #[schema(as = BulkDeleteDeploymentsResponse)]
 pub(super) struct DeletedBody {
-    #[schema(value_type = Vec<DeploymentIdText>)]
+    #[schema(value_type = Vec<services::DeploymentId>)]
     succeeded: Vec<String>,
     failed: Vec<FailedBody>,
 }
@@ -38,7 +40,7 @@ pub(super) struct DeletedBody {
 #[derive(Serialize, ToSchema)]
 #[schema(as = FailedDeploymentDeletion)]
 struct FailedBody {
-    #[schema(value_type = DeploymentIdText)]
+    #[schema(value_type = services::DeploymentId)]
     deployment_id: String,
     #[schema(inline)]
     reason: DeletionFailure,
@@ -62,7 +64,7 @@ enum DeletionFailure {
     request_body = DeleteBody,
     responses(
         (status = 200, description = "The deleted deployments, and those that do not exist.", body = DeletedBody),
-        (status = 501, description = "`force` is not set.", body = crate::error::Body),
+        (status = 501, description = "`force` is not set.", body = ErrorDescriptionResponse),
         BadRequest, Conflict, ServerError,
     ),
 )]

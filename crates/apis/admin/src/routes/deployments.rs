@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use abide_access::Visible;
+use abide_admin_types::deployments::{
+    DetailedDeploymentResponse, ListDeploymentsResponse, RegisterDeploymentResponse,
+};
 use abide_invoker::DiscoverRequest;
 use abide_schema::{
     Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, Schema,
@@ -15,10 +18,10 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use http::{HeaderName, HeaderValue, StatusCode, Uri, header};
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer};
 use utoipa::{OpenApi, ToSchema};
 
-use super::bodies::{self, DeploymentBody, DeploymentSummary, RegisteredBody, deployment_id};
+use super::bodies::{self, deployment_id};
 use super::table::{ApiVersion, RouteTable};
 use super::{deployment_batches, deployment_removal};
 use crate::authorize::Readable;
@@ -249,13 +252,13 @@ impl<'de> Deserialize<'de> for Headers {
         (
             status = 200,
             description = "The address was registered before. Nothing changes unless `force` is set.",
-            body = RegisteredBody,
+            body = RegisterDeploymentResponse,
             headers(("location" = String, description = "Path of the resource, relative to the API.")),
         ),
         (
             status = 201,
             description = "The deployment is registered.",
-            body = RegisteredBody,
+            body = RegisterDeploymentResponse,
             headers(("location" = String, description = "Path of the resource, relative to the API.")),
         ),
         BadRequest, Conflict, InvalidJson, NotImplemented, ServerError,
@@ -390,13 +393,8 @@ fn unchanged(
 
 fn show_registered(status: StatusCode, schema: &Schema, deployment: &Deployment) -> Response {
     let location = [(header::LOCATION, format!("deployments/{}", deployment.id))];
-    let body = Json(RegisteredBody::new(schema, deployment));
+    let body = Json(bodies::registered(schema, deployment));
     (status, location, body).into_response()
-}
-
-#[derive(Serialize, ToSchema)]
-struct ListDeploymentsResponse<'a> {
-    deployments: Vec<DeploymentSummary<'a>>,
 }
 
 /// List deployments
@@ -430,7 +428,7 @@ fn visible_part(deployment: &Deployment, visible: &Visible) -> Option<Deployment
         ("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr"),
     ),
     responses(
-        (status = 200, description = "The deployment with its services.", body = DeploymentBody),
+        (status = 200, description = "The deployment with its services.", body = DetailedDeploymentResponse),
         BadRequest, NotFound,
     ),
 )]
@@ -486,7 +484,7 @@ struct UpdateBody {
     ),
     request_body = UpdateBody,
     responses(
-        (status = 200, description = "The updated deployment.", body = DeploymentBody),
+        (status = 200, description = "The updated deployment.", body = DetailedDeploymentResponse),
         BadRequest, NotFound, Conflict, InvalidJson, ServerError,
     ),
 )]
@@ -563,7 +561,7 @@ async fn update(
     ),
     request_body = UpdateBody,
     responses(
-        (status = 200, description = "The updated deployment.", body = DeploymentBody),
+        (status = 200, description = "The updated deployment.", body = DetailedDeploymentResponse),
         BadRequest, NotFound, MethodNotAllowed, Conflict, InvalidJson, ServerError,
     ),
 )]

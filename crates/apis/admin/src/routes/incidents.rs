@@ -4,17 +4,18 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use abide_access::{Handler, Visible};
-use abide_partition_client::incidents::Incident;
+use abide_admin_types::incidents::{Action, Advice, Incident, IncidentDeployment, Incidents, Kind};
+use abide_partition_client::incidents::Incident as Group;
 use abide_partition_client::troubles::{Signature, TroubleKind};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
 use abide_types::{DeploymentId, ServiceKind};
 use axum::extract::State;
 use axum::routing::get;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, OpenApi, ToSchema};
+use serde::Deserialize;
+use utoipa::{IntoParams, OpenApi};
 
-use super::bodies::time;
+use super::bodies::time_of;
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
@@ -40,108 +41,19 @@ struct IncidentQuery {
     service: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = Incidents)]
-struct IncidentsBody {
-    /// The stuck ones before the failed ones, and the largest first.
-    incidents: Vec<IncidentBody>,
-    /// The number of incidents beyond the first 100.
-    more: usize,
-    /// False if a leader is missing or still counts, if a handler has too many causes, or if the grants of the client cover
-    /// only a part of a service.
-    complete: bool,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Incident)]
-struct IncidentBody {
-    /// For the parameter `incident` of a search. Null for the further causes of a handler that has too many.
-    #[schema(required = true)]
-    id: Option<String>,
-    #[schema(inline)]
-    kind: Kind,
-    service: String,
-    handler: String,
-    /// The first line of the failure, with `*` for ids and numbers if they differ. Null without a failure or an id.
-    #[schema(required = true)]
-    cause: Option<String>,
-    /// Such as `RT0007`.
-    #[schema(required = true)]
-    error_code: Option<String>,
-    count: u64,
-    retrying: u64,
-    paused: u64,
-    /// When the first one made its last progress, was paused or failed.
-    #[schema(format = DateTime)]
-    since: String,
-    /// The same for the last one.
-    #[schema(format = DateTime)]
-    latest: String,
-    /// Where they run, as far as that is known. The largest first.
-    deployments: Vec<ReleaseBody>,
-    #[schema(inline, required = true)]
-    advice: Option<Advice>,
-    /// The batch operation that follows the advice.
-    #[schema(inline, required = true)]
-    action: Option<ActionBody>,
-}
-
-/// Stuck invocations retry or are paused. Failed ones have completed, and were not cancelled, killed or restarted.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum Kind {
-    Stuck,
-    Failed,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = IncidentDeployment)]
-struct ReleaseBody {
-    id: String,
-    /// Null if the deployment was removed.
-    #[schema(required = true)]
-    address: Option<String>,
-    /// The revision of the service there.
-    #[schema(required = true)]
-    revision: Option<u32>,
-    /// Whether it gets the new invocations of the handler.
-    current: bool,
-    count: u64,
-}
-
-/// `release` means that the code or the cause has to be fixed first. `start-service` means that the deployment is
-/// unreachable.
-#[derive(Clone, Copy, Serialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-enum Advice {
-    Resume,
-    ResumeOnLatest,
-    Release,
-    StartService,
-    Restart,
-}
-
-#[derive(Serialize, ToSchema)]
-struct ActionBody {
-    /// `resume` or `restart-as-new`.
-    operation: &'static str,
-    /// `keep` or `latest`.
-    deployment: &'static str,
-}
-
 /// Group stuck and failed invocations
 ///
 /// Answers from the memory of the leaders, however many invocations there are.
 #[utoipa::path(
     get, path = "/api/v1/incidents", operation_id = "list_incidents", tag = "invocation",
     params(IncidentQuery),
-    responses((status = 200, description = "The incidents.", body = IncidentsBody), BadRequest, ServerError),
+    responses((status = 200, description = "The incidents.", body = Incidents), BadRequest, ServerError),
 )]
 async fn incidents(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
     Query(query): Query<IncidentQuery>,
-) -> Result<Json<IncidentsBody>, AdminError> {
+) -> Result<Json<Incidents>, AdminError> {
     let is_wanted = |service: &str| (query.service.as_deref()).is_none_or(|it| it == service);
     let incidents = context.engine.partitions().incidents().await?;
     let mut found: Vec<_> = incidents.found.into_iter().collect();
@@ -162,7 +74,7 @@ async fn incidents(
         });
     let has_all_causes = found.iter().all(|(it, _)| it.cause.is_some());
     let schema = context.schema();
-    Ok(Json(IncidentsBody {
+    Ok(Json(Incidents {
         more: found.len().saturating_sub(INCIDENTS_MAX),
         complete: incidents.complete && sees_all && has_all_causes,
         incidents: (found.into_iter().take(INCIDENTS_MAX))
@@ -171,16 +83,11 @@ async fn incidents(
     }))
 }
 
-fn body(
-    schema: &Schema,
-    visible: &Visible,
-    signature: Signature,
-    incident: Incident,
-) -> IncidentBody {
+fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Group) -> Incident {
     let deployments = releases(schema, visible, &signature, &incident);
     let advice = advice(schema, &signature, &deployments);
     let count = |kind| incident.kinds.get(&kind).copied().unwrap_or(0);
-    IncidentBody {
+    Incident {
         id: signature.id().map(|id| id.to_string()),
         kind: match signature.has_failed {
             true => Kind::Failed,
@@ -192,12 +99,12 @@ fn body(
         count: incident.tally.count,
         retrying: count(TroubleKind::Retrying),
         paused: count(TroubleKind::Paused),
-        since: time(incident.tally.since),
-        latest: time(incident.tally.latest),
+        since: time_of(incident.tally.since),
+        latest: time_of(incident.tally.latest),
         cause: (incident.tally.message.or(signature.cause)).filter(|it| !it.is_empty()),
         deployments,
+        action: advice.as_ref().map(action),
         advice,
-        action: advice.map(Advice::action),
     }
 }
 
@@ -205,13 +112,13 @@ fn releases(
     schema: &Schema,
     visible: &Visible,
     signature: &Signature,
-    incident: &Incident,
-) -> Vec<ReleaseBody> {
+    incident: &Group,
+) -> Vec<IncidentDeployment> {
     let current = schema.resolve_retained(&signature.service, &signature.handler);
     let current = current.ok().map(|handler| handler.deployment);
     let release = |(id, count): (&DeploymentId, &u64)| {
         let deployment = schema.deployment(*id);
-        ReleaseBody {
+        IncidentDeployment {
             id: id.to_string(),
             address: deployment.map(|deployment| {
                 let mut address = deployment.uri.clone();
@@ -229,7 +136,11 @@ fn releases(
 }
 
 /// The same advice as for one of its invocations.
-fn advice(schema: &Schema, signature: &Signature, releases: &[ReleaseBody]) -> Option<Advice> {
+fn advice(
+    schema: &Schema,
+    signature: &Signature,
+    releases: &[IncidentDeployment],
+) -> Option<Advice> {
     let cause = signature.cause.as_ref()?;
     let current = (schema.resolve_retained(&signature.service, &signature.handler)).ok();
     if signature.has_failed {
@@ -247,16 +158,14 @@ fn advice(schema: &Schema, signature: &Signature, releases: &[ReleaseBody]) -> O
     })
 }
 
-impl Advice {
-    fn action(self) -> ActionBody {
-        let (operation, deployment) = match self {
-            Self::Resume | Self::StartService => ("resume", "keep"),
-            Self::ResumeOnLatest | Self::Release => ("resume", "latest"),
-            Self::Restart => ("restart-as-new", "latest"),
-        };
-        ActionBody {
-            operation,
-            deployment,
-        }
+fn action(advice: &Advice) -> Action {
+    let (operation, deployment) = match advice {
+        Advice::Resume | Advice::StartService | Advice::Other(_) => ("resume", "keep"),
+        Advice::ResumeOnLatest | Advice::Release => ("resume", "latest"),
+        Advice::Restart => ("restart-as-new", "latest"),
+    };
+    Action {
+        operation: operation.to_owned(),
+        deployment: deployment.to_owned(),
     }
 }

@@ -4,6 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use abide_access::{Action, Sender};
+use abide_admin_types::invocations::{
+    BatchOperationResult, FailedInvocationOperation, RestartAsNewInvocationResponse, Succeeded,
+};
 use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome,
     Operation, RestartOutcome, ResumeError, Unsuitable,
@@ -366,11 +369,6 @@ struct RestartQuery {
     deployment: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
-struct RestartAsNewInvocationResponse {
-    new_invocation_id: String,
-}
-
 /// Restart a completed invocation as a new one
 #[utoipa::path(
     patch, path = "/invocations/{invocation_id}/restart-as-new",
@@ -547,33 +545,6 @@ struct BatchBody {
     deployment: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = FailedInvocationOperation)]
-struct Failed {
-    invocation_id: String,
-    error: String,
-}
-
-/// An id; for restart-as-new, the old and the new id.
-#[derive(Serialize, ToSchema)]
-#[serde(untagged)]
-enum Succeeded {
-    Id(String),
-    Restarted {
-        old_invocation_id: String,
-        new_invocation_id: String,
-    },
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = BatchOperationResult)]
-struct BatchResult {
-    /// Ids; for restart-as-new, pairs of old and new ids.
-    #[schema(inline)]
-    succeeded: Vec<Succeeded>,
-    failed: Vec<Failed>,
-}
-
 async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(), AdminError> {
     let allowed = allow_invocation(context, sender, Action::Operate, Some(id)).await;
     allowed.map_err(AdminError::Denied)
@@ -586,7 +557,7 @@ async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(
     params(("operation" = inline(BatchOperation), Path, description = "The operation.")),
     request_body = BatchBody,
     responses(
-        (status = 200, description = "Successful and failed invocations.", body = BatchResult),
+        (status = 200, description = "Successful and failed invocations.", body = BatchOperationResult),
         (status = 404, description = "Unknown operation. The response has no body."),
         BadRequest, InvalidJson,
     ),
@@ -662,11 +633,11 @@ where
     for (id, result) in results {
         match result {
             Ok(done) => succeeded.push(done),
-            Err(error) => failed.push(Failed {
+            Err(error) => failed.push(FailedInvocationOperation {
                 invocation_id: id.to_string(),
                 error: error.in_batch(),
             }),
         }
     }
-    Json(BatchResult { succeeded, failed }).into_response()
+    Json(BatchOperationResult { succeeded, failed }).into_response()
 }

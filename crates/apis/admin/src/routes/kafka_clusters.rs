@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use abide_admin_types::services::SchemaInfo;
 use abide_schema::{KafkaCluster, KafkaClusterError, KafkaProperties, Schema, is_secret_property};
 use abide_types::Timestamp;
 use axum::extract::{Path, State};
@@ -13,7 +14,7 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::bodies::{HIDDEN_SECRET, NoteBody, parsed, time, without_secrets};
+use super::bodies::{HIDDEN_SECRET, parsed, time, without_secrets};
 use super::subscriptions::SubscriptionBody;
 use super::table::RouteTable;
 use crate::context::Context;
@@ -262,7 +263,7 @@ struct ClusterBody<'a> {
     #[schema(inline)]
     fields: ClusterFields<'a>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    info: Vec<NoteBody>,
+    info: Vec<SchemaInfo>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -273,13 +274,13 @@ struct DetailedClusterBody<'a> {
     fields: ClusterFields<'a>,
     subscriptions: Vec<SubscriptionBody<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    info: Vec<NoteBody>,
+    info: Vec<SchemaInfo>,
 }
 
 impl<'a> ClusterBody<'a> {
     fn new(schema: &Schema, cluster: &'a KafkaCluster) -> Self {
         let configured = schema.is_configured_kafka_cluster(&cluster.name);
-        let note = configured.then(|| NoteBody {
+        let note = configured.then(|| SchemaInfo {
             code: None,
             message: CONFIGURED_IN_FILE.to_owned(),
         });

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use abide_admin_types::state::{StateEntry, StateSummary};
 use abide_partition_client::rows::JournalPayload;
 use axum::Json;
 use axum::extract::{Path, State};
@@ -9,8 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use http::header;
-use serde::Serialize;
-use utoipa::{OpenApi, ToSchema};
+use utoipa::OpenApi;
 
 use super::invocations::parse_id;
 use super::table::RouteTable;
@@ -68,22 +68,6 @@ async fn journal_payload(
     Ok(download(found.ok_or_else(missing)?))
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = StateSummary)]
-struct StateBody {
-    /// The version to send with a change of the state.
-    version: String,
-    entries: Vec<EntryBody>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = StateEntry)]
-struct EntryBody {
-    name: String,
-    /// Size of the value in bytes.
-    size: usize,
-}
-
 /// List the state of a key
 #[utoipa::path(
     get, path = "/api/v1/state/{service}/{key}", operation_id = "get_state", tag = "payload",
@@ -92,7 +76,7 @@ struct EntryBody {
         (
             status = 200,
             description = "The names and sizes of the values. An unknown key has no entries.",
-            body = StateBody,
+            body = StateSummary,
         ),
         ServerError,
     ),
@@ -103,10 +87,10 @@ async fn state(
 ) -> Result<Response, AdminError> {
     let state = context.engine.state(&service, &key).await?;
     let entries = state.entries.into_iter();
-    let body = StateBody {
+    let body = StateSummary {
         version: state.version,
         entries: entries
-            .map(|(name, size)| EntryBody { name, size })
+            .map(|(name, size)| StateEntry { name, size })
             .collect(),
     };
     Ok(Json(body).into_response())

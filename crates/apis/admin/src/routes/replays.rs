@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_admin_types::replays::{ReplayResult, ReplayResults, VerdictName};
 use abide_partition_client::api::{
     DeploymentChoice, InvocationStatus, OperateOutcome, ResumeError,
 };
@@ -20,7 +21,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::header;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::time::{Instant, timeout};
 use utoipa::{OpenApi, ToSchema};
 
@@ -74,60 +75,6 @@ struct MoveBody {
     dry_run: bool,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = ReplayResults)]
-struct ResultsBody {
-    /// In the order of the request.
-    results: Vec<ResultBody>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = ReplayResult)]
-struct ResultBody {
-    invocation_id: String,
-    /// Null if the invocation does not exist.
-    #[schema(required = true)]
-    target: Option<String>,
-    #[schema(inline)]
-    verdict: VerdictName,
-    /// Whether a completed invocation would now have another result. It is compatible nevertheless.
-    other_result: bool,
-    /// The index in the journal of the first command that differs.
-    #[schema(required = true)]
-    step: Option<u32>,
-    /// Why it is not compatible, or was not moved.
-    #[schema(required = true)]
-    reason: Option<String>,
-    /// The first line of the reason, with `*` for ids and numbers.
-    #[schema(required = true)]
-    cause: Option<String>,
-    /// The error of the SDK.
-    #[schema(required = true)]
-    message: Option<String>,
-    /// Only for moves. In a dry run: whether it would move.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    moved: Option<bool>,
-}
-
-impl ResultBody {
-    fn set_difference(&mut self, verdict: VerdictName, difference: Difference) {
-        self.verdict = verdict;
-        self.step = Some(difference.step);
-        self.reason = Some(difference.to_string());
-        self.message = Some(difference.message).filter(|it| !it.is_empty());
-    }
-}
-
-/// `unknown` if the journal was not replayed, or the replay failed.
-#[derive(Serialize, PartialEq, Eq, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum VerdictName {
-    Compatible,
-    Incompatible,
-    Unknown,
-}
-
 /// Check a deployment against journals
 ///
 /// Replays each journal and names the first step that differs. No step is executed and nothing is stored, but code outside
@@ -137,7 +84,7 @@ enum VerdictName {
     params(("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr")),
     request_body = ReplayBody,
     responses(
-        (status = 200, description = "The verdicts.", body = ResultsBody),
+        (status = 200, description = "The verdicts.", body = ReplayResults),
         BadRequest, NotFound, Conflict, InvalidJson, ServerError,
     ),
 )]
@@ -145,7 +92,7 @@ async fn replay(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
     Json(body): Json<ReplayBody>,
-) -> Result<Json<ResultsBody>, AdminError> {
+) -> Result<Json<ReplayResults>, AdminError> {
     run(&context, deployment_id(id)?, &body.invocation_ids, None).await
 }
 
@@ -157,7 +104,7 @@ async fn replay(
     params(("deployment" = String, Path, description = "Id of the deployment to move to.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr")),
     request_body = MoveBody,
     responses(
-        (status = 200, description = "What has moved, and why the others have not.", body = ResultsBody),
+        (status = 200, description = "What has moved, and why the others have not.", body = ReplayResults),
         BadRequest, NotFound, Conflict, InvalidJson, NotImplemented, ServerError,
     ),
 )]
@@ -165,7 +112,7 @@ async fn move_to(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
     Json(body): Json<MoveBody>,
-) -> Result<Json<ResultsBody>, AdminError> {
+) -> Result<Json<ReplayResults>, AdminError> {
     if !context.engine.has(Feature::Moves) {
         return Err(ReleaseError::Unsupported.into());
     }
@@ -216,7 +163,7 @@ async fn run(
     id: DeploymentId,
     ids: &[String],
     moves: Option<&MoveBody>,
-) -> Result<Json<ResultsBody>, AdminError> {
+) -> Result<Json<ReplayResults>, AdminError> {
     if IDS_MAX < ids.len() {
         let reason = format!("use at most {IDS_MAX} ids");
         return Err(AdminError::Field {
@@ -256,7 +203,7 @@ async fn run(
     for result in &mut results {
         result.cause = result.reason.as_deref().map(cause_of);
     }
-    Ok(Json(ResultsBody { results }))
+    Ok(Json(ReplayResults { results }))
 }
 
 /// The replays of one request.
@@ -269,19 +216,14 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
-    async fn run(&self, id: InvocationId) -> Result<ResultBody, AdminError> {
+    async fn run(&self, id: InvocationId) -> Result<ReplayResult, AdminError> {
         // Before the journal is read, so that it limits memory too. The semaphore is never closed.
         let permit = self.context.replays.running.acquire().await;
-        let mut result = ResultBody {
+        let mut result = ReplayResult {
             invocation_id: id.to_string(),
-            target: None,
             verdict: VerdictName::Unknown,
-            other_result: false,
-            step: None,
-            reason: None,
-            cause: None,
-            message: None,
             moved: self.moves.map(|_| false),
+            ..ReplayResult::default()
         };
         let Some(inspected) = self
             .context
@@ -299,10 +241,10 @@ impl Check<'_> {
             Verdict::Compatible => result.verdict = VerdictName::Compatible,
             Verdict::OtherResult(difference) if info.status == InvocationStatus::Completed => {
                 result.other_result = true;
-                result.set_difference(VerdictName::Compatible, difference);
+                set_difference(&mut result, VerdictName::Compatible, difference);
             }
             Verdict::Incompatible(difference) | Verdict::OtherResult(difference) => {
-                result.set_difference(VerdictName::Incompatible, difference);
+                set_difference(&mut result, VerdictName::Incompatible, difference);
             }
             Verdict::FailsAfterwards(code, message) => {
                 match self.is_new_failure(&inspected, &message).await? {
@@ -447,4 +389,11 @@ impl Check<'_> {
             _ => Some("its journal has changed since the check; try again"),
         })
     }
+}
+
+fn set_difference(result: &mut ReplayResult, verdict: VerdictName, difference: Difference) {
+    result.verdict = verdict;
+    result.step = Some(difference.step);
+    result.reason = Some(difference.to_string());
+    result.message = Some(difference.message).filter(|it| !it.is_empty());
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use abide_admin_types::Time;
+use abide_admin_types::schedules::{Run, RunStatus, ScheduleBackfill, ScheduleState, Skip};
 use abide_input::cron::{self, Expression};
 use abide_input::time::{Direction, zone};
 use abide_partition_client::millis;
@@ -18,7 +20,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::bodies::time;
+use super::bodies::time_of;
 use super::values::{Moment, Span};
 
 const CATCH_UP_DEFAULT: Duration = Duration::from_hours(1);
@@ -252,159 +254,65 @@ pub(super) struct ScheduleBody {
     #[serde(flatten)]
     #[schema(inline)]
     definition: DefinitionBody,
-    #[schema(format = DateTime)]
-    created_at: String,
-    #[schema(format = DateTime)]
-    modified_at: String,
-    paused: bool,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    note: String,
-    /// The number of started runs.
-    runs: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
-    next_run_at: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    last_run: Option<RunBody>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    last_skipped: Option<RunBody>,
-    /// Past times that run at present.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    backfill: Option<BackfillBody>,
-    /// Past times that run afterwards.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    queued_backfills: Vec<BackfillBody>,
-    /// The last 20 runs and skipped times, the latest first. Not in lists.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    history: Vec<RunBody>,
-    /// Why a run that is due cannot start yet.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    problem: String,
-}
-
-/// A run, or times that were skipped.
-#[derive(Serialize, ToSchema)]
-#[schema(as = ScheduleRun)]
-struct RunBody {
-    #[schema(format = DateTime)]
-    scheduled_at: String,
+    #[serde(flatten)]
     #[schema(inline)]
-    status: RunStatus,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
-    started_at: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    invocation_id: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    failure: Option<String>,
-    /// Whether a backfill has started it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    backfill: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(inline, nullable = false)]
-    reason: Option<SkipReasonBody>,
-    /// The last of the skipped times.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
-    until: Option<String>,
-}
-
-/// The state of a run.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum RunStatus {
-    Running,
-    Succeeded,
-    Failed,
-    Skipped,
-}
-
-/// Why times were skipped.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-enum SkipReasonBody {
-    Missed,
-    StillRunning,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = ScheduleBackfill)]
-struct BackfillBody {
-    #[schema(format = DateTime)]
-    done_until: String,
-    #[schema(format = DateTime)]
-    until: String,
-}
-
-impl From<&Backfill> for BackfillBody {
-    fn from(backfill: &Backfill) -> Self {
-        Self {
-            done_until: time(Timestamp(backfill.done_until)),
-            until: time(Timestamp(backfill.until)),
-        }
-    }
+    state: ScheduleState,
 }
 
 impl ScheduleBody {
-    pub(super) fn new(schedule: Schedule, next_run_at: Option<String>) -> Self {
+    pub(super) fn new(schedule: Schedule, next_run_at: Option<Time>) -> Self {
+        let backfill = |backfill: &Backfill| ScheduleBackfill {
+            done_until: time_of(Timestamp(backfill.done_until)),
+            until: time_of(Timestamp(backfill.until)),
+        };
         Self {
-            last_run: schedule.last_run().map(RunBody::from),
-            last_skipped: schedule.last_skipped().map(RunBody::from),
-            backfill: schedule.backfill.as_ref().map(BackfillBody::from),
-            queued_backfills: schedule
-                .queued_backfills
-                .iter()
-                .map(BackfillBody::from)
-                .collect(),
-            history: schedule.history.iter().rev().map(RunBody::from).collect(),
+            state: ScheduleState {
+                last_run: schedule.last_run().map(run),
+                last_skipped: schedule.last_skipped().map(run),
+                backfill: schedule.backfill.as_ref().map(backfill),
+                queued_backfills: schedule.queued_backfills.iter().map(backfill).collect(),
+                history: schedule.history.iter().rev().map(run).collect(),
+                created_at: time_of(Timestamp(schedule.created_at)),
+                modified_at: time_of(Timestamp(schedule.modified_at)),
+                paused: schedule.paused,
+                note: schedule.note,
+                runs: schedule.runs,
+                next_run_at,
+                problem: schedule.problem,
+            },
             name: schedule.name,
             version: schedule.version,
             definition: schedule.definition.unwrap_or_default().into(),
-            created_at: time(Timestamp(schedule.created_at)),
-            modified_at: time(Timestamp(schedule.modified_at)),
-            paused: schedule.paused,
-            note: schedule.note,
-            runs: schedule.runs,
-            next_run_at,
-            problem: schedule.problem,
         }
     }
 
     pub(super) fn without_history(mut self) -> Self {
-        self.history.clear();
+        self.state.history.clear();
         self
     }
 }
 
-impl From<&ScheduleRun> for RunBody {
-    fn from(run: &ScheduleRun) -> Self {
-        let shown = |at: u64| time(Timestamp(at));
-        let id = InvocationId::from_bytes(&run.invocation);
-        let is_skipped = run.is_skipped();
-        Self {
-            scheduled_at: shown(run.nominal),
-            status: match (is_skipped, run.running, &run.failure) {
-                (true, _, _) => RunStatus::Skipped,
-                (false, true, _) => RunStatus::Running,
-                (false, false, None) => RunStatus::Succeeded,
-                (false, false, Some(_)) => RunStatus::Failed,
-            },
-            started_at: (!is_skipped).then(|| shown(run.started_at)),
-            invocation_id: id.map(|id| id.to_string()),
-            failure: (run.failure.as_ref()).map(|failure| failure.message.clone()),
-            backfill: run.is_backfill.then_some(true),
-            reason: is_skipped.then(|| match run.skip_reason() {
-                SkipReason::Missed => SkipReasonBody::Missed,
-                SkipReason::StillRunning => SkipReasonBody::StillRunning,
-            }),
-            until: is_skipped.then(|| shown(run.skipped_until)),
-        }
+fn run(run: &ScheduleRun) -> Run {
+    let shown = |at: u64| time_of(Timestamp(at));
+    let id = InvocationId::from_bytes(&run.invocation);
+    let is_skipped = run.is_skipped();
+    Run {
+        scheduled_at: shown(run.nominal),
+        status: match (is_skipped, run.running, &run.failure) {
+            (true, _, _) => RunStatus::Skipped,
+            (false, true, _) => RunStatus::Running,
+            (false, false, None) => RunStatus::Succeeded,
+            (false, false, Some(_)) => RunStatus::Failed,
+        },
+        started_at: (!is_skipped).then(|| shown(run.started_at)),
+        invocation_id: id.map(|id| id.to_string()),
+        failure: (run.failure.as_ref()).map(|failure| failure.message.clone()),
+        backfill: run.is_backfill.then_some(true),
+        reason: is_skipped.then(|| match run.skip_reason() {
+            SkipReason::Missed => Skip::Missed,
+            SkipReason::StillRunning => Skip::StillRunning,
+        }),
+        until: is_skipped.then(|| shown(run.skipped_until)),
     }
 }
 

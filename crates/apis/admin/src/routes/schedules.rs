@@ -4,6 +4,8 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use abide_access::{Handler, Visible};
+use abide_admin_types::Time;
+use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
 use abide_calendar::{Calendar, text_of};
 use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
 use abide_partition_client::schedules::{
@@ -16,10 +18,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use utoipa::openapi::{ArrayBuilder, KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::bodies::time;
+use super::bodies::time_of;
 use super::schedule_bodies::{BackfillRequest, DefinitionBody, ScheduleBody};
 use super::table::RouteTable;
 use crate::authorize::Readable;
@@ -60,7 +61,7 @@ fn now() -> Timestamp {
 }
 
 /// The next nominal times after `from`.
-fn upcoming(schedule: &Schedule, from: Timestamp, count: usize) -> Vec<String> {
+fn upcoming(schedule: &Schedule, from: Timestamp, count: usize) -> Vec<Time> {
     let Some(definition) = &schedule.definition else {
         return Vec::new();
     };
@@ -73,7 +74,7 @@ fn upcoming(schedule: &Schedule, from: Timestamp, count: usize) -> Vec<String> {
     let next = |at: &Timestamp| calendar.next(*at);
     let all = std::iter::successors(next(&from), next);
     all.take(left.unwrap_or(count).min(count))
-        .map(time)
+        .map(time_of)
         .collect()
 }
 
@@ -347,11 +348,6 @@ async fn resume(
     Ok(Json(body(context.schedule(&name).await?)))
 }
 
-#[derive(Serialize, ToSchema)]
-struct TriggerScheduleResponse {
-    invocation_id: String,
-}
-
 /// Start an additional run now
 ///
 /// Starts even if the schedule is paused or another run has not ended.
@@ -473,21 +469,6 @@ struct TimesQuery {
     /// The number of times, at most 100.
     #[param(default = 10)]
     count: Option<usize>,
-}
-
-#[derive(Serialize, ToSchema)]
-struct ScheduleTimesResponse {
-    #[schema(schema_with = times_schema)]
-    times: Vec<String>,
-}
-
-fn times_schema() -> ArrayBuilder {
-    let format = SchemaFormat::KnownFormat(KnownFormat::DateTime);
-    ArrayBuilder::new().items(
-        ObjectBuilder::new()
-            .schema_type(Type::String)
-            .format(Some(format)),
-    )
 }
 
 /// List the next times of a schedule

@@ -1,20 +1,20 @@
 //! Finds and counts invocations by a name that users know, a status, a handler or a deployment.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use abide_admin_types::invocations::{FoundInvocation, InvocationSearch};
 use abide_partition_client::Stored;
 use abide_partition_client::api::InvocationInfo;
 use abide_partition_client::search::{Search, StatusFilter};
 use axum::extract::State;
 use axum::routing::get;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::invocations::parse_status;
-use super::summary::LatestBody;
+use super::summary::summarized;
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
@@ -73,52 +73,19 @@ enum Order {
     Id,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = InvocationSearch)]
-struct SearchBody {
-    invocations: Vec<FoundBody>,
-    /// The number of all matches. Null with the order `id`.
-    #[schema(required = true)]
-    count: Option<u64>,
-    /// Always true: a search that cannot read all partitions fails.
-    complete: bool,
-    /// The parameter `after` of the next page; null if there is none.
-    #[schema(required = true)]
-    next: Option<String>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = FoundInvocation)]
-struct FoundBody {
-    #[serde(flatten)]
-    #[schema(inline)]
-    invocation: LatestBody,
-    #[schema(required = true)]
-    idempotency_key: Option<String>,
-    /// The invocation that has called or sent it.
-    #[schema(required = true)]
-    invoked_by_id: Option<String>,
-    labels: BTreeMap<String, String>,
-    /// 0 if the journal is no longer retained.
-    journal_size: u32,
-    /// The incident to which it belongs, if it is stuck or has failed.
-    #[schema(required = true)]
-    incident: Option<String>,
-}
-
 /// Search invocations
 ///
 /// `q` and `key` use indexes. Without them, a search reads all stored invocations.
 #[utoipa::path(
     get, path = "/api/v1/invocations", operation_id = "search_invocations", tag = "invocation",
     params(SearchQuery),
-    responses((status = 200, description = "The matches.", body = SearchBody), BadRequest, ServerError),
+    responses((status = 200, description = "The matches.", body = InvocationSearch), BadRequest, ServerError),
 )]
 async fn search(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
     Query(query): Query<SearchQuery>,
-) -> Result<Json<SearchBody>, AdminError> {
+) -> Result<Json<InvocationSearch>, AdminError> {
     // An empty filter is not dropped: a script with an unset variable must not act on all invocations.
     let search = Search {
         name: query.q,
@@ -139,22 +106,17 @@ async fn search(
         let page = partitions
             .search_page(&search, &may_read, after, limit)
             .await?;
-        return Ok(Json(SearchBody {
+        return Ok(Json(InvocationSearch {
             next: (page.last().filter(|_| page.len() == limit))
                 .map(|last| last.info.id.to_string()),
-            invocations: page.into_iter().map(FoundBody::from).collect(),
+            invocations: page.into_iter().map(found).collect(),
             count: None,
             complete: true,
         }));
     }
     let newest = partitions.search_newest(&search, &may_read, limit).await?;
-    Ok(Json(SearchBody {
-        invocations: newest
-            .found
-            .into_values()
-            .rev()
-            .map(FoundBody::from)
-            .collect(),
+    Ok(Json(InvocationSearch {
+        invocations: newest.found.into_values().rev().map(found).collect(),
         count: Some(newest.count),
         complete: true,
         next: None,
@@ -190,18 +152,16 @@ fn id<T: FromStr<Err: Display>>(
     })
 }
 
-impl From<Stored> for FoundBody {
-    fn from(stored: Stored) -> Self {
-        let labels = stored
-            .labels()
-            .map(|(name, value)| (name.to_owned(), value.to_owned()));
-        Self {
-            labels: labels.collect(),
-            idempotency_key: stored.info.idempotency_key.clone(),
-            invoked_by_id: stored.info.invoked_by.map(|id| id.to_string()),
-            journal_size: stored.info.journal_length,
-            incident: stored.incident().map(|id| id.to_string()),
-            invocation: stored.info.into(),
-        }
+fn found(stored: Stored) -> FoundInvocation {
+    let labels = stored
+        .labels()
+        .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    FoundInvocation {
+        labels: labels.collect(),
+        idempotency_key: stored.info.idempotency_key.clone(),
+        invoked_by_id: stored.info.invoked_by.map(|id| id.to_string()),
+        journal_size: stored.info.journal_length,
+        incident: stored.incident().map(|id| id.to_string()),
+        invocation: summarized(stored.info),
     }
 }

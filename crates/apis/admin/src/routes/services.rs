@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use abide_admin_types::services::{HandlerMetadata, ListServicesResponse, ServiceMetadata};
 use abide_input::ByteCount;
 use abide_invoker::{SerdesOperation, SerdesRequest};
 use abide_schema::{Schema, ServiceChanges, update_service};
@@ -14,7 +15,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::{OpenApi, ToSchema};
 
-use super::bodies::{self, HandlerBody, Offer, ServiceBody};
+use super::bodies::{self, Offer};
 use super::table::RouteTable;
 use super::values::Span;
 use crate::authorize::Readable;
@@ -46,11 +47,6 @@ pub(crate) fn router() -> RouteTable {
         )
 }
 
-#[derive(Serialize, ToSchema)]
-struct ListServicesResponse<'a> {
-    services: Vec<ServiceBody<'a>>,
-}
-
 /// List services
 #[utoipa::path(
     get, path = "/services", operation_id = "list_services", tag = "service",
@@ -70,7 +66,7 @@ async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) 
 #[utoipa::path(
     get, path = "/services/{service}", operation_id = "get_service", tag = "service",
     params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),
-    responses((status = 200, description = "The latest revision of the service.", body = ServiceBody), NotFound),
+    responses((status = 200, description = "The latest revision of the service.", body = ServiceMetadata), NotFound),
 )]
 async fn get_one(
     State(context): State<Arc<Context>>,
@@ -87,8 +83,8 @@ fn show(schema: &Schema, name: &str) -> Result<Response, AdminError> {
 }
 
 #[derive(Serialize, ToSchema)]
-struct ListServiceHandlersResponse<'a> {
-    handlers: Vec<HandlerBody<'a>>,
+struct ListServiceHandlersResponse {
+    handlers: Vec<HandlerMetadata>,
 }
 
 /// List the handlers of a service
@@ -108,7 +104,7 @@ async fn handlers(
     let offer = Offer::latest(&schema, &name).ok_or(AdminError::ServiceNotFound(name))?;
     let handlers = offer.service.handlers.values();
     let handlers: Vec<_> = handlers
-        .map(|handler| HandlerBody::new(offer, handler))
+        .map(|handler| bodies::handler(offer, handler))
         .collect();
     Ok(Json(ListServiceHandlersResponse { handlers }).into_response())
 }
@@ -120,7 +116,7 @@ async fn handlers(
         ("service" = String, Path, description = "Name of the service.", example = "Greeter"),
         ("handler" = String, Path, description = "Name of the handler.", example = "greet"),
     ),
-    responses((status = 200, description = "The handler.", body = HandlerBody), NotFound),
+    responses((status = 200, description = "The handler.", body = HandlerMetadata), NotFound),
 )]
 async fn handler(
     State(context): State<Arc<Context>>,
@@ -130,7 +126,7 @@ async fn handler(
     let found = Offer::latest(&schema, &name)
         .and_then(|offer| Some((offer, offer.service.handlers.get(&handler)?)));
     match found {
-        Some((offer, handler)) => Ok(Json(HandlerBody::new(offer, handler)).into_response()),
+        Some((offer, handler)) => Ok(Json(bodies::handler(offer, handler)).into_response()),
         None => Err(AdminError::HandlerNotFound {
             service: name,
             handler,
@@ -262,7 +258,7 @@ impl From<UpdateBody> for ServiceChanges {
     params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),
     request_body = UpdateBody,
     responses(
-        (status = 200, description = "The changed service.", body = ServiceBody),
+        (status = 200, description = "The changed service.", body = ServiceMetadata),
         BadRequest, NotFound, InvalidJson, ServerError, NotImplemented,
     ),
 )]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use abide_admin_types::services::SchemaInfo;
 use abide_schema::{KafkaProperties, Subscription, SubscriptionError};
 use abide_types::{SubscriptionId, Timestamp};
 use axum::extract::{Path, State};
@@ -12,7 +13,7 @@ use http::{StatusCode, Uri, header};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::bodies::{NoteBody, parsed, without_secrets};
+use super::bodies::{parsed, without_secrets};
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::document_change::SchemaChange;
@@ -240,7 +241,7 @@ pub(super) struct SubscriptionBody<'a> {
     options: BTreeMap<&'a str, &'a str>,
     /// Remarks. This version has none for subscriptions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    info: Vec<NoteBody>,
+    info: Vec<SchemaInfo>,
 }
 
 impl<'a> From<&'a Subscription> for SubscriptionBody<'a> {

@@ -3,16 +3,19 @@
 use std::sync::Arc;
 
 use abide_access::Visible;
+use abide_admin_types::invocations::{
+    CompletionResult, InvocationCount, InvocationSummary, SummarizedInvocation,
+};
 use abide_partition_client::api::{InvocationInfo, Outcome};
 use abide_partition_client::summary::{Listed, Summary, SummaryFilter};
 use abide_types::{InvocationId, Timestamp};
 use axum::Json;
 use axum::extract::State;
 use axum::routing::get;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::bodies::time;
+use super::bodies::time_of;
 use super::invocations::parse_status;
 use super::table::RouteTable;
 use crate::authorize::Readable;
@@ -63,66 +66,6 @@ enum Order {
     Oldest,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = InvocationSummary)]
-struct SummaryBody {
-    counts: Vec<CountBody>,
-    /// The newest first.
-    latest: Vec<LatestBody>,
-    /// False while leaders are still counting after a failover, if a partition has no leader, or if the grants of the
-    /// client cover only a part of a service.
-    complete: bool,
-    /// The parameter `before` of the next page; null if there is none.
-    #[schema(required = true)]
-    next: Option<String>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = InvocationCount)]
-struct CountBody {
-    service: String,
-    status: &'static str,
-    #[schema(minimum = 1)]
-    count: u64,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = SummarizedInvocation)]
-pub(super) struct LatestBody {
-    id: String,
-    target: String,
-    service: String,
-    #[schema(required = true)]
-    key: Option<String>,
-    handler: String,
-    status: &'static str,
-    #[schema(format = DateTime)]
-    created_at: String,
-    #[schema(format = DateTime)]
-    modified_at: String,
-    #[schema(required = true)]
-    deployment: Option<String>,
-    retry_count: u32,
-    #[schema(required = true, format = DateTime)]
-    next_retry_at: Option<String>,
-    #[schema(required = true)]
-    last_failure: Option<String>,
-    #[schema(required = true)]
-    last_failure_error_code: Option<String>,
-    #[schema(inline, required = true)]
-    completion_result: Option<CompletionResult>,
-    #[schema(required = true)]
-    completion_failure: Option<String>,
-}
-
-/// How an invocation ended.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum CompletionResult {
-    Success,
-    Failure,
-}
-
 /// Count invocations and list the latest
 ///
 /// Answers from the memory of the leaders, however many invocations there are. Invocations that wait for a free slot
@@ -131,7 +74,7 @@ enum CompletionResult {
     get, path = "/api/v1/invocations/summary", operation_id = "summarize_invocations", tag = "invocation",
     params(SummaryQuery),
     responses(
-        (status = 200, description = "The counts and the latest invocations.", body = SummaryBody),
+        (status = 200, description = "The counts and the latest invocations.", body = InvocationSummary),
         BadRequest, ServerError,
     ),
 )]
@@ -139,7 +82,7 @@ async fn summary(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
     Query(query): Query<SummaryQuery>,
-) -> Result<Json<SummaryBody>, AdminError> {
+) -> Result<Json<InvocationSummary>, AdminError> {
     let filter = SummaryFilter {
         service: query.service.filter(|service| !service.is_empty()),
         status: (query.status.as_deref())
@@ -159,14 +102,14 @@ async fn summary(
         true => summarize_visible(&context, &filter, &visible).await?,
         false => context.engine.summary(filter).await?,
     };
-    let counts = summary.counts.into_iter().map(|count| CountBody {
+    let counts = summary.counts.into_iter().map(|count| InvocationCount {
         service: count.service,
-        status: count.status.name(),
+        status: count.status.name().to_owned(),
         count: count.count,
     });
-    Ok(Json(SummaryBody {
+    Ok(Json(InvocationSummary {
         counts: counts.collect(),
-        latest: summary.latest.into_iter().map(LatestBody::from).collect(),
+        latest: summary.latest.into_iter().map(summarized).collect(),
         complete: summary.complete,
         next: summary.next.map(show_position),
     }))
@@ -215,38 +158,34 @@ async fn summarize_visible(
     Ok(merged)
 }
 
-impl From<InvocationInfo> for LatestBody {
-    fn from(info: InvocationInfo) -> Self {
-        let (completion_result, completion_failure) = match info.outcome {
-            Some(Outcome::Value(_)) => (Some(CompletionResult::Success), None),
-            Some(Outcome::Failure(failure)) => {
-                (Some(CompletionResult::Failure), Some(failure.to_string()))
-            }
-            None => (None, None),
-        };
-        Self {
-            completion_result,
-            completion_failure,
-            id: info.id.to_string(),
-            target: info.target.to_string(),
-            service: info.target.service,
-            key: info.target.key,
-            handler: info.target.handler,
-            status: info.status.name(),
-            created_at: time(info.created_at),
-            modified_at: time(info.modified_at),
-            deployment: info.deployment.map(|deployment| deployment.to_string()),
-            retry_count: info.retry_count,
-            next_retry_at: info.next_retry_at.map(time),
-            last_failure_error_code: (info.last_failure.as_ref())
-                .and_then(|(_, _, code)| code.clone()),
-            last_failure: (info.last_failure)
-                .map(|(code, message, _)| format!("[{code}] {message}")),
+pub(super) fn summarized(info: InvocationInfo) -> SummarizedInvocation {
+    let (completion_result, completion_failure) = match info.outcome {
+        Some(Outcome::Value(_)) => (Some(CompletionResult::Success), None),
+        Some(Outcome::Failure(failure)) => {
+            (Some(CompletionResult::Failure), Some(failure.to_string()))
         }
+        None => (None, None),
+    };
+    SummarizedInvocation {
+        completion_result,
+        completion_failure,
+        id: info.id.to_string(),
+        target: info.target.to_string(),
+        service: info.target.service,
+        key: info.target.key,
+        handler: info.target.handler,
+        status: info.status.name().to_owned(),
+        created_at: time_of(info.created_at),
+        modified_at: time_of(info.modified_at),
+        deployment: info.deployment.map(|deployment| deployment.to_string()),
+        retry_count: info.retry_count,
+        next_retry_at: info.next_retry_at.map(time_of),
+        last_failure_error_code: (info.last_failure.as_ref()).and_then(|(_, _, code)| code.clone()),
+        last_failure: (info.last_failure).map(|(code, message, _)| format!("[{code}] {message}")),
     }
 }
 
-/// A position as text: the time in milliseconds, a dot and the id.
+/// A position as text: the time_of in milliseconds, a dot and the id.
 fn show_position(position: Listed) -> String {
     format!("{}.{}", position.created_at.0, position.id)
 }

@@ -4,6 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_access::Visible;
+use abide_admin_types::traffic::{
+    DeploymentTraffic, RampHandler, RampStatus, RampTally, Release, ServiceTraffic, Traffic,
+    TrafficState,
+};
+use abide_input::duration;
 use abide_partition_client::figures::{Figures, Query as FiguresQuery};
 use abide_schema::{
     Comparison, Deployment, Judgement, Ramp, RampPlan, ReleaseKind, Schema, Tally, promote,
@@ -12,10 +17,10 @@ use abide_schema::{
 use abide_types::{DeploymentId, Feature, Timestamp};
 use axum::extract::{Extension, Path, State};
 use axum::routing::{get, put};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::{OpenApi, ToSchema};
 
-use super::bodies::{deployment_id, time};
+use super::bodies::{deployment_id, time_of};
 use super::table::RouteTable;
 use super::values::Span;
 use crate::authorize::Readable;
@@ -28,7 +33,7 @@ use crate::openapi::responses::{
 use crate::request::{Json, NoParameters, Query, Warnings};
 
 const EVERY_DEFAULT: Duration = Duration::from_secs(600);
-/// The time that a deployment has to answer before its ramp, and after a change that must not wait for it.
+/// The time_of that a deployment has to answer before its ramp, and after a change that must not wait for it.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
 const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -42,154 +47,17 @@ pub(crate) fn router() -> RouteTable {
         .route("/api/v1/deployments/{deployment}/traffic", put(change))
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = Traffic)]
-struct TrafficBody {
-    /// The oldest first.
-    deployments: Vec<ShareBody>,
-    /// The oldest first.
-    releases: Vec<ReleaseBody>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = DeploymentTraffic)]
-struct ShareBody {
-    id: String,
-    /// Its URI or ARN.
-    address: String,
-    #[schema(format = DateTime)]
-    created_at: String,
-    #[schema(inline)]
-    state: TrafficState,
-    services: Vec<ServiceShare>,
-    /// Only of a candidate.
-    #[schema(required = true)]
-    ramp: Option<RampBody>,
-}
-
-/// `current` gets new invocations, `candidate` has a ramp, `standby` waits for a promotion or was rolled back, and `previous`
-/// is where a rollback can return to.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-enum TrafficState {
-    Current,
-    Candidate,
-    Standby,
-    Previous,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = ServiceTraffic)]
-struct ServiceShare {
-    name: String,
-    revision: u32,
-    /// The share of its new invocations.
-    percent: u8,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Ramp)]
-struct RampBody {
-    #[schema(value_type = Vec<u32>)]
-    steps: Vec<u8>,
-    /// The share in the current stage.
-    percent: u8,
-    #[schema(value_type = String)]
-    every: Span,
-    /// When the next stage is due; null in the last one.
-    #[schema(required = true, format = DateTime)]
-    next_at: Option<String>,
-    candidate: TallyBody,
-    current: TallyBody,
-    /// The same for each handler that was called.
-    handlers: Vec<HandlerBody>,
-    /// The invocations that must succeed at the candidate in each stage.
-    min_invocations: u64,
-    /// Why the ramp cannot advance.
-    #[schema(required = true)]
-    held: Option<String>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = RampHandler)]
-struct HandlerBody {
-    /// `Service/handler`.
-    name: String,
-    candidate: TallyBody,
-    current: TallyBody,
-}
-
-/// Invocations since the ramp began.
-#[derive(Serialize, ToSchema)]
-#[schema(as = RampTally)]
-struct TallyBody {
-    attempted: u64,
-    /// Those that failed at least once.
-    failing: u64,
-    succeeded: u64,
-    /// Those that completed with an error of their handler.
-    failed: u64,
-    /// Those that were cancelled, killed or paused from outside.
-    interrupted: u64,
-    unfinished: u64,
-    /// The unfinished ones that take unusually long.
-    overdue: u64,
-}
-
-impl From<Tally> for TallyBody {
-    fn from(tally: Tally) -> Self {
-        let Tally {
-            attempted,
-            failing,
-            succeeded,
-            failed,
-            interrupted,
-            unfinished,
-            hanging: overdue,
-            ..
-        } = tally;
-        Self {
-            attempted,
-            failing,
-            succeeded,
-            failed,
-            interrupted,
-            unfinished,
-            overdue,
-        }
-    }
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Release)]
-pub(super) struct ReleaseBody {
-    #[schema(format = DateTime)]
-    at: String,
-    deployment: String,
-    /// `registered`, `promoted`, `ramp-started` or `rolled-back`.
-    kind: &'static str,
-    /// Why a ramp rolled back by itself.
-    #[schema(required = true)]
-    reason: Option<String>,
-    /// What a ramp had seen when it promoted or rolled back by itself.
-    #[schema(required = true)]
-    evidence: Option<String>,
-}
-
 /// Show the traffic of all deployments
 #[utoipa::path(
     get, path = "/api/v1/traffic", operation_id = "get_traffic", tag = "deployment",
-    responses((status = 200, description = "The shares of new invocations, and their last changes.", body = TrafficBody)),
+    responses((status = 200, description = "The shares of new invocations, and their last changes.", body = Traffic)),
 )]
-async fn show(
-    State(context): State<Arc<Context>>,
-    Readable(visible): Readable,
-) -> Json<TrafficBody> {
+async fn show(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Json<Traffic> {
     let schema = context.schema();
     let figures = figures_of_ramps(&context, &schema).await;
     let shares =
         (schema.deployments()).map(|deployment| share(&schema, deployment, &figures, &visible));
-    Json(TrafficBody {
+    Json(Traffic {
         deployments: shares
             .filter(|it| !visible.is_limited() || !it.services.is_empty())
             .collect(),
@@ -269,7 +137,7 @@ impl TryFrom<ChangeBody> for Change {
     params(("deployment" = String, Path, description = "Id of the deployment.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr")),
     request_body = ChangeBody,
     responses(
-        (status = 200, description = "The new traffic of the deployment.", body = ShareBody),
+        (status = 200, description = "The new traffic of the deployment.", body = DeploymentTraffic),
         BadRequest, NotFound, Conflict, InvalidJson, NotImplemented, ServerError,
     ),
 )]
@@ -279,7 +147,7 @@ async fn change(
     Extension(warnings): Extension<Warnings>,
     _: Query<NoParameters>,
     Json(body): Json<ChangeBody>,
-) -> Result<Json<ShareBody>, AdminError> {
+) -> Result<Json<DeploymentTraffic>, AdminError> {
     let (id, change) = (deployment_id(id)?, Change::try_from(body)?);
     let before = context.stored_schema().await?;
     if let Change::Ramp(plan) = &change {
@@ -378,11 +246,11 @@ fn share(
     deployment: &Deployment,
     figures: &Figures,
     visible: &Visible,
-) -> ShareBody {
+) -> DeploymentTraffic {
     let id = deployment.id;
     let services =
         (deployment.services.values()).filter(|service| visible.covers_service(&service.name));
-    let services = services.map(|service| ServiceShare {
+    let services = services.map(|service| ServiceTraffic {
         name: service.name.clone(),
         revision: service.revision,
         percent: match schema.candidate_of(&service.name) {
@@ -395,10 +263,10 @@ fn share(
     });
     let mut address = deployment.uri.clone();
     visible.mask_credentials(&mut address, &mut Default::default());
-    ShareBody {
+    DeploymentTraffic {
         id: id.to_string(),
         address,
-        created_at: time(deployment.created_at),
+        created_at: time_of(deployment.created_at),
         state: match schema.ramp(id) {
             Some(_) => TrafficState::Candidate,
             None if (deployment.services.keys()).any(|it| schema.is_standby(id, it)) => {
@@ -414,7 +282,7 @@ fn share(
     }
 }
 
-fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Figures, visible: &Visible) -> RampBody {
+fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Figures, visible: &Visible) -> RampStatus {
     let (evidence, obstacle) = figures.report.reviewed(id, ramp);
     let may_read = |service: &str| visible.covers_service(service);
     let handlers = || {
@@ -423,25 +291,37 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Figures, visible: &Visible
             .filter(|(name, _)| service_in(name).is_some_and(may_read))
     };
     let total: Comparison = handlers().map(|(_, both)| both).sum();
-    let handlers = handlers().map(|(name, both)| HandlerBody {
+    let handlers = handlers().map(|(name, both)| RampHandler {
         name: name.to_owned(),
-        candidate: both.candidate.into(),
-        current: both.current.into(),
+        candidate: tally(both.candidate),
+        current: tally(both.current),
     });
     let missing = (!figures.has_all_leaders).then_some("the counts of a partition are missing");
-    RampBody {
+    RampStatus {
         steps: ramp.plan.steps.clone(),
         percent: ramp.percent(),
-        every: Span(abide_partition_client::millis(ramp.plan.every)),
-        next_at: ramp.next_at().map(time),
-        candidate: total.candidate.into(),
-        current: total.current.into(),
+        every: duration::format(ramp.plan.every),
+        next_at: ramp.next_at().map(time_of),
+        candidate: tally(total.candidate),
+        current: tally(total.current),
         handlers: handlers.collect(),
         min_invocations: ramp.plan.invocations_min,
         held: match evidence.judge(ramp) {
             Judgement::Sound(_) => obstacle.or(missing).map(str::to_owned),
             Judgement::Doubtful(text) | Judgement::Worse(text) => Some(readable(&text, may_read)),
         },
+    }
+}
+
+fn tally(tally: Tally) -> RampTally {
+    RampTally {
+        attempted: tally.attempted,
+        failing: tally.failing,
+        succeeded: Some(tally.succeeded),
+        failed: tally.failed,
+        interrupted: tally.interrupted,
+        unfinished: Some(tally.unfinished),
+        overdue: tally.hanging,
     }
 }
 
@@ -463,7 +343,7 @@ pub(super) fn releases(
     schema: &Schema,
     since: Timestamp,
     is_wanted: impl Fn(&str) -> bool,
-) -> Vec<ReleaseBody> {
+) -> Vec<Release> {
     let registered =
         (schema.deployments()).filter(|it| it.services.keys().any(|name| is_wanted(name)));
     let registered = registered.map(|it| (it.created_at, it.id, "registered", ""));
@@ -489,10 +369,10 @@ pub(super) fn releases(
     all.sort_by_key(|(at, ..)| *at);
     let bodies = all.into_iter().map(|(at, deployment, kind, reason)| {
         let evidence = (!reason.is_empty()).then(|| readable(reason, &is_wanted));
-        ReleaseBody {
-            at: time(at),
+        Release {
+            at: time_of(at),
             deployment: deployment.to_string(),
-            kind,
+            kind: kind.to_owned(),
             reason: evidence.clone().filter(|_| kind == "rolled-back"),
             evidence,
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use abide_partition_client::Blocked;
+use abide_admin_types::waiting::{Action, Advice, Chain, Link};
 use abide_partition_client::api::{InvocationInfo, InvocationStatus};
 use abide_partition_client::explain::{Cause, ChainEnd};
 use abide_partition_client::inspect::Inspected;
@@ -10,10 +10,9 @@ use abide_schema::Schema;
 use abide_types::{DeploymentId, ServiceKind};
 use axum::extract::{Path, State};
 use axum::routing::get;
-use serde::Serialize;
-use utoipa::{OpenApi, ToSchema};
+use utoipa::OpenApi;
 
-use super::bodies::time;
+use super::bodies::time_of;
 use super::invocations::parse_id;
 use super::table::RouteTable;
 use crate::authorize::Readable;
@@ -30,110 +29,17 @@ pub(crate) fn router() -> RouteTable {
     RouteTable::default().route("/api/v1/invocations/{invocation_id}/why", get(why))
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = WaitingChain)]
-struct ChainBody {
-    /// The invocation, the one for which it waits, and so on.
-    links: Vec<LinkBody>,
-    /// `cause`, `deadlock`, or `cut` if there are further links.
-    end: &'static str,
-    /// False if it awaits more than 500 invocations, so that a deadlock can be among those that were not read.
-    complete: bool,
-    /// What to do with the last link.
-    #[schema(inline, required = true)]
-    advice: Option<Advice>,
-}
-
-#[derive(Serialize, Default, ToSchema)]
-#[schema(as = WaitingInvocation)]
-struct LinkBody {
-    id: String,
-    target: String,
-    /// `key`, `queue`, `limit`, `call`, `sleep`, `schedule`, `promise`, `signal`, `step`, `run`, `retry`, `paused`, `running`,
-    /// `ready` or `completed`.
-    waits_for: &'static str,
-    /// The holder of its key, or its callee.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<String>,
-    /// The invocations before it in the queue, up to 100.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ahead: Option<usize>,
-    /// Why its next attempt does not start: `cluster-paused`, `queue-paused`, `rule`, `back-off`, `retry-budget`, `service`,
-    /// `capacity`, `slots` or `commit`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    blocked_by: Option<&'static str>,
-    /// The pattern of the rule that holds it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rule: Option<String>,
-    /// Of the promise or step.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    name: Option<String>,
-    /// The end of its sleep, delay or back-off.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(format = DateTime)]
-    until: Option<String>,
-    /// The first line of its last failure.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<String>,
-    /// Whether its next attempt can be late, because many invocations of the handler fail.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retries_limited: Option<bool>,
-    /// Where it runs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    deployment: Option<String>,
-    /// The current deployment of its service, if it is pinned to another one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    latest_deployment: Option<String>,
-    /// The ids of the awakeables for which it is known to wait.
-    awakeables: Vec<String>,
-    /// The actions that its state allows.
-    #[schema(inline)]
-    actions: Vec<Action>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-enum Action {
-    Resume,
-    ResumeOnLatest,
-    Wake,
-    CompleteAwakeable,
-    Pause,
-    Cancel,
-    Kill,
-    Restart,
-    Purge,
-}
-
-/// `release` means that the deployment fails and no other one is current, so that only fixed code or a rollback helps.
-/// `start-service` means that the deployment is unreachable.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-enum Advice {
-    Resume,
-    ResumeOnLatest,
-    Release,
-    StartService,
-    Wake,
-    CompleteAwakeable,
-    Cancel,
-    Kill,
-    ChangeRule,
-}
-
 /// Explain what an invocation waits for
 #[utoipa::path(
     get, path = "/api/v1/invocations/{invocation_id}/why", operation_id = "explain_invocation", tag = "invocation",
     params(("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz")),
-    responses((status = 200, description = "The chain of causes.", body = ChainBody), BadRequest, NotFound, ServerError),
+    responses((status = 200, description = "The chain of causes.", body = Chain), BadRequest, NotFound, ServerError),
 )]
 async fn why(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
     Path(id): Path<String>,
-) -> Result<Json<ChainBody>, AdminError> {
+) -> Result<Json<Chain>, AdminError> {
     let id = parse_id(&id)?;
     let mut chain = context.engine.partitions().explain(id).await?;
     let is_hidden = |info: &InvocationInfo| !visible.covers_invocation(info.id, &info.target);
@@ -161,20 +67,25 @@ async fn why(
         .links
         .iter()
         .map(|(it, cause)| link(&schema, it, cause));
-    Ok(Json(ChainBody {
+    Ok(Json(Chain {
         links: links.collect(),
-        end,
-        complete: chain.is_complete,
+        end: end.to_owned(),
+        complete: Some(chain.is_complete),
         advice,
     }))
 }
 
-fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> LinkBody {
+fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
     let info = &inspected.stored.info;
-    let mut link = LinkBody {
+    let mut link = Link {
         id: info.id.to_string(),
         target: info.target.to_string(),
-        blocked_by: inspected.stored.attempt.blocked.map(Blocked::name),
+        waits_for: name(cause).to_owned(),
+        blocked_by: inspected
+            .stored
+            .attempt
+            .blocked
+            .map(|it| it.name().to_owned()),
         next: cause.next().map(|id| id.to_string()),
         deployment: inspected.stored.deployment().map(|id| id.to_string()),
         latest_deployment: other_deployment(schema, info).map(|id| id.to_string()),
@@ -184,19 +95,20 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> LinkBody {
             .map(ToString::to_string)
             .collect(),
         actions: actions(schema, inspected),
-        ..LinkBody::default()
+        ..Link::default()
     };
     match cause {
         Cause::Holder(_) => link.key = info.target.key.clone(),
         Cause::Queue(ahead) => (link.key, link.ahead) = (info.target.key.clone(), Some(*ahead)),
         Cause::Limit(rule) => link.rule = rule.clone(),
-        Cause::Sleep(until) => link.until = Some(time(*until)),
-        Cause::Scheduled => link.until = info.execute_at.map(time),
+        Cause::Sleep(until) => link.until = Some(time_of(*until)),
+        Cause::Scheduled => link.until = info.execute_at.map(time_of),
         Cause::Promise(name) | Cause::Step(name) | Cause::Working(name) => {
             link.name = Some(name.clone())
         }
         Cause::Retry { is_limited } => {
-            (link.until, link.retries_limited) = (info.next_retry_at.map(time), Some(*is_limited));
+            (link.until, link.retries_limited) =
+                (info.next_retry_at.map(time_of), Some(*is_limited));
         }
         _ => {}
     }
@@ -208,7 +120,6 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> LinkBody {
             message.lines().next().unwrap_or_default()
         ));
     }
-    link.waits_for = name(cause);
     link
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use abide_admin_types::state::{StateEntryChange, StatePage, StatePageEntry};
 use abide_input::text::excerpt;
 use abide_partition_client::api::StateChange;
 use abide_partition_client::entries::{EntryChange, EntryOutcome, EntryRange};
@@ -17,8 +18,8 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, StatusCode, header};
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::context::Context;
 use crate::error::AdminError;
@@ -57,49 +58,18 @@ pub(super) struct PageQuery {
     value_bytes: Option<usize>,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = StatePage)]
-pub(super) struct PageBody {
-    /// In the order of the names.
-    entries: Vec<EntryBody>,
-    /// The cursor of the next page. Null after the last one.
-    next: Option<String>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = StatePageEntry)]
-struct EntryBody {
-    name: String,
-    /// Size of the whole value in bytes.
-    size: usize,
-    /// The version to send with a change of this entry.
-    version: String,
-    /// The value, if it is UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    value: Option<String>,
-    /// Any other value.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    value_base64: Option<String>,
-    /// Whether only the beginning of the value is included.
-    is_cut: bool,
-}
-
-impl EntryBody {
-    fn new(name: &[u8], value: &[u8], bytes_max: usize) -> Self {
-        let text = std::str::from_utf8(value).ok();
-        let end = bytes_max.min(value.len());
-        Self {
-            name: String::from_utf8_lossy(name).into_owned(),
-            size: value.len(),
-            version: entry_version(name, Some(value)),
-            value: text.map(|text| text[..text.floor_char_boundary(end)].to_owned()),
-            value_base64: text
-                .is_none()
-                .then(|| BASE64_STANDARD.encode(&value[..end])),
-            is_cut: end < value.len(),
-        }
+fn entry(name: &[u8], value: &[u8], bytes_max: usize) -> StatePageEntry {
+    let text = std::str::from_utf8(value).ok();
+    let end = bytes_max.min(value.len());
+    StatePageEntry {
+        name: String::from_utf8_lossy(name).into_owned(),
+        size: value.len(),
+        version: entry_version(name, Some(value)),
+        value: text.map(|text| text[..text.floor_char_boundary(end)].to_owned()),
+        value_base64: text
+            .is_none()
+            .then(|| BASE64_STANDARD.encode(&value[..end])),
+        is_cut: end < value.len(),
     }
 }
 
@@ -110,7 +80,7 @@ impl EntryBody {
     get, path = "/api/v1/state-entries/{service}/{key}", operation_id = "list_state_entries", tag = "payload",
     params(("service" = String, Path), ("key" = String, Path), PageQuery),
     responses(
-        (status = 200, description = "The entries. An unknown key has none.", body = PageBody),
+        (status = 200, description = "The entries. An unknown key has none.", body = StatePage),
         BadRequest, ServerError,
     ),
 )]
@@ -118,7 +88,7 @@ pub(super) async fn page(
     State(context): State<Arc<Context>>,
     Path((service, key)): Path<(String, String)>,
     Query(query): Query<PageQuery>,
-) -> Result<Json<PageBody>, AdminError> {
+) -> Result<Json<StatePage>, AdminError> {
     let from = BASE64_URL_SAFE_NO_PAD.decode(query.cursor.unwrap_or_default());
     let from = from.map_err(|_| AdminError::Parameter {
         parameter: "cursor",
@@ -132,8 +102,8 @@ pub(super) async fn page(
     let partitions = context.engine.partitions();
     let page = partitions.state_page(&service, &key, range).await?;
     let bytes_max = query.value_bytes.unwrap_or(usize::MAX);
-    let entries = (page.entries.iter()).map(|(name, value)| EntryBody::new(name, value, bytes_max));
-    Ok(Json(PageBody {
+    let entries = (page.entries.iter()).map(|(name, value)| entry(name, value, bytes_max));
+    Ok(Json(StatePage {
         entries: entries.collect(),
         next: page.next.map(|name| BASE64_URL_SAFE_NO_PAD.encode(name)),
     }))
@@ -171,15 +141,6 @@ pub(super) struct ChangeQuery {
     version: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = StateEntryChange)]
-pub(super) struct ChangedBody {
-    /// `applied`, or `queued` if an invocation holds the key.
-    status: &'static str,
-    /// The version of the entry after the change.
-    version: String,
-}
-
 /// Set one entry of a key's state
 ///
 /// While an invocation holds the key, the change waits in its queue. It is dropped if the entry then has another version.
@@ -188,8 +149,8 @@ pub(super) struct ChangedBody {
     params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path), ChangeQuery),
     request_body(description = "The value.", content(("application/octet-stream"))),
     responses(
-        (status = 200, description = "Applied.", body = ChangedBody),
-        (status = 202, description = "Queued.", body = ChangedBody),
+        (status = 200, description = "Applied.", body = StateEntryChange),
+        (status = 202, description = "Queued.", body = StateEntryChange),
         BadRequest, NotFound, Conflict, ServerError,
     ),
 )]
@@ -209,8 +170,8 @@ pub(super) async fn set(
     delete, path = "/api/v1/state/{service}/{key}/{name}", operation_id = "delete_state_value", tag = "payload",
     params(("service" = String, Path), ("key" = String, Path), ("name" = String, Path), ChangeQuery),
     responses(
-        (status = 200, description = "Applied.", body = ChangedBody),
-        (status = 202, description = "Queued.", body = ChangedBody),
+        (status = 200, description = "Applied.", body = StateEntryChange),
+        (status = 202, description = "Queued.", body = StateEntryChange),
         BadRequest, Conflict, ServerError,
     ),
 )]
@@ -248,7 +209,8 @@ async fn change(
         EntryOutcome::Queued => (StatusCode::ACCEPTED, "queued"),
         EntryOutcome::Conflict => return Err(conflict),
     };
-    Ok((code, Json(ChangedBody { status, version })).into_response())
+    let status = status.to_owned();
+    Ok((code, Json(StateEntryChange { status, version })).into_response())
 }
 
 /// The kind of a service whose state a request changes.

@@ -1,0 +1,81 @@
+//! Completions, failures, durations and bytes of a service.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::time::Time;
+use crate::traffic::Release;
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ServiceFigures {
+    #[schema(value_type = String, format = DateTime)]
+    pub from: Time,
+    #[schema(value_type = String, format = DateTime)]
+    pub to: Time,
+    /// The length of each period: a minute for up to an hour, otherwise ten minutes.
+    pub period_ms: u64,
+    /// False if a node has not answered, so that its part is missing.
+    pub complete: bool,
+    /// The sums for each handler and deployment.
+    pub totals: Vec<HandlerFigures>,
+    /// The history of each deployment.
+    pub deployments: Vec<DeploymentFigures>,
+    pub releases: Vec<Release>,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct HandlerFigures {
+    pub handler: String,
+    /// Null for invocations that ended before an attempt.
+    #[schema(required = true)]
+    pub deployment: Option<String>,
+    #[serde(flatten)]
+    #[schema(inline)]
+    pub counts: Counts,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct DeploymentFigures {
+    #[schema(required = true)]
+    pub deployment: Option<String>,
+    /// The oldest first. Those in which nothing happened are left out.
+    pub periods: Vec<PeriodFigures>,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct PeriodFigures {
+    #[schema(value_type = String, format = DateTime)]
+    pub at: Time,
+    #[serde(flatten)]
+    #[schema(inline)]
+    pub counts: Counts,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Counts {
+    pub succeeded: u64,
+    pub failed: u64,
+    pub failed_attempts: u64,
+    /// Attempts that have reached the service. Each counts when it fails, suspends or completes.
+    #[schema(value_type = u64, required = true)]
+    pub attempts: Option<u64>,
+    /// Those of them whose journal had more than the input.
+    #[schema(value_type = u64, required = true)]
+    pub replays: Option<u64>,
+    /// All bytes that they have sent to the service.
+    #[schema(value_type = u64, required = true)]
+    pub sent_bytes: Option<u64>,
+    /// The state among these bytes that was sent with the start of an attempt.
+    #[schema(value_type = u64, required = true)]
+    pub state_bytes: Option<u64>,
+    /// The journals of the replays among these bytes.
+    #[schema(value_type = u64, required = true)]
+    pub replayed_bytes: Option<u64>,
+    #[schema(value_type = u64, required = true)]
+    pub largest_journal_bytes: Option<u64>,
+    /// The median time from when an invocation was due until it completed, estimated from buckets.
+    #[schema(required = true)]
+    pub p50_ms: Option<f64>,
+    #[schema(required = true)]
+    pub p99_ms: Option<f64>,
+}

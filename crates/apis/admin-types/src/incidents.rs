@@ -1,0 +1,88 @@
+//! Invocations that are stuck or have failed, grouped by handler and cause.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::names::names;
+use crate::time::Time;
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Incidents {
+    /// The stuck ones before the failed ones, and the largest first.
+    pub incidents: Vec<Incident>,
+    /// The number of incidents beyond the first 100.
+    pub more: usize,
+    /// False if a leader is missing or still counts, if a handler has too many causes, or if the grants of the client cover
+    /// only a part of a service.
+    pub complete: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Incident {
+    /// For the parameter `incident` of a search. Null for the further causes of a handler that has too many.
+    #[schema(required = true)]
+    pub id: Option<String>,
+    #[schema(inline)]
+    pub kind: Kind,
+    pub service: String,
+    pub handler: String,
+    /// The first line of the failure, with `*` for ids and numbers if they differ. Null without a failure or an id.
+    #[schema(required = true)]
+    pub cause: Option<String>,
+    /// Such as `RT0007`.
+    #[schema(required = true)]
+    pub error_code: Option<String>,
+    pub count: u64,
+    pub retrying: u64,
+    pub paused: u64,
+    /// When the first one made its last progress, was paused or failed.
+    #[schema(value_type = String, format = DateTime)]
+    pub since: Time,
+    /// The same for the last one.
+    #[schema(value_type = String, format = DateTime)]
+    pub latest: Time,
+    /// Where they run, as far as that is known. The largest first.
+    pub deployments: Vec<IncidentDeployment>,
+    #[schema(inline, required = true)]
+    pub advice: Option<Advice>,
+    /// The batch operation that follows the advice.
+    #[schema(inline, required = true)]
+    pub action: Option<Action>,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct IncidentDeployment {
+    pub id: String,
+    /// Null if the deployment was removed.
+    #[schema(required = true)]
+    pub address: Option<String>,
+    /// The revision of the service there.
+    #[schema(required = true)]
+    pub revision: Option<u32>,
+    /// Whether it gets the new invocations of the handler.
+    pub current: bool,
+    pub count: u64,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Action {
+    /// `resume` or `restart-as-new`.
+    pub operation: String,
+    /// `keep` or `latest`.
+    pub deployment: String,
+}
+
+names! {
+    /// Stuck invocations retry or are paused. Failed ones have completed, and were not cancelled, killed or restarted.
+    Kind { Stuck = "stuck", Failed = "failed" }
+
+    /// `release` means that the code or the cause has to be fixed first. `start-service` means that the deployment is
+    /// unreachable.
+    Advice {
+        Resume = "resume",
+        ResumeOnLatest = "resume-on-latest",
+        Release = "release",
+        StartService = "start-service",
+        Restart = "restart",
+    }
+}

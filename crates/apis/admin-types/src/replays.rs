@@ -1,0 +1,47 @@
+//! The results of checks and moves.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::names::names;
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ReplayResults {
+    /// In the order of the request.
+    pub results: Vec<ReplayResult>,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ReplayResult {
+    pub invocation_id: String,
+    /// Null if the invocation does not exist.
+    #[schema(required = true)]
+    pub target: Option<String>,
+    #[schema(inline)]
+    pub verdict: VerdictName,
+    /// Whether a completed invocation would now have another result. It is compatible nevertheless.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub other_result: bool,
+    /// The index in the journal of the first command that differs.
+    #[schema(required = true)]
+    pub step: Option<u32>,
+    /// Why it is not compatible, or was not moved.
+    #[schema(required = true)]
+    pub reason: Option<String>,
+    /// The first line of the reason, with `*` for ids and numbers.
+    #[schema(required = true)]
+    pub cause: Option<String>,
+    /// The error of the SDK.
+    #[schema(required = true)]
+    pub message: Option<String>,
+    /// Only for moves. In a dry run: whether it would move.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub moved: Option<bool>,
+}
+
+names! {
+    /// `unknown` if the journal was not replayed, or the replay failed.
+    VerdictName { Compatible = "compatible", Incompatible = "incompatible", Unknown = "unknown" }
+}

@@ -1,0 +1,102 @@
+//! What an invocation waits for.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::names::names;
+use crate::time::Time;
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = WaitingChain)]
+pub struct Chain {
+    /// The invocation, the one for which it waits, and so on.
+    pub links: Vec<Link>,
+    /// `cause`, `deadlock`, or `cut` if there are further links.
+    pub end: String,
+    /// False if it awaits more than 500 invocations, so that a deadlock can be among those that were not read.
+    #[schema(value_type = bool, required = true)]
+    pub complete: Option<bool>,
+    /// What to do with the last link.
+    #[schema(inline, required = true)]
+    pub advice: Option<Advice>,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = WaitingInvocation)]
+pub struct Link {
+    pub id: String,
+    pub target: String,
+    /// `key`, `queue`, `limit`, `call`, `sleep`, `schedule`, `promise`, `signal`, `step`, `run`, `retry`, `paused`, `running`,
+    /// `ready` or `completed`.
+    pub waits_for: String,
+    /// The holder of its key, or its callee.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// The invocations before it in the queue, up to 100.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ahead: Option<usize>,
+    /// Why its next attempt does not start: `cluster-paused`, `queue-paused`, `rule`, `back-off`, `retry-budget`, `service`,
+    /// `capacity`, `slots` or `commit`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked_by: Option<String>,
+    /// The pattern of the rule that holds it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rule: Option<String>,
+    /// Of the promise or step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The end of its sleep, delay or back-off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub until: Option<Time>,
+    /// The first line of its last failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// Whether its next attempt can be late, because many invocations of the handler fail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retries_limited: Option<bool>,
+    /// Where it runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<String>,
+    /// The current deployment of its service, if it is pinned to another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latest_deployment: Option<String>,
+    /// The ids of the awakeables for which it is known to wait.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub awakeables: Vec<String>,
+    /// The actions that its state allows.
+    #[serde(default)]
+    #[schema(inline, required = true)]
+    pub actions: Vec<Action>,
+}
+
+names! {
+    Action {
+        Resume = "resume",
+        ResumeOnLatest = "resume-on-latest",
+        Wake = "wake",
+        CompleteAwakeable = "complete-awakeable",
+        Pause = "pause",
+        Cancel = "cancel",
+        Kill = "kill",
+        Restart = "restart",
+        Purge = "purge",
+    }
+
+    /// `release` means that the deployment fails and no other one is current, so that only fixed code or a rollback helps.
+    /// `start-service` means that the deployment is unreachable.
+    Advice {
+        Resume = "resume",
+        ResumeOnLatest = "resume-on-latest",
+        Release = "release",
+        StartService = "start-service",
+        Wake = "wake",
+        CompleteAwakeable = "complete-awakeable",
+        Cancel = "cancel",
+        Kill = "kill",
+        ChangeRule = "change-rule",
+    }
+}
