@@ -578,7 +578,7 @@ impl Cluster {
     }
 
     async fn try_leader_of(&self, partition: u64) -> Result<Leader, String> {
-        let rows = self.try_operator(&["partitions", "list"]).await?;
+        let rows = self.try_operator("partitions list").await?;
         let row = rows
             .iter()
             .find(|row| row["partition"] == partition)

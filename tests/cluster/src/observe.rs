@@ -133,7 +133,7 @@ pub async fn responds(url: &str, status: u16) {
 
 /// The output of `abidectl status --extra` at a node.
 pub async fn status(cluster: &Cluster, node: usize) -> Result<Value, String> {
-    let output = cluster.tool(node, &["status", "--extra", "--json"]).await;
+    let output = cluster.tool(node, "status --extra --json").await;
     serde_json::from_str(&output.stdout).map_err(|_| output.stderr)
 }
 
@@ -165,8 +165,8 @@ pub async fn healthy(cluster: &Cluster) {
 /// Waits until all partitions have a leader, as `observer` sees it, and none of the leaders is among `nodes`.
 pub async fn leaders_leave(cluster: &Cluster, observer: usize, nodes: &[usize]) {
     eventually("the leaders have moved", async || {
-        let arguments = ["partitions", "list", "--json"];
-        let output = cluster.tool(observer, &arguments).await;
+        let arguments = "partitions list --json";
+        let output = cluster.tool(observer, arguments).await;
         require(output.code == Some(0), &output.stderr)?;
         output.json().iter().try_for_each(|row| {
             let leads = |node: &usize| row["leader_name"] == cluster.name(*node);

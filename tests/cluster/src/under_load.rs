@@ -104,16 +104,16 @@ impl UnderLoad {
     }
 
     async fn not_converged(&self) -> Result<(), String> {
-        let nodes = self.cluster.try_operator(&["nodes", "list"]).await?;
+        let nodes = self.cluster.try_operator("nodes list").await?;
         if let Some(row) = nodes.iter().find(|row| row["liveness"] != "alive") {
             return Err(row.to_string());
         }
-        let partitions = self.cluster.try_operator(&["partitions", "list"]).await?;
+        let partitions = self.cluster.try_operator("partitions list").await?;
         if let Some(row) = partitions.iter().find(|row| row["leader"].is_null()) {
             return Err(row.to_string());
         }
         let replicas = (self.cluster)
-            .try_operator(&["partitions", "list", "--replicas"])
+            .try_operator("partitions list --replicas")
             .await?;
         match replicas.iter().find(|row| row["state"] != "active") {
             Some(row) => Err(row.to_string()),

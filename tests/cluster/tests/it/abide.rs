@@ -108,9 +108,9 @@ async fn commands_work_on_a_cluster() {
     };
     let registered = abide.prints(&["services", "register", &services.uri()]);
     assert!(registered.contains("RustStore"), "{registered}");
-    let listed = abide.json(&["services"]);
+    let listed = abide.json("services");
     assert!(listed.iter().any(|service| service["name"] == "RustFlow"));
-    let shown = abide.prints(&["services", "show", "RustStore"]);
+    let shown = abide.prints("services show RustStore");
     assert!(shown.contains("RustStore/KEY/slowAdd"), "{shown}");
 
     calls(&abide).await;
@@ -127,7 +127,7 @@ async fn calls(abide: &Abide) {
     // The other node learns about the registration a moment later.
     abide.succeeds(&["call", "RustBasics/echo", "\"x\""]).await;
     assert_eq!(
-        abide.prints(&["call", "RustStore/a/b/add", "2"]),
+        abide.prints("call RustStore/a/b/add 2"),
         "2",
         "a key can contain slashes"
     );
@@ -150,7 +150,7 @@ async fn calls(abide: &Abide) {
         &format!("select target from sys_invocation where id = '{id}'"),
     ]);
     assert_eq!(rows, [json!({"target": "RustBasics/echo"})]);
-    let latest = abide.json(&["invocations", "list", "--service", "RustBasics"]);
+    let latest = abide.json("invocations list --service RustBasics");
     assert!(latest.iter().any(|row| row["id"] == *id), "{latest:?}");
 }
 
@@ -220,21 +220,21 @@ async fn restarts(abide: &Abide) {
 }
 
 async fn state(abide: &Abide) {
-    let get = ["state", "get", "RustStore", "s", "count"];
-    abide.prints(&["call", "RustStore/s/add", "3"]);
-    assert_eq!(abide.prints(&get), "3");
-    abide.prints(&["state", "set", "RustStore", "s", "count", "10"]);
-    assert_eq!(abide.prints(&["call", "RustStore/s/add", "1"]), "11");
+    let get = "state get RustStore s count";
+    abide.prints("call RustStore/s/add 3");
+    assert_eq!(abide.prints(get), "3");
+    abide.prints("state set RustStore s count 10");
+    assert_eq!(abide.prints("call RustStore/s/add 1"), "11");
     assert_eq!(
-        abide.json(&["state", "get", "RustStore", "s"]),
+        abide.json("state get RustStore s"),
         [json!({"name": "count", "value": 11})]
     );
-    let keys = abide.json(&["state", "get", "RustStore"]);
+    let keys = abide.json("state get RustStore");
     assert!(keys.iter().any(|row| row["key"] == "s"), "{keys:?}");
-    abide.rejects(&["state", "clear", "RustStore", "s"], 1, "not confirmed");
-    abide.prints(&["state", "clear", "RustStore", "s", "--yes"]);
-    assert_eq!(abide.prints(&["state", "get", "RustStore", "s"]), "");
-    abide.rejects(&get, 1, "does not exist");
+    abide.rejects("state clear RustStore s", 1, "not confirmed");
+    abide.prints("state clear RustStore s --yes");
+    assert_eq!(abide.prints("state get RustStore s"), "");
+    abide.rejects(get, 1, "does not exist");
 }
 
 async fn schedules(abide: &Abide) {
@@ -242,11 +242,11 @@ async fn schedules(abide: &Abide) {
     let hourly = [&set[..], &["--interval", "1h"]].concat();
     // Schedules are enabled shortly after all nodes have joined.
     abide.succeeds(&hourly).await;
-    let shown = abide.json(&["schedules", "show", "add"]).remove(0);
+    let shown = abide.json("schedules show add").remove(0);
     assert_eq!(shown["next_times"].as_array().unwrap().len(), 10, "{shown}");
-    let run = abide.prints(&["schedules", "trigger", "add"]);
+    let run = abide.prints("schedules trigger add");
     abide.until(&run, "succeeded").await;
-    assert_eq!(abide.prints(&["call", "RustStore/scheduled/add", "1"]), "2");
+    assert_eq!(abide.prints("call RustStore/scheduled/add 1"), "2");
     let new_year = [
         "--from",
         "2026-01-01T00:00:00Z",
@@ -255,17 +255,17 @@ async fn schedules(abide: &Abide) {
     ];
     abide.prints(&[&["schedules", "backfill", "add"], &new_year[..]].concat());
     eventually("three runs have succeeded", async || {
-        let shown = abide.json(&["schedules", "show", "add"]).remove(0);
+        let shown = abide.json("schedules show add").remove(0);
         let runs = shown["history"].as_array().into_iter().flatten();
         let succeeded = runs.filter(|run| run["status"] == "succeeded");
         require(succeeded.count() == 3, &shown)
     })
     .await;
-    assert_eq!(abide.prints(&["call", "RustStore/scheduled/add", "1"]), "6");
-    abide.prints(&["schedules", "pause", "add", "--note", "holiday"]);
-    let listed = abide.prints(&["schedules"]);
+    assert_eq!(abide.prints("call RustStore/scheduled/add 1"), "6");
+    abide.prints("schedules pause add --note holiday");
+    let listed = abide.prints("schedules");
     assert!(listed.contains("paused") && listed.contains("holiday"));
-    abide.prints(&["schedules", "resume", "add"]);
+    abide.prints("schedules resume add");
 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("schedules.toml");
@@ -294,8 +294,8 @@ async fn schedules(abide: &Abide) {
     .unwrap();
     let refused = abide.run(&apply).stderr;
     assert!(refused.contains("schedules.toml:5: "), "{refused}");
-    abide.prints(&["schedules", "delete", "report", "--yes"]);
-    abide.rejects(&["schedules", "show", "report"], 1, "does not exist");
+    abide.prints("schedules delete report --yes");
+    abide.rejects("schedules show report", 1, "does not exist");
 }
 
 /// Calls the tools with the official client of the Model Context Protocol, in its versions with and without a handshake.
@@ -346,22 +346,18 @@ fn tools(abide: &Abide) {
 }
 
 fn errors(abide: &Abide) {
-    abide.rejects(&["call", "Nope/x"], 1, "Nope");
-    abide.rejects(&["call", "RustBasics/echo", "Ada"], 2, "invalid JSON");
-    abide.rejects(&["services", "show", "Nope"], 1, "does not exist");
-    abide.rejects(
-        &["services", "register", "http://127.0.0.1:1"],
-        1,
-        "META0003",
-    );
-    abide.rejects(&["invocations", "cancel", "inv_x", "--yes"], 1, "inv");
+    abide.rejects("call Nope/x", 1, "Nope");
+    abide.rejects("call RustBasics/echo Ada", 2, "invalid JSON");
+    abide.rejects("services show Nope", 1, "does not exist");
+    abide.rejects("services register http://127.0.0.1:1", 1, "META0003");
+    abide.rejects("invocations cancel inv_x --yes", 1, "inv");
     abide.rejects(&["sql", "select * from nope"], 1, "nope");
     let nowhere = Abide {
         admin: "http://127.0.0.1:1".to_owned(),
         ingress: "http://127.0.0.1:1".to_owned(),
     };
-    nowhere.rejects(&["services"], 1, "cannot connect to the admin API");
-    nowhere.rejects(&["call", "A/b"], 1, "cannot connect to the ingress");
+    nowhere.rejects("services", 1, "cannot connect to the admin API");
+    nowhere.rejects("call A/b", 1, "cannot connect to the ingress");
 }
 
 /// A port whose connections go to one endpoint after another, like a service that restarts with other code.

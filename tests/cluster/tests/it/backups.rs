@@ -41,7 +41,7 @@ async fn status(cluster: &Cluster, is_wanted: impl Fn(&str) -> bool) -> String {
 async fn next_backup(cluster: &Cluster, schedule: &Value) -> Value {
     let is_new =
         |it: &Value| it["last_backup"] != schedule["last_backup"] && it["failure"].is_null();
-    printed(cluster, &["backup", "schedule"], is_new).await
+    printed(cluster, "backup schedule", is_new).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,13 +75,10 @@ async fn scheduled_backups_survive_their_node_and_their_store() {
         let _ = fs::remove_dir_all(&moved);
         fs::rename(&marks, &moved).unwrap();
     }
-    let failed = printed(&cluster, &["backup", "schedule"], |it| {
-        it["failure"].is_string()
-    })
-    .await;
+    let failed = printed(&cluster, "backup schedule", |it| it["failure"].is_string()).await;
     let status = cluster.tool((leader + 1) % 3, &["status"]).await;
     assert!(status.stdout.contains("[backup-failed]"), "{status:?}");
-    cluster.operator(&["backup", "schedule", "--off"]).await;
+    cluster.operator("backup schedule --off").await;
     let last = failed["last_backup"].as_str().unwrap();
     cluster
         .operator(&["backup", "verify", last, "--at", &url])

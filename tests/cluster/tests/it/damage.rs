@@ -75,7 +75,7 @@ impl World {
             for _ in 0..10 {
                 self.count(1).await;
             }
-            let logs = self.cluster.operator(&["logs", "describe"]).await;
+            let logs = self.cluster.operator("logs describe").await;
             let is_trimmed = |log: &Value| Some(1) < log["trimmed"].as_u64();
             require(logs.iter().all(is_trimmed), &logs)
         })
@@ -83,7 +83,7 @@ impl World {
     }
 
     async fn chain_version(&self) -> u64 {
-        let logs = self.cluster.operator(&["logs", "describe"]).await;
+        let logs = self.cluster.operator("logs describe").await;
         logs[0]["version"].as_u64().unwrap()
     }
 

@@ -26,7 +26,7 @@ async fn drill(nodes: usize, ingresses: usize, options: Options) -> UnderLoad {
 
 /// The nodes with a replica of each partition. While replicas move, the nodes that will have them.
 async fn placement(cluster: &Cluster) -> Vec<BTreeSet<String>> {
-    let rows = cluster.operator(&["partitions", "placement", "show"]).await;
+    let rows = cluster.operator("partitions placement show").await;
     let names = |row: &Value| {
         let next = row["next"].as_array().unwrap();
         let names = match next.is_empty() {
@@ -54,7 +54,7 @@ async fn a_single_node_grows_to_three_replicas() {
     let mut drill = drill(1, 1, options).await;
     let too_much = drill
         .cluster
-        .try_operator(&["config", "set", "--replication", "2", "--yes"])
+        .try_operator("config set --replication 2 --yes")
         .await
         .unwrap_err();
     assert!(
@@ -68,7 +68,7 @@ async fn a_single_node_grows_to_three_replicas() {
     }
     let config = drill
         .cluster
-        .operate_until_done(&["config", "set", "--replication", "2"])
+        .operate_until_done("config set --replication 2")
         .await;
     assert_eq!(config[0]["replication"], "2");
     assert_eq!(config[0]["unreconciled"], serde_json::json!([]));
@@ -89,7 +89,7 @@ async fn five_nodes_shrink_to_three() {
     let mut drill = drill(5, 3, options).await;
     let alive = drill
         .cluster
-        .try_operator(&["nodes", "remove", "node5", "--yes"])
+        .try_operator("nodes remove node5 --yes")
         .await
         .unwrap_err();
     assert!(alive.contains("is alive and not drained"), "{alive}");
@@ -110,7 +110,7 @@ async fn five_nodes_shrink_to_three() {
         observe::exit(&mut drill.cluster, node).await;
         drill.cluster.kill(node);
     }
-    let nodes = drill.cluster.operator(&["nodes", "list"]).await;
+    let nodes = drill.cluster.operator("nodes list").await;
     assert_eq!(nodes.len(), 3, "{nodes:?}");
     for replicas in placement(&drill.cluster).await {
         assert_eq!(replicas.len(), 3);
@@ -133,7 +133,7 @@ async fn a_node_with_an_empty_disk_replaces_its_former_self() {
     drill.wait_for_progress("with a node lost").await;
     let removed = drill
         .cluster
-        .operator(&["nodes", "remove", "node3", "--force", "--yes"])
+        .operator("nodes remove node3 --force --yes")
         .await;
     // Node ids depend on the order in which the nodes joined.
     let removed = removed[0]["node"].as_str().unwrap().to_owned();
@@ -160,16 +160,14 @@ async fn replicas_spread_over_zones_and_leaders_stay_pinned() {
         ..Options::default()
     };
     let mut cluster = Cluster::start(3, options).await;
-    let config = cluster.operator(&["config", "get"]).await;
+    let config = cluster.operator("config get").await;
     assert_eq!(config[0]["replication"], "{zone: 2, node: 3}");
     let problem = config[0]["problems"][0].as_str().unwrap().to_owned();
     assert!(problem.contains("2 zones"), "{problem}");
 
     let fourth = cluster.add_node();
     cluster.wait_until_node_serves(fourth).await;
-    let reconciled = cluster
-        .operate_until_done(&["config", "set", "--zones", "2"])
-        .await;
+    let reconciled = cluster.operate_until_done("config set --zones 2").await;
     assert_eq!(reconciled[0]["problems"], serde_json::json!([]));
     for replicas in placement(&cluster).await {
         assert!(
@@ -179,15 +177,7 @@ async fn replicas_spread_over_zones_and_leaders_stay_pinned() {
     }
 
     cluster
-        .operator(&[
-            "--yes",
-            "partitions",
-            "leadership",
-            "pin",
-            "0-5",
-            "--node",
-            "N4",
-        ])
+        .operator("--yes partitions leadership pin 0-5 --node N4")
         .await;
     let is_pinned = |row: &Value| row["leader"] == "N4" && row["pinned"] == "N4";
     let show = "partitions leadership show";

@@ -85,7 +85,7 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
         let stats = at_ingress("/api/v1/cluster/stats").await;
         assert_eq!(stats["nodes_total"], json!(3), "{stats}");
     }
-    let page = cluster.tool(1, &["status"]).await;
+    let page = cluster.tool(1, "status").await;
     assert!(
         page.stdout.starts_with("cluster test is healthy\n"),
         "{page:?}"
@@ -134,7 +134,7 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
     );
     let (code, report) = health(&cluster, 1, "").await;
     assert_eq!((code, &report["ready"]), (200, &json!(false)));
-    let alone = cluster.tool(1, &["status"]).await;
+    let alone = cluster.tool(1, "status").await;
     assert_eq!(alone.code, Some(1), "{alone:?}");
 }
 
@@ -165,9 +165,7 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
     );
     assert!(wrong.stderr.contains("error:"), "{wrong:?}");
 
-    let top = cluster
-        .tool(0, &["top", "--once", "--interval", "200", "--json"])
-        .await;
+    let top = cluster.tool(0, "top --once --interval 200 --json").await;
     assert_eq!(top.json().len(), 3, "{top:?}");
     for row in top.json() {
         assert!(row["invocations_per_second"].is_number(), "{row}");
@@ -194,9 +192,7 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
     let mut all = filters(&cluster, &[]).await.1;
     all.sort();
     assert_eq!(all, [before, before, wanted]);
-    let refused = cluster
-        .tool(0, &["log-filter", "set", "abide=loud", "--node", "2"])
-        .await;
+    let refused = cluster.tool(0, "log-filter set abide=loud --node 2").await;
     assert_eq!(refused.code, Some(1), "{refused:?}");
     assert!(refused.stdout.contains("invalid log filter"), "{refused:?}");
     assert_eq!(

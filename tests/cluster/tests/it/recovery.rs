@@ -59,10 +59,10 @@ async fn wait_until_survivor_has_all(cluster: &Cluster) {
 async fn metadata_is_recovered_from_the_only_remaining_server() {
     let mut cluster = start().await;
     count(&cluster, 0, 5, 1..=5).await;
-    let before = cluster.operator(&["nodes", "list"]).await;
+    let before = cluster.operator("nodes list").await;
 
     let refused = cluster
-        .operator_types(SURVIVOR, &["recover", "metadata"], "node3")
+        .operator_types(SURVIVOR, "recover metadata", "node3")
         .await;
     assert!(!refused.is_success());
     assert!(
@@ -79,7 +79,7 @@ async fn metadata_is_recovered_from_the_only_remaining_server() {
     }
     // The nodes keep running without a quorum, but cannot recover by themselves.
     let shown = cluster
-        .operator_types(SURVIVOR, &["recover", "metadata", "--json"], "yes")
+        .operator_types(SURVIVOR, "recover metadata --json", "yes")
         .await;
     assert!(!shown.is_success());
     assert!(
@@ -97,7 +97,7 @@ async fn metadata_is_recovered_from_the_only_remaining_server() {
     // A node without metadata finds the survivor through the configured addresses.
     observe::listening(&cluster.node_address(0)).await;
     let recovered = cluster
-        .operator_types_under_supervision(0, &["recover", "metadata"], "node3")
+        .operator_types_under_supervision(0, "recover metadata", "node3")
         .await;
     assert!(recovered.is_success(), "{recovered:?}");
     assert!(
@@ -114,7 +114,7 @@ async fn metadata_is_recovered_from_the_only_remaining_server() {
     cluster.wait_until_serving().await;
     wait_for_voters(&cluster, 3).await;
     // The nodes keep their ids, and no operation was lost.
-    let after = cluster.operator(&["nodes", "list"]).await;
+    let after = cluster.operator("nodes list").await;
     let ids = |rows: &[Value]| -> Vec<(Value, Value)> {
         let mut ids: Vec<_> = rows
             .iter()
@@ -143,7 +143,7 @@ async fn after_the_loss_of_two_disks_the_data_of_the_third_is_recovered() {
         fs::remove_dir_all(cluster.data(node)).unwrap();
     }
     let recovered = cluster
-        .operator_types_under_supervision(SURVIVOR, &["recover", "metadata"], "node3")
+        .operator_types_under_supervision(SURVIVOR, "recover metadata", "node3")
         .await;
     assert!(recovered.is_success(), "{recovered:?}");
     cluster.start_node(0);
@@ -178,7 +178,7 @@ async fn after_the_loss_of_two_disks_the_data_of_the_third_is_recovered() {
         }
     }
     let refused = cluster
-        .operator_types(SURVIVOR, &["recover", "logs"], "lose 0 1")
+        .operator_types(SURVIVOR, "recover logs", "lose 0 1")
         .await;
     assert!(
         refused

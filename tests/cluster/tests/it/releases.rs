@@ -95,7 +95,7 @@ impl Shop {
 }
 
 fn deployment(abide: &Abide, url: &str) -> Value {
-    let mut all = abide.json(&["deployments"]).into_iter();
+    let mut all = abide.json("deployments").into_iter();
     all.find(|it| it["address"].as_str().unwrap().starts_with(url))
         .unwrap()
 }
@@ -125,7 +125,7 @@ async fn bad_releases_are_seen_undone_and_repaired() {
     let steps = shop.steps();
     assert_eq!(steps.len(), 2 * shop.count("succeeded"));
     assert_eq!(steps.len(), BTreeSet::from_iter(&steps).len(), "{steps:?}");
-    assert_eq!(shop.abide.json(&["deployments"]).len(), 1);
+    assert_eq!(shop.abide.json("deployments").len(), 1);
 }
 
 fn the_incompatible_one_gets_nothing(shop: &Shop) {
@@ -152,15 +152,7 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
     // The bug is behind the recorded steps.
     let check = shop.abide.prints(&["deployments", "check", &url]);
     assert_eq!(check, "12 compatible, 0 incompatible, 0 unknown");
-    let ramp = [
-        "deployments",
-        "ramp",
-        &url,
-        "--steps",
-        "50,100",
-        "--every",
-        "1h",
-    ];
+    let ramp = format!("deployments ramp {url} --steps 50,100 --every 1h");
     shop.abide.prints(&ramp);
     let leader = shop.cluster.metadata_leader().await;
     shop.cluster.kill_and_restart(leader).await;
@@ -193,7 +185,7 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
         shop.count("unfinished") == WAITING + shop.count("paused")
     })
     .await;
-    let paused = shop.abide.json(&["invocations", "--status", "paused"]);
+    let paused = shop.abide.json("invocations --status paused");
     let why = shop
         .abide
         .run(&["invocations", "why", paused[0]["id"].as_str().unwrap()]);
@@ -206,17 +198,10 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
 
 async fn the_good_one_takes_over(shop: &Shop) {
     let (abide, good) = (&shop.abide, shop.standby("good"));
-    abide.prints(&[
-        "deployments",
-        "ramp",
-        &good,
-        "--steps",
-        "5,25,100",
-        "--every",
-        "1s",
-        "--wait",
-    ]);
-    abide.prints(&["deployments", "rollback"]);
+    abide.prints(&format!(
+        "deployments ramp {good} --steps 5,25,100 --every 1s --wait"
+    ));
+    abide.prints("deployments rollback");
     assert_eq!(
         deployment(&shop.abide, &shop.url("first"))["state"],
         "current"
@@ -233,7 +218,7 @@ async fn the_good_one_takes_over(shop: &Shop) {
         shop.count("unfinished") == WAITING
     })
     .await;
-    let figures = abide.json(&["services", "figures", "Order"]);
+    let figures = abide.json("services figures Order");
     let sum = |field: &str| {
         figures
             .iter()
@@ -292,7 +277,7 @@ async fn invocations_are_found_by_name_and_repaired() {
             "{name}"
         );
     }
-    assert_eq!(abide.json(&["invocations", "A-104"]).len(), 0);
+    assert_eq!(abide.json("invocations A-104").len(), 0);
     labels_are_limited(&shop).await;
     an_export_replays(&shop, &sleeping);
 
@@ -302,9 +287,9 @@ async fn invocations_are_found_by_name_and_repaired() {
     abide.prints(&[&command[..], &["--force", "--yes"]].concat());
 
     abide.rejects(&["invocations", "wake", &awaiting], 1, "sleep");
-    abide.prints(&["invocations", "wake", "Order/A-1042"]);
+    abide.prints("invocations wake Order/A-1042");
     assert_eq!(shop.result(&sleeping).await, "good");
-    let why = abide.prints(&["invocations", "why", "Order/A-1043"]);
+    let why = abide.prints("invocations why Order/A-1043");
     assert!(why.contains("sign_"), "{why}");
     abide.prints(&["invocations", "complete", &awaiting, "\"yes\""]);
     assert_eq!(shop.result(&awaiting).await, "good");

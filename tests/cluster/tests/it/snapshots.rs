@@ -30,7 +30,7 @@ async fn add(cluster: &Cluster, node: usize, counter: &str, number: u64) {
 }
 
 async fn log(cluster: &Cluster, field: &str) -> u64 {
-    let logs = cluster.operator(&["logs", "describe"]).await;
+    let logs = cluster.operator("logs describe").await;
     let values = logs.iter().filter_map(|log| log[field].as_u64());
     values.max().unwrap_or(0)
 }
@@ -56,7 +56,7 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
     for number in 1..=50 {
         add(&cluster, 0, "before", number).await;
     }
-    let taken = cluster.operator(&["snapshots", "create"]).await;
+    let taken = cluster.operator("snapshots create").await;
     assert_eq!(taken.len(), 1);
     let first = taken[0]["lsn"].as_u64().unwrap();
     assert!(first > 50, "{taken:?}");
@@ -66,13 +66,11 @@ async fn a_replica_without_a_store_starts_from_a_snapshot_if_the_log_was_trimmed
     }
     eventually("the log is trimmed", async || {
         // The log is trimmed only after the other follower has flushed its store.
-        let taken = cluster
-            .try_operator(&["snapshots", "create", "--trim-log"])
-            .await;
+        let taken = cluster.try_operator("snapshots create --trim-log").await;
         require(first < log(&cluster, "trimmed").await, taken)
     })
     .await;
-    let listed = cluster.operator(&["snapshots", "list"]).await;
+    let listed = cluster.operator("snapshots list").await;
     let kept = listed[0]["snapshots"].as_array().unwrap();
     assert_eq!(kept.len(), 2, "{listed:?}");
 
@@ -118,7 +116,7 @@ async fn snapshots_are_taken_after_a_number_of_records_and_old_ones_are_deleted(
     while seen.len() < 4 {
         number += 1;
         add(&cluster, 0, "c", number).await;
-        let listed = cluster.operator(&["snapshots", "list"]).await;
+        let listed = cluster.operator("snapshots list").await;
         let kept = listed[0]["snapshots"].as_array().unwrap();
         assert!(kept.len() <= 1, "{listed:?}");
         if let Some(lsn) = kept.last().and_then(|kept| kept["lsn"].as_u64())

@@ -104,7 +104,7 @@ impl Secured {
     async fn wait_until_healthy(&self) {
         for node in 0..NODES {
             until("a healthy cluster", async || {
-                self.tool(node, &["status"]).await.code == Some(0)
+                self.tool(node, "status").await.code == Some(0)
             })
             .await;
         }
@@ -190,7 +190,7 @@ async fn expect_protection(secured: &Secured) {
         let answer = client.request(Method::GET, &url, &[], "").await;
         assert_eq!(answer.unwrap().status.as_u16(), status, "{path}");
     }
-    let refused = secured.cluster.tool(0, &["status"]).await;
+    let refused = secured.cluster.tool(0, "status").await;
     assert_eq!(refused.code, Some(1), "{}", refused.stdout);
 }
 

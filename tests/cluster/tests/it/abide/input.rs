@@ -23,18 +23,10 @@ async fn ordinary_input_is_accepted_and_shown() {
 }
 
 async fn limits(abide: &Abide) {
-    let set = [
-        "limits",
-        "set",
-        "t",
-        "--rate",
-        "1.000/s",
-        "--concurrency",
-        "1,200",
-    ];
+    let set = "limits set t --rate 1.000/s --concurrency 1,200";
     // Rates are enabled shortly after the start.
-    abide.succeeds(&set).await;
-    let set = abide.run(&set);
+    abide.succeeds(set).await;
+    let set = abide.run(set);
     assert_eq!(set.stdout, "scope t changed: 1200 at once, 1/second\n");
     assert!(
         set.stderr.contains("warning: the rate is 1/second"),

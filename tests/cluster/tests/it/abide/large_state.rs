@@ -30,9 +30,9 @@ async fn large_value(cluster: &Cluster, abide: &Abide) {
         require(set.status == 200, set.text())
     })
     .await;
-    abide.prints(&["state", "set", "TsStore", "large", "count", "7"]);
-    assert_eq!(abide.prints(&["call", "TsStore/large/size"]), "10000000");
-    let listed = abide.prints(&["state", "get", "TsStore", "large"]);
+    abide.prints("state set TsStore large count 7");
+    assert_eq!(abide.prints("call TsStore/large/size"), "10000000");
+    let listed = abide.prints("state get TsStore large");
     assert!(listed.contains("9.5 MiB") && listed.len() < 300, "{listed}");
     let stale = format!("{url}?version=none");
     let refused = (cluster.api()).request(Method::PUT, &stale, &[], "1");
@@ -44,8 +44,8 @@ async fn many_entries(cluster: &Cluster, abide: &Abide) {
     let body = json!({"object_key": "many", "new_state": Map::from_iter(entries)});
     let url = format!("{}/services/TsStore/state", abide.admin);
     cluster.api().post(&url, &body).await.expect_status(202);
-    abide.prints(&["state", "set", "TsStore", "many", "e5000", "2"]);
-    abide.prints(&["state", "clear", "TsStore", "many", "e5001", "--yes"]);
+    abide.prints("state set TsStore many e5000 2");
+    abide.prints("state clear TsStore many e5001 --yes");
     let get = ["state", "get", "TsStore", "many"];
     assert_eq!(abide.json(&get).len(), ENTRIES - 1);
     assert_eq!(
@@ -55,7 +55,7 @@ async fn many_entries(cluster: &Cluster, abide: &Abide) {
             json!({"name": "e5002", "value": 1})
         ]
     );
-    let cleared = abide.run(&["state", "clear", "TsStore", "many", "--yes"]);
+    let cleared = abide.run("state clear TsStore many --yes");
     assert!(
         cleared.code == Some(0) && cleared.stderr.len() < 200,
         "{}",
@@ -64,7 +64,7 @@ async fn many_entries(cluster: &Cluster, abide: &Abide) {
 }
 
 async fn held_key(cluster: &Cluster, abide: &Abide) {
-    abide.prints(&["call", "TsStore/held/add", "5"]);
+    abide.prints("call TsStore/held/add 5");
     let holder = abide.prints(&["call", "TsStore/held/slowAdd", SLOW, "--send"]);
     for name in ["count", "other"] {
         let url = format!("{}/api/v1/state/TsStore/held/{name}", abide.admin);
@@ -74,15 +74,15 @@ async fn held_key(cluster: &Cluster, abide: &Abide) {
         let queued = (cluster.api()).request(Method::PUT, &url, &[], "100");
         queued.await.unwrap().expect_status(202);
     }
-    let get = ["state", "get", "TsStore", "held"];
-    assert_eq!(abide.json(&get), [json!({"name": "count", "value": 5})]);
+    let get = "state get TsStore held";
+    assert_eq!(abide.json(get), [json!({"name": "count", "value": 5})]);
     abide
         .succeeds(&["invocations", "wake", &holder, "--yes"])
         .await;
     abide.until(&holder, "succeeded").await;
     // The handler has written `count`, so only the other change applies.
     assert_eq!(
-        abide.json(&get),
+        abide.json(get),
         [
             json!({"name": "count", "value": 6}),
             json!({"name": "other", "value": 100})

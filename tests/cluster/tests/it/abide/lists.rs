@@ -29,7 +29,7 @@ async fn lists_are_complete_and_names_have_one_meaning() {
 }
 
 async fn names(abide: &Abide) {
-    let ended = abide.prints(&["call", "TsStore/7/add", "1", "--send"]);
+    let ended = abide.prints("call TsStore/7/add 1 --send");
     abide.until(&ended, "succeeded").await;
     let labels = [
         "-H",
@@ -42,20 +42,11 @@ async fn names(abide: &Abide) {
     let kill = |name| ["invocations", "kill", name, "--yes"];
     abide.rejects(&kill("TsStore/7"), 1, &ended);
     abide.rejects(&kill("7"), 2, "several invocations");
-    assert_eq!(
-        abide.json(&["invocations", "show", "TsStore/7"])[0]["id"],
-        ended
-    );
-    abide.prints(&["invocations", "purge", "TsStore/7", "--yes"]);
+    assert_eq!(abide.json("invocations show TsStore/7")[0]["id"], ended);
+    abide.prints("invocations purge TsStore/7 --yes");
     abide.rejects(&kill("TsStore/7"), 1, "does not exist");
-    let twice = [
-        "invocations",
-        "kill",
-        "after=TsStore/7",
-        "TsStore/8",
-        "--yes",
-    ];
-    assert_eq!(abide.prints(&twice), format!("{other} killed"));
+    let twice = "invocations kill after=TsStore/7 TsStore/8 --yes";
+    assert_eq!(abide.prints(twice), format!("{other} killed"));
 }
 
 async fn lists(cluster: &Cluster, abide: &Abide) {

@@ -149,7 +149,7 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
         "{verified}"
     );
     flip(&file);
-    hasty.operator(&["backup", "schedule", "--off"]).await;
+    hasty.operator("backup schedule --off").await;
     status(&hasty, |it| {
         it.contains("is healthy") && !it.contains("[backups-off]")
     })
@@ -189,7 +189,7 @@ async fn damaged_files_are_uploaded_again_and_the_schedule_replaces_a_damaged_ba
     cluster.tool(0, &verify).await;
     let is_new =
         |it: &Value| it["last_backup"].is_string() && it["last_backup"] != first["last_backup"];
-    let second = printed(&cluster, &["backup", "schedule"], is_new).await;
+    let second = printed(&cluster, "backup schedule", is_new).await;
     assert_eq!(
         cluster.operator(&verify).await[0]["id"],
         second["last_backup"]
@@ -206,15 +206,13 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
     );
     let mut cluster = counting_cluster(config).await;
     add(&cluster).await;
-    cluster
-        .operator(&["snapshots", "create", "--trim-log"])
-        .await;
-    printed(&cluster, &["logs", "describe"], |it| {
+    cluster.operator("snapshots create --trim-log").await;
+    printed(&cluster, "logs describe", |it| {
         Some(0) < it["trimmed"].as_u64()
     })
     .await;
     add(&cluster).await;
-    cluster.operator(&["snapshots", "create"]).await;
+    cluster.operator("snapshots create").await;
     cluster.terminate(0).await;
     let latest = entries(&place.path().join("0")).into_iter().max().unwrap();
     flip(&latest.join("metadata.json"));
@@ -232,7 +230,7 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
     );
     cluster.set_environment(0, vec![interval]);
     cluster.start_node(0);
-    printed(&cluster, &["snapshots", "list"], |it| {
+    printed(&cluster, "snapshots list", |it| {
         it["snapshots"][0].is_object() && it["problem"].is_null()
     })
     .await;

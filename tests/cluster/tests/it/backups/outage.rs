@@ -84,7 +84,7 @@ async fn make_due(cluster: &Cluster) {
 
 /// Waits until the current run has ended.
 async fn idle(cluster: &Cluster) {
-    printed(cluster, &["metadata", "get", "backups"], |it| {
+    printed(cluster, "metadata get backups", |it| {
         it.to_string().contains("\"claim\":null")
     })
     .await;
@@ -120,7 +120,7 @@ async fn outage_after(request: &'static str) -> (Value, Value) {
         make_due(&cluster).await;
     }
     status(&cluster, |it| it.contains("[backup-failed]")).await;
-    let during = cluster.operator(&["backup", "schedule"]).await.remove(0);
+    let during = cluster.operator("backup schedule").await.remove(0);
     *link.lock().unwrap() = Link::Up;
 
     let after = next_backup(&cluster, &schedule).await;

@@ -13,7 +13,7 @@ impl Node {
     /// Waits until the incidents have these causes and counts, and returns them.
     async fn incidents(&self, expected: &[(&str, usize)]) -> Vec<Value> {
         eventually("the incidents", async || {
-            let found = self.abide.json(&["incidents"]);
+            let found = self.abide.json("incidents");
             let is_expected = |(it, (cause, count)): (&Value, &(&str, usize))| {
                 it["cause"] == *cause && it["count"] == *count
             };
@@ -58,7 +58,7 @@ async fn the_advised_command_repairs_exactly_its_incident() {
         (&1.into(), &"release".into())
     );
     let (first, changed) = (node.url("first"), node.url("changed"));
-    let shown = node.abide.prints(&["incidents"]);
+    let shown = node.abide.prints("incidents");
     assert!(
         shown.starts_with("Bank/pay: 299 retrying, 1 paused;") && shown.contains(&first),
         "{shown}"
@@ -75,27 +75,12 @@ async fn the_advised_command_repairs_exactly_its_incident() {
     let abide = &node.abide;
     let left = abide.json(&["invocations", "--on", &first, "--status", "unfinished"]);
     assert_eq!((left.len(), &left[0]["id"]), (1, &Value::from(&*other)));
-    assert_eq!(
-        abide.json(&["invocations", "why", "inv_2026_001"])[0]["id"],
-        other
-    );
-    abide.rejects(
-        &["invocations", "--service", "bank"],
-        1,
-        "did you mean Bank?",
-    );
-    abide.rejects(
-        &["invocations", "kill", "--handler", "Pay"],
-        1,
-        "did you mean pay?",
-    );
-    abide.prints(&[
-        "invocations",
-        "resume",
-        "inv_2026_001",
-        "--deployment",
-        &changed,
-    ]);
+    assert_eq!(abide.json("invocations why inv_2026_001")[0]["id"], other);
+    abide.rejects("invocations --service bank", 1, "did you mean Bank?");
+    abide.rejects("invocations kill --handler Pay", 1, "did you mean pay?");
+    abide.prints(&format!(
+        "invocations resume inv_2026_001 --deployment {changed}"
+    ));
     node.incidents(&[]).await;
 
     // A new leader does not count the restarted ones either.
@@ -163,6 +148,6 @@ async fn values_and_bytes_are_shown() {
     for field in ["replayed_bytes", "largest_journal_bytes"] {
         assert_eq!(steps["journal_bytes"], number(1, field), "{field}");
     }
-    let hint = abide.run(&["services", "figures", "Bank"]).stderr;
+    let hint = abide.run("services figures Bank").stderr;
     assert!(hint.contains("enable lazy state"), "{hint}");
 }

@@ -31,7 +31,7 @@ async fn remove_as_advised(cluster: &Cluster, code: &str) {
         let output = cluster.tool(0, &arguments).await;
         assert_eq!(output.code, Some(0), "{command}: {}", output.stderr);
     }
-    observe::rows(cluster, &["nodes", "list"], |rows| rows.len() == 2).await;
+    observe::rows(cluster, "nodes list", |rows| rows.len() == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,9 +46,7 @@ async fn a_dead_node_is_removed_as_advised() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drained_node_is_removed_as_advised() {
     let cluster = start().await;
-    cluster
-        .operator(&["nodes", "drain", "node3", "--yes"])
-        .await;
+    cluster.operator("nodes drain node3 --yes").await;
     remove_as_advised(&cluster, "node-draining").await;
 }
 

@@ -6,7 +6,7 @@ use abide_test_cluster::observe::{self, eventually, require};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{rejects, shows, text, under_load};
+use super::{rejects, rejects_all, shows, text, under_load};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overdue_snapshots_are_reported_and_backups_are_deleted_one_by_one() {
@@ -30,18 +30,13 @@ async fn overdue_snapshots_are_reported_and_backups_are_deleted_one_by_one() {
                 .is_some_and(|lsn| lsn <= row["applied"].as_u64().unwrap())
         })
     };
-    observe::rows(cluster, &["partitions", "list"], snapshot_lsn).await;
-    shows(cluster, &["partitions", "list", "--replicas"]).await;
+    observe::rows(cluster, "partitions list", snapshot_lsn).await;
+    shows(cluster, "partitions list --replicas").await;
     let sql =
         "select partition_id, archived_log_lsn from partition_state where archived_log_lsn > 0";
     observe::rows(cluster, &["sql", sql], |rows| rows.len() == 6).await;
-    rejects(
-        cluster,
-        &["snapshots", "create", "9"],
-        1,
-        "partition 9 does not exist",
-    )
-    .await;
+    let invalid = "snapshots create 9 => 1: partition 9 does not exist";
+    rejects_all(cluster, invalid).await;
 
     // The object store breaks: a file replaces its folder.
     let broken = place.path().join("broken");
@@ -119,9 +114,9 @@ async fn overdue_snapshots_are_reported_and_backups_are_deleted_one_by_one() {
     fs::remove_file(&snapshots).unwrap();
     fs::rename(&broken, &snapshots).unwrap();
     cluster
-        .operator(&["snapshots", "create", "--request-timeout", "120000"])
+        .operator("snapshots create --request-timeout 120000")
         .await;
-    observe::rows(cluster, &["status"], |rows| rows[0]["status"] == "healthy").await;
+    observe::rows(cluster, "status", |rows| rows[0]["status"] == "healthy").await;
     load.finish().await;
 }
 

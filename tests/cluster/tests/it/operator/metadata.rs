@@ -3,7 +3,7 @@
 use abide_test_cluster::observe;
 use serde_json::{Value, json};
 
-use super::{ids, rejects, shows, text, texts, under_load};
+use super::{ids, rejects, rejects_all, shows, text, texts, under_load};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documents_voters_log_filters_and_replication_can_be_changed() {
@@ -11,26 +11,21 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
     let cluster = &load.cluster;
 
     // Documents.
-    let keys = shows(cluster, &["metadata", "get"]).await;
+    let keys = shows(cluster, "metadata get").await;
     assert!(
         keys.iter().any(|row| row["key"] == "partition-table"),
         "{keys:?}"
     );
-    let get = ["metadata", "get", "cluster", "--linearizable"];
-    let document = cluster.operator(&get).await;
+    let get = "metadata get cluster --linearizable";
+    let document = cluster.operator(get).await;
     assert_eq!(document[0]["value"]["partitions"], 6);
-    let shown = cluster.tool(1, &get).await;
+    let shown = cluster.tool(1, get).await;
     assert!(
         shown.stdout.contains("\n  \"partitions\": 6,\n"),
         "{shown:?}"
     );
-    rejects(
-        cluster,
-        &["metadata", "get", "nothing"],
-        1,
-        "document 'nothing' does not exist",
-    )
-    .await;
+    let invalid = "metadata get nothing => 1: document 'nothing' does not exist";
+    rejects_all(cluster, invalid).await;
     let put = ["metadata", "put", "-k", "note", "--value"];
     let with =
         |more: &[&'static str]| -> Vec<&'static str> { put.iter().chain(more).copied().collect() };
@@ -38,13 +33,8 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
     rejects(cluster, &with(&["{\"a\":1}"]), 1, "not confirmed").await;
     let dry = cluster.operator(&with(&["{\"a\":1}", "--dry-run"])).await;
     assert_eq!(dry[0]["version"], 0);
-    rejects(
-        cluster,
-        &["metadata", "get", "note"],
-        1,
-        "document 'note' does not exist",
-    )
-    .await;
+    let invalid = "metadata get note => 1: document 'note' does not exist";
+    rejects_all(cluster, invalid).await;
     let written = cluster.operator(&with(&["{\"a\":1}", "--yes"])).await;
     let version = written[0]["version"].as_u64().unwrap();
     assert!(version > 0, "{written:?}");
@@ -95,11 +85,7 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
     )
     .await;
     let typed = cluster
-        .operator_types(
-            1,
-            &["metadata", "put", "-k", "note", "--value", "3", "--json"],
-            "note",
-        )
+        .operator_types(1, "metadata put -k note --value 3 --json", "note")
         .await;
     assert!(typed.is_success(), "{typed:?}");
     assert_eq!(typed.json()[0]["value"], 3);
@@ -109,35 +95,25 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
     let votes = |rows: &[Value]| -> Option<bool> {
         rows.iter().find(|row| row["name"] == "node3")?["votes"].as_bool()
     };
-    let servers = shows(cluster, &["metadata-server", "list"]).await;
+    let servers = shows(cluster, "metadata-server list").await;
     assert_eq!((servers.len(), votes(&servers)), (3, Some(true)));
-    rejects(
-        cluster,
-        &["metadata-server", "remove-node", "node3"],
-        1,
-        "not confirmed",
-    )
-    .await;
+    let invalid = "metadata-server remove-node node3 => 1: not confirmed";
+    rejects_all(cluster, invalid).await;
     cluster
-        .operator(&["metadata-server", "remove-node", "node3", "--yes"])
+        .operator("metadata-server remove-node node3 --yes")
         .await;
-    let list = ["metadata-server", "list"];
-    observe::rows(cluster, &list, |rows| votes(rows) == Some(false)).await;
+    let list = "metadata-server list";
+    observe::rows(cluster, list, |rows| votes(rows) == Some(false)).await;
     cluster
         .operator(&["metadata-server", "add-node", &id, "--yes"])
         .await;
-    observe::rows(cluster, &list, |rows| votes(rows) == Some(true)).await;
-    rejects(
-        cluster,
-        &["metadata-server", "remove-node", "N9", "--yes"],
-        1,
-        "node 'N9' does not exist",
-    )
-    .await;
-    rejects(cluster, &["metadata-server", "add-node"], 2, "NODE").await;
+    observe::rows(cluster, list, |rows| votes(rows) == Some(true)).await;
+    let invalid = "metadata-server remove-node N9 --yes => 1: node 'N9' does not exist
+        metadata-server add-node => 2: NODE";
+    rejects_all(cluster, invalid).await;
 
     // Log filters.
-    let shown = shows(cluster, &["log-filter"]).await;
+    let shown = shows(cluster, "log-filter").await;
     assert_eq!(shown.len(), 3);
     let configured = shown[0]["filter"].clone();
     let set = cluster
@@ -147,95 +123,42 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
         (set.len(), &set[0]["filter"]),
         (1, &json!("info,abide_node=debug"))
     );
-    let shown = cluster.operator(&["log-filter", "show"]).await;
+    let shown = cluster.operator("log-filter show").await;
     let changed = shown.iter().filter(|row| row["filter"] != configured);
     assert_eq!(changed.count(), 1, "{shown:?}");
-    let reset = cluster.operator(&["log-filter", "reset"]).await;
+    let reset = cluster.operator("log-filter reset").await;
     assert!(
         reset.iter().all(|row| row["filter"] == configured),
         "{reset:?}"
     );
-    let bad = cluster
-        .tool(0, &["log-filter", "set", "abide=loud", "--json"])
-        .await;
+    let bad = cluster.tool(0, "log-filter set abide=loud --json").await;
     assert_eq!(bad.code, Some(1), "{bad:?}");
     assert!(!bad.stdout.contains("\"problem\":null"), "{bad:?}");
-    rejects(
-        cluster,
-        &["log-filter", "--node", "N9", "show"],
-        1,
-        "node N9 does not exist",
-    )
-    .await;
-    rejects(
-        cluster,
-        &["log-filter", "--node", "x", "show"],
-        2,
-        "use a node id",
-    )
-    .await;
+    let invalid = "log-filter --node N9 show => 1: node N9 does not exist
+        log-filter --node x show => 2: use a node id";
+    rejects_all(cluster, invalid).await;
 
     // Replication.
-    let config = shows(cluster, &["config", "get"]).await;
+    let config = shows(cluster, "config get").await;
     assert_eq!(config[0]["replication"], "2");
-    rejects(cluster, &["config", "set"], 2, "no changes specified").await;
-    rejects(
-        cluster,
-        &["config", "set", "--replication", "many"],
-        2,
-        "many",
-    )
-    .await;
-    rejects(
-        cluster,
-        &["config", "set", "--replicas", "18", "--yes"],
-        2,
-        "the maximum is 17",
-    )
-    .await;
-    rejects(
-        cluster,
-        &[
-            "config",
-            "set",
-            "--replicas",
-            "5",
-            "--write-quorum",
-            "4",
-            "--yes",
-        ],
-        1,
-        "4 nodes that can hold replicas, but there are 3",
-    )
-    .await;
-    rejects(
-        cluster,
-        &["config", "set", "--replicas", "2"],
-        1,
-        "not confirmed",
-    )
-    .await;
-    let dry = cluster
-        .operator(&["config", "set", "--replicas", "2", "--dry-run"])
-        .await;
+    let invalid = "config set => 2: no changes specified
+        config set --replication many => 2: many
+        config set --replicas 18 --yes => 2: the maximum is 17
+        config set --replicas 5 --write-quorum 4 --yes => 1: 4 nodes that can hold replicas, but there are 3
+        config set --replicas 2 => 1: not confirmed";
+    rejects_all(cluster, invalid).await;
+    let dry = cluster.operator("config set --replicas 2 --dry-run").await;
     assert_eq!(dry[0]["unreconciled"].as_array().unwrap().len(), 6);
-    let two = ["config", "set", "--replicas", "2", "--write-quorum", "2"];
-    let shrunk = cluster.operate_until_done(&two).await;
+    let two = "config set --replicas 2 --write-quorum 2";
+    let shrunk = cluster.operate_until_done(two).await;
     assert_eq!(
         (&shrunk[0]["replicas"], &shrunk[0]["unreconciled"]),
         (&json!(2), &json!([]))
     );
     load.wait_for_progress("with two replicas").await;
     // A frozen partition keeps its replicas, so the command times out.
-    let freeze = [
-        "partitions",
-        "placement",
-        "freeze",
-        "0",
-        "--reason",
-        "replication",
-    ];
-    cluster.operator(&freeze).await;
+    let freeze = "partitions placement freeze 0 --reason replication";
+    cluster.operator(freeze).await;
     let timed_out = [
         "config",
         "set",
@@ -253,21 +176,21 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
             .contains("partitions do not match the configuration"),
         "{timed_out:?}"
     );
-    let unfreeze = ["partitions", "placement", "unfreeze", "0"];
-    cluster.operator(&unfreeze).await;
+    let unfreeze = "partitions placement unfreeze 0";
+    cluster.operator(unfreeze).await;
     let grown = cluster
-        .operate_until_done(&["config", "set", "--replication", "2"])
+        .operate_until_done("config set --replication 2")
         .await;
     assert_eq!(grown[0]["replicas"], 3);
-    let placed = cluster.operator(&["partitions", "placement", "show"]).await;
+    let placed = cluster.operator("partitions placement show").await;
     assert!(
         placed.iter().all(|row| texts(&row["replicas"]).len() == 3),
         "{placed:?}"
     );
 
     // Storage.
-    let compact = ["storage", "compact", "--database", "log,partitions"];
-    let rows = cluster.operator(&compact).await;
+    let compact = "storage compact --database log,partitions";
+    let rows = cluster.operator(compact).await;
     let mut nodes: Vec<String> = rows.iter().map(|row| text(&row["node"])).collect();
     // The rows are in the order of the nodes' names, which can differ from that of their IDs.
     nodes.sort();
@@ -276,13 +199,8 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
         assert!(row["problem"].is_null(), "{row}");
         assert!(row["took_ms"].is_u64() && row["bytes"].is_u64(), "{row}");
     }
-    rejects(
-        cluster,
-        &["storage", "compact", "--node", "N9"],
-        1,
-        "node N9 does not exist",
-    )
-    .await;
+    let invalid = "storage compact --node N9 => 1: node N9 does not exist";
+    rejects_all(cluster, invalid).await;
     load.wait_for_progress("after the compactions").await;
     load.finish().await;
 }

@@ -31,7 +31,7 @@ async fn under_load(ingresses: usize, config: &str) -> UnderLoad {
 
 /// The id of each node by its name. Ids depend on the order in which the nodes joined.
 async fn ids(cluster: &Cluster) -> BTreeMap<String, String> {
-    let rows = cluster.operator(&["nodes", "list"]).await;
+    let rows = cluster.operator("nodes list").await;
     let pairs = rows
         .iter()
         .map(|row| (text(&row["name"]), text(&row["node"])));
@@ -80,5 +80,14 @@ async fn rejects(cluster: &Cluster, arguments: impl CommandLine, code: i32, word
             "{arguments:?}: {}",
             output.stderr
         );
+    }
+}
+
+/// Like [`rejects`], for each line of `cases`: `ARGUMENTS => CODE: WORDS`.
+async fn rejects_all(cluster: &Cluster, cases: &str) {
+    for case in cases.lines() {
+        let (arguments, expected) = case.split_once(" => ").unwrap();
+        let (code, words) = expected.split_once(": ").unwrap();
+        rejects(cluster, arguments, code.parse().unwrap(), words).await;
     }
 }

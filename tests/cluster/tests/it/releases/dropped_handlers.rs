@@ -9,7 +9,7 @@ async fn an_invocation_calls_a_handler_of_its_version_after_a_rollback() {
     abide.prints(&["services", "register", &new]);
     let id = shop.cluster.send(0, "Cart/1/pay", &json!("waits")).await;
     shop.until("it waits", || {
-        abide.json(&["invocations", "--status", "suspended"]).len() == 1
+        abide.json("invocations --status suspended").len() == 1
     })
     .await;
     let queued = shop.cluster.send(0, "Cart/1/ship", &json!("")).await;
@@ -31,27 +31,19 @@ async fn a_deployment_stays_for_delayed_and_held_calls_and_for_schedules() {
     let (abide, shipping) = (&shop.abide, shop.url("shipping"));
     let delay = |target| abide.prints(&["call", target, "0", "--send", "--delay", "1h"]);
     let (delayed, unaffected) = (delay("Cart/1/ship"), delay("Cart/1/look"));
-    abide.prints(&["limits", "pause", "key:Cart/held"]);
-    abide.prints(&[
-        "schedules",
-        "set",
-        "yearly",
-        "Cart/2/ship",
-        "0",
-        "--cron",
-        "@yearly",
-    ]);
+    abide.prints("limits pause key:Cart/held");
+    abide.prints("schedules set yearly Cart/2/ship 0 --cron @yearly");
     let held = shop.cluster.send(0, "Cart/held/ship", &json!("")).await;
     abide.prints(&["services", "register", &shop.url("old")]);
 
     let remove = ["deployments", "remove", &shipping];
     abide.rejects(&remove, 1, "schedule 'yearly'");
-    abide.prints(&["schedules", "trigger", "yearly"]);
+    abide.prints("schedules trigger yearly");
     shop.until("the schedule has run", || {
-        abide.json(&["invocations", "--status", "succeeded"]).len() == 1
+        abide.json("invocations --status succeeded").len() == 1
     })
     .await;
-    abide.prints(&["schedules", "delete", "yearly", "--yes"]);
+    abide.prints("schedules delete yearly --yes");
 
     let refusal = abide.run(&remove).stderr;
     assert!(refusal.contains("invocations (2)"), "{refusal}");
@@ -64,7 +56,7 @@ async fn a_deployment_stays_for_delayed_and_held_calls_and_for_schedules() {
         .collect();
     assert_eq!(abide.json(&advice).len(), 2);
     abide.prints(&["invocations", "wake", &delayed]);
-    abide.prints(&["limits", "resume", "key:Cart/held"]);
+    abide.prints("limits resume key:Cart/held");
     assert_eq!(
         [shop.result(&delayed).await, shop.result(&held).await],
         ["shipping"; 2]

@@ -65,7 +65,7 @@ impl Shop {
     async fn expect_verdict(&self, words: &str) {
         self.until("the ramp ends", || self.candidate()["ramp"].is_null())
             .await;
-        let list = self.abide.prints(&["deployments"]);
+        let list = self.abide.prints("deployments");
         assert!(list.contains(words), "{list}");
     }
 }
@@ -92,7 +92,7 @@ async fn cancellations_are_neutral_and_a_promotion_states_its_evidence() {
     let ids = shop.send_many(40, "pay", "waits").await;
     shop.until("all wait", || {
         abide
-            .json(&["invocations", "--status", "suspended", "--limit", "100"])
+            .json("invocations --status suspended --limit 100")
             .len()
             == ids.len()
     })
@@ -106,7 +106,7 @@ async fn cancellations_are_neutral_and_a_promotion_states_its_evidence() {
     shop.expect_verdict("was promoted by its ramp: candidate: ")
         .await;
 
-    abide.prints(&["deployments", "rollback", "Cart"]);
+    abide.prints("deployments rollback Cart");
     shop.ramp(&["--every", "1h"]);
     let registered = abide.run(&["services", "register", &shop.url("old"), "--force"]);
     assert!(
@@ -187,7 +187,7 @@ mod drills {
             deployment(abide, &url)["ramp"].is_null()
         })
         .await;
-        let list = abide.prints(&["deployments"]);
+        let list = abide.prints("deployments");
         assert!(
             list.contains("rolled back: the candidate cannot be reached"),
             "{list}"

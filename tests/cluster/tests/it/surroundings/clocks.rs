@@ -136,9 +136,9 @@ async fn a_single_node_postpones_deletions_if_it_starts_a_year_later() {
 async fn a_pause_ends_at_its_date_after_the_machine_was_suspended() {
     let (cluster, clocks) = start(1).await;
     let abide = Abide::at(&cluster, 0);
-    abide.prints(&["limits", "pause", "service:DrillCounter", "--until", "1h"]);
+    abide.prints("limits pause service:DrillCounter --until 1h");
     let held = eventually("a call waits for the rule", async || {
-        let id = abide.prints(&["call", "DrillCounter/k0/get", "--send"]);
+        let id = abide.prints("call DrillCounter/k0/get --send");
         let why = abide.prints(&["invocations", "why", &id]);
         require(why.contains("service:DrillCounter"), &why).map(|()| id)
     })

@@ -39,7 +39,7 @@ fn has_set_data_aside(cluster: &Cluster, node: usize) -> bool {
 }
 
 async fn node_ids(cluster: &Cluster) -> Vec<Value> {
-    let rows = cluster.operator(&["nodes", "list"]).await;
+    let rows = cluster.operator("nodes list").await;
     rows.iter().map(|row| row["node"].clone()).collect()
 }
 
@@ -51,7 +51,7 @@ async fn assert_rejoined(cluster: &mut Cluster) {
     .await;
     observe::healthy(cluster).await;
     cluster.assert_running();
-    let note = cluster.tool(1, &["metadata", "get", "note"]).await;
+    let note = cluster.tool(1, "metadata get note").await;
     assert_eq!(note.code, Some(0), "{note:?}");
     cluster.kill(0);
     observe::all_partitions_serve(cluster, &[1, 2]).await;

@@ -77,7 +77,7 @@ impl Kubernetes {
 /// Kills a pod after all have recorded their set.
 async fn kill(cluster: &mut Cluster, node: usize) {
     eventually("the sets are recorded", async || {
-        let pods = cluster.tool(0, &["metadata", "get", "pods"]).await.stdout;
+        let pods = cluster.tool(0, "metadata get pods").await.stdout;
         require(
             pods.matches("statefulsets/abide").count() == cluster.len(),
             pods,
@@ -88,7 +88,7 @@ async fn kill(cluster: &mut Cluster, node: usize) {
 }
 
 async fn members(cluster: &Cluster) -> usize {
-    cluster.operator(&["nodes", "list"]).await.len()
+    cluster.operator("nodes list").await.len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
