@@ -3,9 +3,10 @@
 use std::fmt;
 
 use abide_test_cluster::Options;
+use clap::ValueEnum;
 
 /// A configuration of the cluster. Services must behave the same in all of them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Setting {
     /// One node with the default configuration.
     Default,
@@ -26,39 +27,6 @@ pub enum Setting {
 }
 
 impl Setting {
-    /// All settings.
-    pub const ALL: [Setting; 8] = [
-        Setting::Default,
-        Setting::ThreeNodes,
-        Setting::AlwaysSuspending,
-        Setting::ThreeNodesAlwaysSuspending,
-        Setting::SinglePartition,
-        Setting::LazyState,
-        Setting::LazyStateAlwaysSuspending,
-        Setting::TinyTimers,
-    ];
-
-    /// The name on the command line.
-    pub fn name(self) -> &'static str {
-        match self {
-            Setting::Default => "default",
-            Setting::ThreeNodes => "three-nodes",
-            Setting::AlwaysSuspending => "always-suspending",
-            Setting::ThreeNodesAlwaysSuspending => "three-nodes-always-suspending",
-            Setting::SinglePartition => "single-partition",
-            Setting::LazyState => "lazy-state",
-            Setting::LazyStateAlwaysSuspending => "lazy-state-always-suspending",
-            Setting::TinyTimers => "tiny-timers",
-        }
-    }
-
-    /// The setting with this name.
-    pub fn named(name: &str) -> Option<Setting> {
-        Setting::ALL
-            .into_iter()
-            .find(|setting| setting.name() == name)
-    }
-
     /// The number of nodes.
     pub fn nodes(self) -> usize {
         match self {
@@ -112,6 +80,7 @@ impl Setting {
 
 impl fmt::Display for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
+        let value = self.to_possible_value().expect("no variant is skipped");
+        f.pad(value.get_name())
     }
 }

@@ -1,84 +1,48 @@
-//! Runs all cases in all languages and settings, and prints the results as a table.
-//!
-//! `conformance [--languages a,b] [--settings a,b] [--cases part,part] [--list]`. Exits with 1 if a case failed, and with
-//! 2 on an invalid argument.
+//! Runs all cases in all languages and settings, and prints the results as a table. Exits with 1 if a case failed.
 
 use std::process::ExitCode;
 
 use abide_conformance::{Language, Report, Selection, Setting, cases, run};
+use clap::{Parser, ValueEnum as _};
 
-const USAGE: &str =
-    "usage: conformance [--languages a,b] [--settings a,b] [--cases part,part] [--list]";
-
+/// Tests services written with every official SDK, in every setting of the cluster.
+#[derive(Parser)]
 struct Arguments {
+    /// Test these SDKs.
+    #[arg(long, value_delimiter = ',', default_values_t = Language::value_variants().to_vec())]
     languages: Vec<Language>,
+    /// Use these settings.
+    #[arg(long, value_delimiter = ',', default_values_t = Setting::value_variants().to_vec())]
     settings: Vec<Setting>,
-    selection: Selection,
+    /// Run the cases whose name contains one of these texts [default: all].
+    #[arg(long, value_delimiter = ',')]
+    cases: Vec<String>,
+    /// List the languages, settings and cases.
+    #[arg(long)]
+    list: bool,
 }
 
-fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Arguments, String> {
-    let mut parsed = Arguments {
-        languages: Language::ALL.to_vec(),
-        settings: Setting::ALL.to_vec(),
-        selection: Selection::default(),
-    };
-    let mut arguments = arguments.into_iter();
-    while let Some(argument) = arguments.next() {
-        if argument == "--list" {
-            return Err(list());
-        }
-        let value = arguments.next().ok_or_else(|| USAGE.to_owned())?;
-        let mut parts = value.split(',');
-        match argument.as_str() {
-            "--languages" => {
-                parsed.languages = parts
-                    .map(|name| {
-                        Language::named(name).ok_or(format!("unknown language '{name}'\n{USAGE}"))
-                    })
-                    .collect::<Result<_, _>>()?;
-            }
-            "--settings" => {
-                parsed.settings = parts
-                    .map(|name| {
-                        Setting::named(name).ok_or(format!("unknown setting '{name}'\n{USAGE}"))
-                    })
-                    .collect::<Result<_, _>>()?;
-            }
-            "--cases" => parsed
-                .selection
-                .names
-                .extend(parts.by_ref().map(str::to_owned)),
-            _ => return Err(format!("unknown option '{argument}'\n{USAGE}")),
-        }
-    }
-    Ok(parsed)
-}
-
-fn list() -> String {
-    let names = |all: Vec<&str>| all.join("\n  ");
-    format!(
-        "languages:\n  {}\nsettings:\n  {}\ncases:\n  {}",
-        names(Language::ALL.map(Language::name).to_vec()),
-        names(Setting::ALL.map(Setting::name).to_vec()),
-        names(cases::all().iter().map(|case| case.name).collect()),
-    )
+fn list(title: &str, names: impl IntoIterator<Item: std::fmt::Display>) {
+    println!("{title}:");
+    names.into_iter().for_each(|name| println!("  {name}"));
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let arguments = match parse(std::env::args().skip(1)) {
-        Ok(arguments) => arguments,
-        Err(problem) => {
-            eprintln!("{problem}");
-            return ExitCode::from(2);
-        }
-    };
+    let arguments = Arguments::parse();
+    if arguments.list {
+        list("languages", Language::value_variants());
+        list("settings", Setting::value_variants());
+        list("cases", cases::all().iter().map(|case| case.name));
+        return ExitCode::SUCCESS;
+    }
     let mut report = Report::default();
     for language in &arguments.languages {
         for setting in &arguments.settings {
             // In its own task, so that a cluster that does not start fails only this setting.
             let (language, setting) = (*language, *setting);
-            let selection = arguments.selection.clone();
+            let names = arguments.cases.clone();
+            let selection = Selection { names };
             let world = tokio::spawn(async move { run(language, setting, &selection).await }).await;
             match world {
                 Ok(rows) => report.rows.extend(rows.rows),

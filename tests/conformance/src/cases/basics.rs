@@ -3,32 +3,35 @@
 use http::Method;
 use serde_json::json;
 
-use super::{Case, case};
-use crate::{Language, World};
+use super::{Case, table};
+use crate::{Language, Setting, World};
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!("basics: a handler returns a result", answers),
-        case!("basics: a handler without input and output", nothing),
-        case!("basics: headers reach the handler", headers),
-        case!("basics: bytes pass through unchanged", bytes),
-        case!("basics: a large value passes through", large),
-        case!("runs: each step runs once and its result is stored", steps),
-        case!("runs: random numbers are the same in every attempt", random).only(|language, _| {
-            match language {
-                Language::Ruby => Err("the SDK has no deterministic random numbers"),
-                _ => Ok(()),
-            }
-        }),
-        case!("runs: a handler waits until a result is stored", flush).only(|_, setting| {
-            if setting.always_suspends() {
-                Ok(())
-            } else {
-                Err("only a suspension shows that the handler waited")
-            }
-        }),
-        case!("runs: the environment is read once", environment),
-    ]
+    table! {
+        "basics: a handler returns a result" => answers,
+        "basics: a handler without input and output" => nothing,
+        "basics: headers reach the handler" => headers,
+        "basics: bytes pass through unchanged" => bytes,
+        "basics: a large value passes through" => large,
+        "runs: each step runs once and its result is stored" => steps,
+        "runs: random numbers are the same in every attempt" => random.only(has_random_numbers),
+        "runs: a handler waits until a result is stored" => flush.only(suspends),
+        "runs: the environment is read once" => environment,
+    }
+}
+
+fn has_random_numbers(language: Language, _: Setting) -> Result<(), &'static str> {
+    match language {
+        Language::Ruby => Err("the SDK has no deterministic random numbers"),
+        _ => Ok(()),
+    }
+}
+
+fn suspends(_: Language, setting: Setting) -> Result<(), &'static str> {
+    match setting.always_suspends() {
+        true => Ok(()),
+        false => Err("only a suspension shows that the handler waited"),
+    }
 }
 
 async fn answers(world: &World) {

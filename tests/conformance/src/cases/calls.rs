@@ -4,40 +4,25 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::{Case, attaches, case};
+use super::{Case, attaches, table};
 use crate::World;
 use crate::world::text;
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!("calls: a service calls a service", call),
-        case!("calls: many concurrent calls", fan_out),
-        case!("calls: a proxied call", relayed),
-        case!("calls: a proxied send", relayed_send),
-        case!(
-            "calls: a send with an idempotency key happens once",
-            send_once
-        ),
-        case!(
-            "calls: a call with an idempotency key happens once",
-            call_once
-        ),
-        case!("calls: delayed sends wait concurrently", delayed),
-        case!(
-            "calls: order of calls and sends (send, call, call)",
-            order_send_call_call
-        ),
-        case!(
-            "calls: order of calls and sends (call, send, call)",
-            order_call_send_call
-        ),
-        case!(
-            "calls: order of calls and sends (send, send, call)",
-            order_send_send_call
-        ),
-        case!("calls: attach to another invocation", attach).only(attaches),
-        case!("calls: only handlers can call a private service", private),
-    ]
+    table! {
+        "calls: a service calls a service" => call,
+        "calls: many concurrent calls" => fan_out,
+        "calls: a proxied call" => relayed,
+        "calls: a proxied send" => relayed_send,
+        "calls: a send with an idempotency key happens once" => send_once,
+        "calls: a call with an idempotency key happens once" => call_once,
+        "calls: delayed sends wait concurrently" => delayed,
+        "calls: order of calls and sends (send, call, call)" => order_send_call_call,
+        "calls: order of calls and sends (call, send, call)" => order_call_send_call,
+        "calls: order of calls and sends (send, send, call)" => order_send_send_call,
+        "calls: attach to another invocation" => attach.only(attaches),
+        "calls: only handlers can call a private service" => private,
+    }
 }
 
 async fn call(world: &World) {

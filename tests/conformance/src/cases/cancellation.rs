@@ -4,42 +4,29 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{Case, attaches, case};
+use super::{Case, attaches, table};
 use crate::World;
 use crate::world::text;
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!("cancel: a call, through the admin API", call_by_admin),
-        case!("cancel: a sleep, through the admin API", sleep_by_admin),
-        case!(
-            "cancel: an awakeable, through the admin API",
-            awakeable_by_admin
-        ),
-        case!("cancel: a signal, through the admin API", signal_by_admin),
-        case!(
-            "cancel: several things at once, through the admin API",
-            race_by_admin
-        ),
-        case!(
-            "cancel: an attachment, through the admin API",
-            attach_by_admin
-        )
-        .only(attaches),
-        case!("cancel: a call, by a handler", call_by_handler),
-        case!("cancel: a sleep, by a handler", sleep_by_handler),
-        case!("cancel: an awakeable, by a handler", awakeable_by_handler),
-        case!("cancel: a workflow's promise", promise),
-        case!("cancel: a call by its own caller", own_call),
-        case!("cancel: an invocation in the inbox", inboxed),
-        case!("cancel: a scheduled invocation", scheduled),
-        case!("cancel: twice, and after completion", twice),
-        case!("kill: a tree of calls", kill_tree),
-        case!(
-            "kill: the next invocation in the inbox runs",
-            kill_with_inbox
-        ),
-    ]
+    table! {
+        "cancel: a call, through the admin API" => call_by_admin,
+        "cancel: a sleep, through the admin API" => sleep_by_admin,
+        "cancel: an awakeable, through the admin API" => awakeable_by_admin,
+        "cancel: a signal, through the admin API" => signal_by_admin,
+        "cancel: several things at once, through the admin API" => race_by_admin,
+        "cancel: an attachment, through the admin API" => attach_by_admin.only(attaches),
+        "cancel: a call, by a handler" => call_by_handler,
+        "cancel: a sleep, by a handler" => sleep_by_handler,
+        "cancel: an awakeable, by a handler" => awakeable_by_handler,
+        "cancel: a workflow's promise" => promise,
+        "cancel: a call by its own caller" => own_call,
+        "cancel: an invocation in the inbox" => inboxed,
+        "cancel: a scheduled invocation" => scheduled,
+        "cancel: twice, and after completion" => twice,
+        "kill: a tree of calls" => kill_tree,
+        "kill: the next invocation in the inbox runs" => kill_with_inbox,
+    }
 }
 
 async fn by_admin(world: &World, operation: &str) {

@@ -2,26 +2,28 @@
 
 use std::process::Stdio;
 
-use abide_test_cluster::beside_the_test;
+use abide_test_cluster::{beside_the_test, require_installed};
 use tokio::process::Command;
 
-use super::{Case, case};
-use crate::endpoint::{installed, node, services_folder};
-use crate::{Language, World};
+use super::{Case, table};
+use crate::endpoint::{node, services_folder};
+use crate::{Language, Setting, World};
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!("clients: the language's official client", official).only(
-            |language, _| match language {
-                Language::Java => Err("the services have no program with Java's client"),
-                _ => Ok(()),
-            },
-        ),
-    ]
+    table! {
+        "clients: the language's official client" => official.only(has_client),
+    }
+}
+
+fn has_client(language: Language, _: Setting) -> Result<(), &'static str> {
+    match language {
+        Language::Java => Err("the services have no program with Java's client"),
+        _ => Ok(()),
+    }
 }
 
 async fn official(world: &World) {
-    let folder = services_folder().join(world.language.name());
+    let folder = services_folder().join(world.language.to_string());
     let mut command: Command = match world.language {
         Language::TypeScript => node(&folder.join("clients.js")).into(),
         Language::Python => {
@@ -41,7 +43,7 @@ async fn official(world: &World) {
         }
         Language::Java | Language::Go => {
             let program = folder.join("build/clients");
-            installed(&program);
+            require_installed(&program);
             Command::new(program)
         }
     };

@@ -2,56 +2,26 @@
 
 use serde_json::{Value, json};
 
-use super::{Case, case, has_signals};
+use super::{Case, has_signals, table};
 use crate::{Language, Setting, World};
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!(
-            "combinators: the first of an awakeable and a sleep",
-            awakeable_or_sleep
-        ),
-        case!("combinators: an awakeable times out", awakeable_times_out),
-        case!(
-            "combinators: an awakeable is resolved before the timeout",
-            awakeable_in_time
-        ),
-        case!(
-            "combinators: the first success among awakeables and failing runs",
-            first_success
-        )
-        .only(mixes_runs),
-        case!(
-            "combinators: signals, the first success",
-            signals_first_success
-        )
-        .only(has_signals),
-        case!(
-            "combinators: signals, all or the first failure",
-            signals_all
-        )
-        .only(has_signals),
-        case!(
-            "combinators: signals, the first failure ends all",
-            signals_first_failure
-        )
-        .only(has_signals),
-        case!("combinators: signals, all settled", signals_settled).only(has_signals),
-        case!("combinators: signals, the first of any kind", signals_first).only(has_signals),
-        case!("combinators: a run overtakes a signal", run_overtakes).only(mixes_runs_and_signals),
-        case!(
-            "combinators: a signal after a failed run",
-            signal_after_failed_run
-        )
-        .only(mixes_runs_and_signals),
-        case!("combinators: a run and a signal, both", run_and_signal).only(mixes_runs_and_signals),
-        case!(
-            "combinators: a run, a signal and a failed run, settled",
-            all_kinds
-        )
-        .only(mixes_runs_and_signals),
-        case!("combinators: results are stored in order", results),
-    ]
+    table! {
+        "combinators: the first of an awakeable and a sleep" => awakeable_or_sleep,
+        "combinators: an awakeable times out" => awakeable_times_out,
+        "combinators: an awakeable is resolved before the timeout" => awakeable_in_time,
+        "combinators: the first success among awakeables and failing runs" => first_success.only(mixes_runs),
+        "combinators: signals, the first success" => signals_first_success.only(has_signals),
+        "combinators: signals, all or the first failure" => signals_all.only(has_signals),
+        "combinators: signals, the first failure ends all" => signals_first_failure.only(has_signals),
+        "combinators: signals, all settled" => signals_settled.only(has_signals),
+        "combinators: signals, the first of any kind" => signals_first.only(has_signals),
+        "combinators: a run overtakes a signal" => run_overtakes.only(mixes_runs_and_signals),
+        "combinators: a signal after a failed run" => signal_after_failed_run.only(mixes_runs_and_signals),
+        "combinators: a run and a signal, both" => run_and_signal.only(mixes_runs_and_signals),
+        "combinators: a run, a signal and a failed run, settled" => all_kinds.only(mixes_runs_and_signals),
+        "combinators: results are stored in order" => results,
+    }
 }
 
 fn mixes_runs(language: Language, _: Setting) -> Result<(), &'static str> {

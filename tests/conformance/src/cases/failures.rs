@@ -2,31 +2,28 @@
 
 use serde_json::{Value, json};
 
-use super::{Case, case};
+use super::{Case, table};
 use crate::{Language, Setting, World};
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!("failures: a terminal failure reaches the client", terminal),
-        case!("failures: repeated failures", repeated),
-        case!("failures: propagated through a call", propagated),
-        case!("failures: caught in the caller", caught),
-        case!("failures: of a run", of_a_run),
-        case!("failures: metadata reaches the client", metadata).only(has_metadata),
-        case!("failures: metadata through a call", metadata_propagated).only(has_metadata),
-        case!("failures: metadata of a run", metadata_of_a_run).only(has_metadata),
-        case!(
-            "failures: a failed attempt is retried until it succeeds",
-            retried
-        ),
-        case!("runs: retried until it succeeds", run_retried),
-        case!("runs: a limit of one attempt", run_once),
-        case!("runs: fails after the last attempt", run_exhausted),
-        case!("journal: a replay with another command", drift_sleep).only(on_replay),
-        case!("journal: a replay with another callee", drift_call).only(on_replay),
-        case!("journal: a replay with another recipient", drift_send).only(on_replay),
-        case!("journal: a replay with another state entry", drift_set).only(on_replay),
-    ]
+    table! {
+        "failures: a terminal failure reaches the client" => terminal,
+        "failures: repeated failures" => repeated,
+        "failures: propagated through a call" => propagated,
+        "failures: caught in the caller" => caught,
+        "failures: of a run" => of_a_run,
+        "failures: metadata reaches the client" => metadata.only(has_metadata),
+        "failures: metadata through a call" => metadata_propagated.only(has_metadata),
+        "failures: metadata of a run" => metadata_of_a_run.only(has_metadata),
+        "failures: a failed attempt is retried until it succeeds" => retried,
+        "runs: retried until it succeeds" => run_retried,
+        "runs: a limit of one attempt" => run_once,
+        "runs: fails after the last attempt" => run_exhausted,
+        "journal: a replay with another command" => drift_sleep.only(on_replay),
+        "journal: a replay with another callee" => drift_call.only(on_replay),
+        "journal: a replay with another recipient" => drift_send.only(on_replay),
+        "journal: a replay with another state entry" => drift_set.only(on_replay),
+    }
 }
 
 fn has_metadata(language: Language, _: Setting) -> Result<(), &'static str> {

@@ -5,36 +5,19 @@ use std::time::{Duration, Instant};
 use abide_test_cluster::{Cluster, Options};
 use serde_json::{Value, json};
 
-use super::{Case, case};
+use super::{Case, table};
 use crate::endpoint::Variant;
 use crate::{Endpoint, Language, Setting, World};
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!(
-            "faults: a sleep survives the kill of its endpoint",
-            kill_endpoint
-        )
-        .alone(),
-        case!(
-            "faults: a sleep survives a restart of its endpoint",
-            stop_endpoint
-        )
-        .alone(),
-        case!("faults: state survives the kill of a node", kill_node).alone(),
-        case!("faults: state survives a restart of a node", stop_node).alone(),
-        case!(
-            "faults: a sleep survives the kill of a node",
-            sleep_through_kill
-        )
-        .alone(),
-        case!(
-            "identity: requests are signed, and unsigned ones are rejected",
-            identity
-        )
-        .alone()
-        .only(signs),
-    ]
+    table! {
+        "faults: a sleep survives the kill of its endpoint" => kill_endpoint.alone(),
+        "faults: a sleep survives a restart of its endpoint" => stop_endpoint.alone(),
+        "faults: state survives the kill of a node" => kill_node.alone(),
+        "faults: state survives a restart of a node" => stop_node.alone(),
+        "faults: a sleep survives the kill of a node" => sleep_through_kill.alone(),
+        "identity: requests are signed, and unsigned ones are rejected" => identity.alone().only(signs),
+    }
 }
 
 const NAP: Duration = Duration::from_secs(3);
@@ -171,14 +154,8 @@ async fn identity(world: &World) {
         "worker.invoker.request-identity-private-key-pem-file = \"{}\"\n",
         file.display()
     );
-    let cluster = Cluster::start(
-        1,
-        Options {
-            config,
-            ..Options::small()
-        },
-    )
-    .await;
+    let options = Options::small().with_config(config);
+    let cluster = Cluster::start(1, options).await;
     cluster.register(&endpoint.uri()).await;
     let answer = cluster
         .call(0, "Counter/signed/add", &json!(1))

@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
-use super::{Case, case};
+use super::{Case, table};
 use crate::World;
 
 /// The number of objects in a layer. Programs call only objects of the next layer, so that there is no deadlock.
@@ -15,10 +15,9 @@ const LAYERS: u32 = 3;
 const PROGRAMS: usize = 24;
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![case!(
-        "programs: random programs increment counters correctly",
-        programs
-    )]
+    table! {
+        "programs: random programs increment counters correctly" => programs,
+    }
 }
 
 async fn programs(world: &World) {

@@ -5,34 +5,22 @@ use std::time::{Duration, Instant};
 use http::Method;
 use serde_json::json;
 
-use super::{Case, case};
+use super::{Case, table};
 use crate::World;
 use crate::world::text;
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!(
-            "ingress: a call with an idempotency key happens once",
-            call_once
-        ),
-        case!(
-            "ingress: a send with an idempotency key is accepted once",
-            send_once
-        ),
-        case!("ingress: a call joins a send with the same key", call_joins),
-        case!("ingress: attach and output by idempotency key", by_key),
-        case!("ingress: attach and output by id", by_id),
-        case!(
-            "ingress: a result is deleted after its retention",
-            retention
-        ),
-        case!("ingress: unknown services and handlers", unknown),
-        case!(
-            "ingress: a service becomes private and public again",
-            private
-        ),
-        case!("ingress: the OpenAPI document of a service", openapi),
-    ]
+    table! {
+        "ingress: a call with an idempotency key happens once" => call_once,
+        "ingress: a send with an idempotency key is accepted once" => send_once,
+        "ingress: a call joins a send with the same key" => call_joins,
+        "ingress: attach and output by idempotency key" => by_key,
+        "ingress: attach and output by id" => by_id,
+        "ingress: a result is deleted after its retention" => retention,
+        "ingress: unknown services and handlers" => unknown,
+        "ingress: a service becomes private and public again" => private,
+        "ingress: the OpenAPI document of a service" => openapi,
+    }
 }
 
 async fn call_once(world: &World) {

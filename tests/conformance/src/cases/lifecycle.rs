@@ -5,44 +5,24 @@ use std::time::Duration;
 use http::Method;
 use serde_json::json;
 
-use super::{Case, case};
+use super::{Case, table};
 use crate::endpoint::Variant;
 use crate::world::text;
 use crate::{Endpoint, World};
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!(
-            "lifecycle: paused after the last attempt, and resumed",
-            pause_and_resume
-        ),
-        case!(
-            "lifecycle: paused by an operator, and resumed",
-            paused_by_hand
-        ),
-        case!("lifecycle: restarted as new", restart),
-        case!("lifecycle: restarted as new from the middle", restart_from),
-        case!(
-            "lifecycle: a completed invocation keeps its journal",
-            journal
-        ),
-        case!("lifecycle: purged", purge),
-        case!(
-            "lifecycle: a journal is purged, and the result remains",
-            purge_journal
-        ),
-        case!("versions: new invocations use the new version", upgrade).alone(),
-        case!(
-            "versions: a running invocation stays on its version",
-            in_flight
-        )
-        .alone(),
-        case!(
-            "versions: an invocation is resumed on the new version",
-            resume_on_new
-        )
-        .alone(),
-    ]
+    table! {
+        "lifecycle: paused after the last attempt, and resumed" => pause_and_resume,
+        "lifecycle: paused by an operator, and resumed" => paused_by_hand,
+        "lifecycle: restarted as new" => restart,
+        "lifecycle: restarted as new from the middle" => restart_from,
+        "lifecycle: a completed invocation keeps its journal" => journal,
+        "lifecycle: purged" => purge,
+        "lifecycle: a journal is purged, and the result remains" => purge_journal,
+        "versions: new invocations use the new version" => upgrade.alone(),
+        "versions: a running invocation stays on its version" => in_flight.alone(),
+        "versions: an invocation is resumed on the new version" => resume_on_new.alone(),
+    }
 }
 
 async fn wait_for_status(world: &World, id: &str, status: &str) {

@@ -58,18 +58,20 @@ impl Case {
     }
 }
 
-/// Makes a case from an async function with a `World`.
-macro_rules! case {
-    ($name:literal, $function:path) => {
-        $crate::cases::Case {
-            name: $name,
-            run: |world| Box::pin(async move { $function(&world).await }),
-            applies: |_, _| Ok(()),
-            alone: false,
-        }
+/// Makes cases from their names and async functions with a `World`. Methods of [`Case`] may follow a function.
+macro_rules! table {
+    ($($name:literal => $function:ident $(.$method:ident($($argument:expr)?))*,)+) => {
+        vec![$(
+            $crate::cases::Case {
+                name: $name,
+                run: |world| Box::pin(async move { $function(&world).await }),
+                applies: |_, _| Ok(()),
+                alone: false,
+            }$(.$method($($argument)?))*
+        ),+]
     };
 }
-pub(crate) use case;
+pub(crate) use table;
 
 /// Selects the SDKs that support named signals.
 fn has_signals(language: Language, _: Setting) -> Result<(), &'static str> {

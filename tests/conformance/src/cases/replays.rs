@@ -4,26 +4,27 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::lifecycle::{wait_for_version, with_new_version};
-use super::{Case, case};
+use super::{Case, table};
 use crate::world::text;
 use crate::{Language, Setting, World};
 
 const HOUR_MS: u64 = 3_600_000;
 
 pub(super) fn cases() -> Vec<Case> {
-    let cases = [
-        case!("replays: completed journals are compatible", completed),
-        case!("replays: unfinished journals are compatible", unfinished),
-        case!("replays: the step that differs is named", drifting),
-        case!("replays: no step is executed", nothing_runs).alone(),
-    ];
-    let refused = case!("replays: an untested SDK is refused", refused);
-    let refused = refused.only(|language, setting| match is_tested(language, setting) {
+    table! {
+        "replays: completed journals are compatible" => completed.only(is_tested),
+        "replays: unfinished journals are compatible" => unfinished.only(is_tested),
+        "replays: the step that differs is named" => drifting.only(is_tested),
+        "replays: no step is executed" => nothing_runs.alone().only(is_tested),
+        "replays: an untested SDK is refused" => refused.only(is_untested),
+    }
+}
+
+fn is_untested(language: Language, setting: Setting) -> Result<(), &'static str> {
+    match is_tested(language, setting) {
         Ok(()) => Err("the SDK is tested"),
         Err(_) => Ok(()),
-    });
-    let tested = cases.into_iter().map(|case| case.only(is_tested));
-    tested.chain([refused]).collect()
+    }
 }
 
 fn is_tested(language: Language, _: Setting) -> Result<(), &'static str> {

@@ -4,31 +4,21 @@ use http::Method;
 use serde_json::json;
 
 use super::combinators::signal;
-use super::{Case, case, has_signals};
+use super::{Case, has_signals, table};
 use crate::World;
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!("awakeables: resolved by a handler", by_handler),
-        case!("awakeables: rejected by a handler", rejected_by_handler),
-        case!("awakeables: resolved through the ingress", by_ingress),
-        case!(
-            "awakeables: rejected through the ingress",
-            rejected_by_ingress
-        ),
-        case!(
-            "awakeables: of an idempotent request",
-            of_idempotent_request
-        ),
-        case!("signals: resolved", resolved).only(has_signals),
-        case!("signals: rejected", rejected).only(has_signals),
-        case!("signals: sent before they are awaited", early).only(has_signals),
-        case!(
-            "signals: signals with the same name keep their order",
-            stream
-        )
-        .only(has_signals),
-    ]
+    table! {
+        "awakeables: resolved by a handler" => by_handler,
+        "awakeables: rejected by a handler" => rejected_by_handler,
+        "awakeables: resolved through the ingress" => by_ingress,
+        "awakeables: rejected through the ingress" => rejected_by_ingress,
+        "awakeables: of an idempotent request" => of_idempotent_request,
+        "signals: resolved" => resolved.only(has_signals),
+        "signals: rejected" => rejected.only(has_signals),
+        "signals: sent before they are awaited" => early.only(has_signals),
+        "signals: signals with the same name keep their order" => stream.only(has_signals),
+    }
 }
 
 async fn start_waiting(world: &World) -> (String, String, String) {

@@ -3,28 +3,22 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{Case, case};
+use super::{Case, table};
 use crate::World;
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!("state: the next handler sees a write", add),
-        case!("state: names, clearing one and clearing all", entries),
-        case!("state: an attempt sees its own writes", juggle),
-        case!(
-            "state: all one-way calls through a service are applied",
-            sends_add_up
-        ),
-        case!(
-            "state: writes before a terminal failure are kept",
-            set_then_fail
-        ),
-        case!("state: one writer per key", one_writer),
-        case!("state: readers do not wait for the writer", readers),
-        case!("state: keys may hold any text", odd_keys),
-        case!("state: many entries", many_entries),
-        case!("state: replaced through the admin API", patched),
-    ]
+    table! {
+        "state: the next handler sees a write" => add,
+        "state: names, clearing one and clearing all" => entries,
+        "state: an attempt sees its own writes" => juggle,
+        "state: all one-way calls through a service are applied" => sends_add_up,
+        "state: writes before a terminal failure are kept" => set_then_fail,
+        "state: one writer per key" => one_writer,
+        "state: readers do not wait for the writer" => readers,
+        "state: keys may hold any text" => odd_keys,
+        "state: many entries" => many_entries,
+        "state: replaced through the admin API" => patched,
+    }
 }
 
 async fn add(world: &World) {

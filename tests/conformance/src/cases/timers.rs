@@ -4,16 +4,16 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::{Case, case};
+use super::{Case, table};
 use crate::World;
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!("sleeps: a sleep is not too short", sleep),
-        case!("sleeps: many sleeps in many invocations", many),
-        case!("sleeps: a long sleep does not delay short ones", disorder),
-        case!("sleeps: a delayed call through the ingress", delayed_send),
-    ]
+    table! {
+        "sleeps: a sleep is not too short" => sleep,
+        "sleeps: many sleeps in many invocations" => many,
+        "sleeps: a long sleep does not delay short ones" => disorder,
+        "sleeps: a delayed call through the ingress" => delayed_send,
+    }
 }
 
 async fn sleep(world: &World) {

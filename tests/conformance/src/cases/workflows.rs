@@ -2,26 +2,17 @@
 
 use serde_json::json;
 
-use super::{Case, case};
+use super::{Case, table};
 use crate::{Language, World};
 
 pub(super) fn cases() -> Vec<Case> {
-    vec![
-        case!(
-            "workflows: a promise is awaited and resolved",
-            set_and_await
-        ),
-        case!("workflows: a promise is rejected", rejected),
-        case!(
-            "workflows: a promise can be peeked at and completed once",
-            peek
-        ),
-        case!(
-            "workflows: a promise can be resolved before it is awaited",
-            set_first
-        ),
-        case!("workflows: many handlers wait for one promise", many_wait),
-    ]
+    table! {
+        "workflows: a promise is awaited and resolved" => set_and_await,
+        "workflows: a promise is rejected" => rejected,
+        "workflows: a promise can be peeked at and completed once" => peek,
+        "workflows: a promise can be resolved before it is awaited" => set_first,
+        "workflows: many handlers wait for one promise" => many_wait,
+    }
 }
 
 async fn waiting(world: &World, key: &str) {
