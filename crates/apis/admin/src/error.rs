@@ -5,9 +5,9 @@
 use abide_access::Denied;
 use abide_admin_types::error::ErrorDescriptionResponse;
 use abide_input::ByteCount;
+use abide_inspection::inspect::NoRecording;
 use abide_invoker::{DiscoverError, SerdesError};
 use abide_partition_client::api::RouteError;
-use abide_partition_client::inspect::NoRecording;
 use abide_partition_client::scan::ScanError;
 use abide_schema::{
     KafkaClusterError, PreconditionFailed, RegisterError, SubscriptionError, TrafficError,

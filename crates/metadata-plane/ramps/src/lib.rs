@@ -4,6 +4,7 @@
 //! [`monitor`] gathers the evidence of one ramp.
 
 mod monitor;
+mod stored;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

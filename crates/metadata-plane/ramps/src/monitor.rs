@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{Instant, now, time_of_day, timeout};
+use abide_figures::{Figures, Query, RampCount, Review};
 use abide_invoker::{DiscoverError, DiscoverRequest};
 use abide_metadata::Metadata;
-use abide_partition_client::figures::Query;
-use abide_partition_client::figures::ramps::{RampCount, Review};
 use abide_partition_client::{Leaders, PartitionClient};
-use abide_processor::Figures;
 use abide_schema::{Evidence, Judgement, Ramp, Schema};
 use abide_types::{DeploymentId, Feature, Timestamp};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::stored::stored_evidence;
 
 /// How often a ramp is judged.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
@@ -134,7 +134,7 @@ impl Monitor {
         self.begin_inspection(parts, schema);
         let inspection = self.end_inspection().await;
         // After the rows, so that an invocation that completes in between is in at least one account.
-        let figures = parts.client.figures(&Query::default()).await;
+        let figures = abide_figures::collect(&parts.client, &Query::default()).await;
         self.evidence = figures.report.counted(self.candidate, &self.ramp);
         self.evidence.complement(&self.stored);
         let may_lack_counts = self.may_lack_counts(parts);
@@ -238,8 +238,7 @@ impl Monitor {
                 has_answered = Some(matches!(answer, Ok(Ok(()))));
             }
             let began = now();
-            let stored = client
-                .stored_evidence(&schema, &candidate, &known, with_completed)
+            let stored = stored_evidence(&client, &schema, &candidate, &known, with_completed)
                 .boxed()
                 .await;
             let stored = stored

@@ -16,8 +16,8 @@ use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
 use abide_service_protocol::{Failure, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
-    AwakeableId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKind,
-    Timestamp, partition_of,
+    AwakeableId, DeploymentId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId,
+    ServiceKind, Timestamp, partition_of,
 };
 use bytes::Bytes;
 use tokio::sync::{Mutex, watch};
@@ -29,6 +29,7 @@ use crate::api::{
 };
 use crate::codec::millis;
 use crate::concurrency::ConcurrencyState;
+use crate::invocations::Stored;
 use crate::leaders::Leaders;
 use crate::metrics::ClientMetrics;
 use crate::protocol::{Mode, Request, Response, Restart};
@@ -96,7 +97,8 @@ impl PartitionClient {
         }
     }
 
-    pub(crate) fn fabric(&self) -> &Fabric {
+    /// The connections to the other nodes.
+    pub fn fabric(&self) -> &Fabric {
         &self.inner.fabric
     }
 
@@ -458,12 +460,29 @@ impl PartitionClient {
         }
     }
 
-    /// Proposes a command without a reply. Returns when it is applied.
-    pub(crate) async fn propose(
+    /// Pins an invocation to another deployment, unless it runs or its journal has changed.
+    pub async fn move_to(
         &self,
-        partition: PartitionId,
-        command: Kind,
-    ) -> Result<(), RouteError> {
+        stored: &Stored,
+        to: DeploymentId,
+    ) -> Result<OperateOutcome, RouteError> {
+        let (info, row) = (&stored.info, &stored.row);
+        let command = Kind::Move(state::Move {
+            id: info.id.into(),
+            incarnation: row.incarnation,
+            journal_length: row.journal_length,
+            from: row.pinned.clone().unwrap_or_default().deployment,
+            to: Bytes::copy_from_slice(&to.0.to_be_bytes()),
+            runs: false,
+        });
+        match self.ask(info.partition, Request::Propose(command)).await? {
+            Response::OperateOutcome(outcome) => Ok(outcome),
+            other => Err(unexpected(info.partition, &other)),
+        }
+    }
+
+    /// Proposes a command without a reply. Returns when it is applied.
+    pub async fn propose(&self, partition: PartitionId, command: Kind) -> Result<(), RouteError> {
         match self.ask(partition, Request::Propose(command)).await? {
             Response::Done => Ok(()),
             other => Err(unexpected(partition, &other)),

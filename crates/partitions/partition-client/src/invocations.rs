@@ -37,7 +37,10 @@ impl PartitionClient {
         let request = ScanRequest {
             attempts: true,
             services: filter.service.iter().cloned().collect(),
-            statuses: filter.status.map(stored_statuses).unwrap_or_default(),
+            statuses: filter
+                .status
+                .map(InvocationStatus::stored)
+                .unwrap_or_default(),
             ..page_of(vec![table])
         };
         let mut found = Vec::new();
@@ -129,14 +132,15 @@ fn read(
 pub struct Stored {
     /// Its description.
     pub info: InvocationInfo,
-    pub(crate) row: state::Invocation,
+    /// Its row.
+    pub row: state::Invocation,
     /// What its leader knows about its attempts.
     pub attempt: AttemptInfo,
 }
 
 impl Stored {
     /// `None` if its retention has passed.
-    pub(crate) fn read(
+    pub fn read(
         partition: PartitionId,
         row: ScanRow,
         now: Timestamp,
@@ -205,18 +209,20 @@ fn last_failure(failure: &state::AttemptFailure) -> Option<(u16, String, Option<
     Some((code, failure.message.clone(), documented))
 }
 
-/// The stored statuses behind a status.
-pub(crate) fn stored_statuses(status: InvocationStatus) -> Vec<Status> {
-    match status {
-        InvocationStatus::Scheduled => vec![Status::Scheduled],
-        // With a scope, its row says that it is invoked.
-        InvocationStatus::Pending => vec![Status::Inboxed, Status::Invoked],
-        InvocationStatus::Ready | InvocationStatus::Running | InvocationStatus::BackingOff => {
-            vec![Status::Invoked]
+impl InvocationStatus {
+    /// The stored statuses behind it.
+    pub fn stored(self) -> Vec<Status> {
+        match self {
+            Self::Scheduled => vec![Status::Scheduled],
+            // With a scope, its row says that it is invoked.
+            Self::Pending => vec![Status::Inboxed, Status::Invoked],
+            Self::Ready | Self::Running | Self::BackingOff => {
+                vec![Status::Invoked]
+            }
+            Self::Suspended => vec![Status::Suspended],
+            Self::Paused => vec![Status::Paused],
+            Self::Completed => vec![Status::Completed],
         }
-        InvocationStatus::Suspended => vec![Status::Suspended],
-        InvocationStatus::Paused => vec![Status::Paused],
-        InvocationStatus::Completed => vec![Status::Completed],
     }
 }
 

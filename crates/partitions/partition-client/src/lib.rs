@@ -3,8 +3,7 @@
 //! [`PartitionClient`] looks up the leader in [`Leaders`] and retries a request until a leader
 //! answers it. Start there. [`api`], [`scan`], [`summary`] and [`concurrency`] define what callers
 //! use, [`protocol`] defines what a leader receives and returns. [`rows`], [`entries`] and `invocations` read
-//! rows without the leader's task; so do [`search`], [`inspect`] and [`explain`]. [`figures`] asks all nodes.
-//! [`incidents`] merges the [`troubles`] of all leaders.
+//! rows without the leader's task.
 //! [`schedules`] and [`instances`] change and read schedules and
 //! instances of services, and [`instance_directory`] follows the latter. [`source`] keeps the order
 //! of messages from other systems. The processor implements [`LocalPartitions`] for the partitions
@@ -17,24 +16,18 @@ mod cause;
 mod client;
 mod codec;
 pub mod entries;
-pub mod explain;
 pub mod fake;
-pub mod figures;
-pub mod incidents;
-pub mod inspect;
 pub mod instance_directory;
 pub mod instances;
 mod invocations;
 mod leaders;
 mod metrics;
 mod names;
-mod outline;
 pub mod protocol;
 mod responder;
 pub mod rows;
 pub mod scan;
 pub mod schedules;
-pub mod search;
 pub mod source;
 mod summarize;
 pub mod summary;

@@ -120,7 +120,8 @@ impl PartitionClient {
         partition_of(PartitionKey::of_key(key), self.partition_count())
     }
 
-    pub(crate) async fn row(
+    /// The value of one row.
+    pub async fn row(
         &self,
         partition: PartitionId,
         key: Bytes,
@@ -130,7 +131,7 @@ impl PartitionClient {
     }
 
     /// Reads rows page by page until `visit` breaks or fails.
-    pub(crate) async fn for_each_row(
+    pub async fn for_each_row(
         &self,
         partition: PartitionId,
         mut request: ScanRequest,
@@ -152,7 +153,7 @@ impl PartitionClient {
 }
 
 /// A request for the first page of the rows in `ranges`.
-pub(crate) fn page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
+pub fn page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
     ScanRequest {
         ranges,
         rows_max: PAGE_ROWS_MAX,
@@ -162,13 +163,14 @@ pub(crate) fn page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
 }
 
 /// The range with one key.
-pub(crate) fn only_key(key: Bytes) -> Range<Bytes> {
+pub fn only_key(key: Bytes) -> Range<Bytes> {
     // The next possible key.
     let end = [&key[..], &[0]].concat();
     key..end.into()
 }
 
-pub(crate) fn decode_entry(partition: PartitionId, row: Bytes) -> Result<RawEntry, ScanError> {
+/// Decodes a row of a journal.
+pub fn decode_entry(partition: PartitionId, row: Bytes) -> Result<RawEntry, ScanError> {
     let stored = state::JournalEntry::decode(row).map_err(|error| ScanError::Unreadable {
         partition,
         reason: format!("a journal entry is damaged: {error}"),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::agreement::Times;
+use abide_figures::Figures;
 use abide_invoker::Invoker;
 use abide_invoker::api::{Attempt, AttemptHandle, Effects};
 use abide_log::{BoxFuture, ChainStore, LogClient};
@@ -20,7 +21,6 @@ use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
 use crate::catch_ups::CatchUps;
-use crate::figures::Figures;
 use crate::inbox::Inbox;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Metrics;

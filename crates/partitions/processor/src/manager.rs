@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use abide_figures::Figures;
 use abide_log::LogClient;
 use abide_metadata::Metadata;
 use abide_partition_client::PartitionClient;
@@ -21,7 +22,6 @@ use crate::catch_ups::CatchUps;
 use crate::chain_store::Chains;
 use crate::context::{Context, DiskFull, Fatal, RunAttempts, threads};
 use crate::event::queues;
-use crate::figures::Figures;
 use crate::inbox::Inbox;
 use crate::leader_watch::watch_leaders;
 use crate::leftovers::{Leftovers, is_elsewhere};

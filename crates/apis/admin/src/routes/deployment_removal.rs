@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use abide_inspection::dependents::dependents;
 use abide_schema::Schema;
 use abide_types::DeploymentId;
 use axum::extract::{Path, State};
@@ -109,11 +110,7 @@ async fn check_work(
             );
         }
     }
-    let found = context
-        .engine
-        .partitions()
-        .dependents(schema, deployment)
-        .await?;
+    let found = dependents(context.engine.partitions(), schema, deployment).await?;
     if let Some(((service, handler), count)) = found.waiting.first_key_value() {
         let advice = format!(
             "wait for those that `abide invocations list --service {service} --handler {handler} --status unfinished` shows, cancel them"

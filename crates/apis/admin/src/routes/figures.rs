@@ -7,7 +7,7 @@ use std::time::Duration;
 use abide_admin_types::figures::{
     Counts, DeploymentFigures, HandlerFigures, PeriodFigures, ServiceFigures,
 };
-use abide_partition_client::figures::{Period, Query as FiguresQuery, Series};
+use abide_figures::{Period, Query as FiguresQuery, Series};
 use abide_partition_client::millis;
 use abide_types::Timestamp;
 use axum::extract::{Path, State};
@@ -83,7 +83,7 @@ async fn figures(
         since,
         period_ms,
     };
-    let figures = context.engine.partitions().figures(&query).await;
+    let figures = abide_figures::collect(context.engine.partitions(), &query).await;
     let mut series = figures.report.series;
     series.retain(|series| (selection.handler.as_ref()).is_none_or(|it| *it == series.handler));
     Ok(Json(ServiceFigures {

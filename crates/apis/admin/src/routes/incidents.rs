@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use abide_access::{Handler, Visible};
 use abide_admin_types::incidents::{Action, Advice, Incident, IncidentDeployment, Incidents, Kind};
-use abide_partition_client::incidents::Incident as Group;
+use abide_inspection::incidents::Incident as Group;
 use abide_partition_client::troubles::{Signature, TroubleKind};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
@@ -55,7 +55,7 @@ async fn incidents(
     Query(query): Query<IncidentQuery>,
 ) -> Result<Json<Incidents>, AdminError> {
     let is_wanted = |service: &str| (query.service.as_deref()).is_none_or(|it| it == service);
-    let incidents = context.engine.partitions().incidents().await?;
+    let incidents = abide_inspection::incidents::incidents(context.engine.partitions()).await?;
     let mut found: Vec<_> = incidents.found.into_iter().collect();
     found.retain(|(signature, _)| {
         let handler = Handler {

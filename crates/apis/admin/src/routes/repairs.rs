@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use abide_inspection::inspect::{Detail, Inspected, inspect};
 use abide_partition_client::api::{InvocationStatus, Outcome};
-use abide_partition_client::inspect::{Detail, Inspected};
 use abide_service_protocol::{Failure, NotificationId};
 use abide_types::{AwakeableId, InvocationId};
 use axum::extract::{Path, State};
@@ -49,7 +49,7 @@ async fn wake(
 ) -> Result<StatusCode, AdminError> {
     let id = parse_id(&id)?;
     let inspected = unfinished(&context, id).await?;
-    match context.engine.partitions().wake(&inspected).await? {
+    match abide_inspection::inspect::wake(context.engine.partitions(), &inspected).await? {
         true => Ok(StatusCode::OK),
         false => Err(ReleaseError::NotSleeping(id).into()),
     }
@@ -128,12 +128,7 @@ async fn complete(
 }
 
 async fn unfinished(context: &Context, id: InvocationId) -> Result<Inspected, AdminError> {
-    match context
-        .engine
-        .partitions()
-        .inspect(id, Detail::Waits)
-        .await?
-    {
+    match inspect(context.engine.partitions(), id, Detail::Waits).await? {
         None => Err(AdminError::InvocationNotFound(id)),
         Some(it) if it.stored.info.status == InvocationStatus::Completed => {
             Err(AdminError::AlreadyCompleted(id))

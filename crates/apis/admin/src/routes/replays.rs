@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_admin_types::replays::{ReplayResult, ReplayResults, VerdictName};
+use abide_inspection::inspect::{Detail, Inspected, inspect};
 use abide_partition_client::api::{
     DeploymentChoice, InvocationStatus, OperateOutcome, ResumeError,
 };
-use abide_partition_client::inspect::{Detail, Inspected};
 use abide_partition_client::{Stored, cause_of};
 use abide_schema::{Deployment, Schema};
 use abide_service_protocol::replay::{
@@ -138,11 +138,7 @@ async fn export(
     Path(id): Path<String>,
 ) -> Result<Response, AdminError> {
     let id = parse_id(&id)?;
-    let inspected = context
-        .engine
-        .partitions()
-        .inspect(id, Detail::Entries)
-        .await?;
+    let inspected = inspect(context.engine.partitions(), id, Detail::Entries).await?;
     let recording = inspected
         .ok_or(AdminError::InvocationNotFound(id))?
         .recording();
@@ -225,12 +221,8 @@ impl Check<'_> {
             moved: self.moves.map(|_| false),
             ..ReplayResult::default()
         };
-        let Some(inspected) = self
-            .context
-            .engine
-            .partitions()
-            .inspect(id, Detail::Entries)
-            .await?
+        let Some(inspected) =
+            inspect(self.context.engine.partitions(), id, Detail::Entries).await?
         else {
             result.reason = Some("it does not exist".to_owned());
             return Ok(result);

@@ -5,9 +5,10 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use abide_admin_types::invocations::{FoundInvocation, InvocationSearch};
+use abide_inspection::incidents::incident_of;
+use abide_inspection::search::{Search, StatusFilter, search_newest, search_page};
 use abide_partition_client::Stored;
 use abide_partition_client::api::InvocationInfo;
-use abide_partition_client::search::{Search, StatusFilter};
 use axum::extract::State;
 use axum::routing::get;
 use serde::Deserialize;
@@ -103,9 +104,7 @@ async fn search(
     let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
     let partitions = context.engine.partitions();
     if query.order == Order::Id || after.is_some() {
-        let page = partitions
-            .search_page(&search, &may_read, after, limit)
-            .await?;
+        let page = search_page(partitions, &search, &may_read, after, limit).await?;
         return Ok(Json(InvocationSearch {
             next: (page.last().filter(|_| page.len() == limit))
                 .map(|last| last.info.id.to_string()),
@@ -114,7 +113,7 @@ async fn search(
             complete: true,
         }));
     }
-    let newest = partitions.search_newest(&search, &may_read, limit).await?;
+    let newest = search_newest(partitions, &search, &may_read, limit).await?;
     Ok(Json(InvocationSearch {
         invocations: newest.found.into_values().rev().map(found).collect(),
         count: Some(newest.count),
@@ -161,7 +160,7 @@ fn found(stored: Stored) -> FoundInvocation {
         idempotency_key: stored.info.idempotency_key.clone(),
         invoked_by_id: stored.info.invoked_by.map(|id| id.to_string()),
         journal_size: stored.info.journal_length,
-        incident: stored.incident().map(|id| id.to_string()),
+        incident: incident_of(&stored).map(|id| id.to_string()),
         invocation: summarized(stored.info),
     }
 }

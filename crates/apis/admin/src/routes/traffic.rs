@@ -8,8 +8,8 @@ use abide_admin_types::traffic::{
     DeploymentTraffic, RampHandler, RampStatus, RampTally, Release, ServiceTraffic, Traffic,
     TrafficState,
 };
+use abide_figures::{Collected, Query as FiguresQuery};
 use abide_input::duration;
-use abide_partition_client::figures::{Figures, Query as FiguresQuery};
 use abide_schema::{
     Comparison, Deployment, Judgement, Ramp, RampPlan, ReleaseKind, Schema, Tally, promote,
     roll_back, start_ramp,
@@ -228,23 +228,17 @@ async fn contact(
     }
 }
 
-async fn figures_of_ramps(context: &Context, schema: &Schema) -> Figures {
+async fn figures_of_ramps(context: &Context, schema: &Schema) -> Collected {
     match schema.ramps().count() {
-        0 => Figures::default(),
-        _ => {
-            context
-                .engine
-                .partitions()
-                .figures(&FiguresQuery::default())
-                .await
-        }
+        0 => Collected::default(),
+        _ => abide_figures::collect(context.engine.partitions(), &FiguresQuery::default()).await,
     }
 }
 
 fn share(
     schema: &Schema,
     deployment: &Deployment,
-    figures: &Figures,
+    figures: &Collected,
     visible: &Visible,
 ) -> DeploymentTraffic {
     let id = deployment.id;
@@ -282,7 +276,7 @@ fn share(
     }
 }
 
-fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Figures, visible: &Visible) -> RampStatus {
+fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visible) -> RampStatus {
     let (evidence, obstacle) = figures.report.reviewed(id, ramp);
     let may_read = |service: &str| visible.covers_service(service);
     let handlers = || {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use abide_admin_types::waiting::{Action, Advice, Chain, Link};
+use abide_inspection::explain::{Cause, ChainEnd, explain};
+use abide_inspection::inspect::Inspected;
 use abide_partition_client::api::{InvocationInfo, InvocationStatus};
-use abide_partition_client::explain::{Cause, ChainEnd};
-use abide_partition_client::inspect::Inspected;
 use abide_schema::Schema;
 use abide_types::{DeploymentId, ServiceKind};
 use axum::extract::{Path, State};
@@ -41,7 +41,7 @@ async fn why(
     Path(id): Path<String>,
 ) -> Result<Json<Chain>, AdminError> {
     let id = parse_id(&id)?;
-    let mut chain = context.engine.partitions().explain(id).await?;
+    let mut chain = explain(context.engine.partitions(), id).await?;
     let is_hidden = |info: &InvocationInfo| !visible.covers_invocation(info.id, &info.target);
     if let Some(hidden) = chain
         .links

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use abide_clock::{sleep, time_of_day};
+use abide_inspection::search::{Search, StatusFilter, search_page};
 use abide_log::BoxFuture;
 use abide_metadata::{Txn, keys};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::OperateOutcome;
-use abide_partition_client::search::{Search, StatusFilter};
 use abide_schema::{RampPlan, ReleaseKind, Schema, TrafficError, roll_back, start_ramp};
 use abide_types::{DeploymentId, Timestamp};
 
@@ -148,7 +148,7 @@ async fn keep_moving(router: PartitionClient, candidate: DeploymentId, moves: Ar
     };
     loop {
         sleep(Duration::from_millis(50)).await;
-        let page: BoxFuture<'_, _> = Box::pin(router.search_page(&search, &|_| true, None, 20));
+        let page: BoxFuture<'_, _> = Box::pin(search_page(&router, &search, &|_| true, None, 20));
         for stored in page.await.unwrap_or_default() {
             let to = match stored.info.deployment {
                 Some(FIRST) => candidate,

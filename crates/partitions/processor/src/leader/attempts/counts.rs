@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use abide_figures::Subject;
 use abide_partition_client::millis;
 use abide_schema::Tally;
 use abide_state_machine::proto::{self as state, outcome::Outcome};
@@ -12,7 +13,6 @@ use abide_types::{DeploymentId, InvocationTarget, Timestamp};
 
 use super::running::{Phase, Running};
 use crate::context::Context;
-use crate::figures::Subject;
 
 /// Before the attempt is noted in `running`.
 pub(super) fn attempt_started(

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_figures::Usage;
 use abide_invoker::api::{AttemptHandle, AttemptId, Demand};
 use abide_scheduler::HandlerId;
 use abide_state_machine::proto as state;
 use abide_types::{DeploymentId, Timestamp};
 use bytes::Bytes;
-
-use crate::figures::Usage;
 
 /// A handler that has waited for so long in an attempt has recovered from its last failure.
 const RECOVERED_AFTER: Duration = Duration::from_secs(5);

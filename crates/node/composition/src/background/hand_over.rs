@@ -1,0 +1,70 @@
+//! Hands the leadership of all partitions over to other nodes before this node stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_log::LogChain;
+use abide_metadata::{View, keys};
+use abide_node_status::peer_calls;
+use abide_node_status::state::Member;
+use abide_types::{Epoch, NodeIncarnation, PartitionId};
+use tokio::time::{Instant, timeout_at};
+
+/// How often the notice is repeated, because the controller may have moved to another node.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Returns when other nodes have taken over, or at the deadline.
+pub(crate) async fn hand_over(member: &Member, deadline: Instant) {
+    let own = member.incarnation();
+    let led = led_by(&member.metadata.view(), own).len();
+    let started = Instant::now();
+    let outcome = timeout_at(deadline, wait_for_takeovers(member, own)).await;
+    match outcome {
+        Ok(true) => tracing::info!(led, took = ?started.elapsed(), "leadership handed over"),
+        Ok(false) => tracing::info!(led, "no other node can take over"),
+        Err(_) => {
+            let left = led_by(&member.metadata.view(), own).len();
+            tracing::warn!(led, left, "some partitions were not handed over in time");
+        }
+    }
+}
+
+/// Returns `true` when all partitions have new leaders, and `false` if no other node stays.
+async fn wait_for_takeovers(member: &Member, own: NodeIncarnation) -> bool {
+    let mut views = member.metadata.watch();
+    let led = led_by(&views.borrow_and_update(), own);
+    loop {
+        let view = Arc::clone(&views.borrow_and_update());
+        let still_led = led_by(&view, own);
+        let taken_over = |partition: &PartitionId| is_taken_over(&view, *partition);
+        if still_led.is_empty() && led.iter().all(taken_over) {
+            return true;
+        }
+        if !member.controller.others_stay(&view) {
+            return false;
+        }
+        let nodes = view.nodes.members().map(|(node, _)| node);
+        peer_calls::send_notice(&member.fabric, nodes, peer_calls::leaving_notice());
+        // If the watch is closed, the metadata client has stopped and the deadline ends the wait.
+        let _ = tokio::time::timeout(REPEAT_INTERVAL, views.changed()).await;
+    }
+}
+
+fn led_by(view: &View, own: NodeIncarnation) -> Vec<PartitionId> {
+    let table = view.partition_table.partitions.iter();
+    let led = table.filter(|(_, entry)| entry.leader == Some(own));
+    led.map(|(partition, _)| *partition).collect()
+}
+
+/// Whether the next leader has opened its own segment, so that it no longer needs this node.
+fn is_taken_over(view: &View, partition: PartitionId) -> bool {
+    let granted = view
+        .partition_table
+        .partitions
+        .get(&partition)
+        .map_or(Epoch(0), |entry| entry.epoch);
+    let chain = view
+        .raw(&keys::log(partition))
+        .and_then(|stored| LogChain::from_json(&stored.value).ok());
+    chain.is_some_and(|chain| chain.epoch() >= granted)
+}

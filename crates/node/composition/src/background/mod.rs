@@ -1,0 +1,14 @@
+//! Tasks that run as long as the node: they follow the metadata and report to other nodes.
+//!
+//! [`hand_over`] runs once, when the node stops.
+
+pub(crate) mod access;
+pub(crate) mod figures;
+pub(crate) mod hand_over;
+pub(crate) mod header_key;
+pub(crate) mod history;
+pub(crate) mod instances;
+pub(crate) mod membership;
+pub(crate) mod peers;
+pub(crate) mod replica_reports;
+pub(crate) mod schema_watch;

@@ -1,0 +1,6 @@
+//! Ports and Unix sockets. Start at [`listeners::Listeners::bind`].
+
+pub(crate) mod listeners;
+pub(crate) mod metrics_port;
+pub(crate) mod node_port;
+pub(crate) mod routes;

@@ -1,0 +1,175 @@
+//! Runs one node from start to stop.
+
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_config::Config;
+use abide_metadata::{JoinError, ServerFailure};
+use abide_node_operations::kubernetes::StatefulSet;
+use abide_node_operations::kubernetes::stopping::wait_until_dispensable;
+use abide_node_status::log_filter::LogFilter;
+use abide_node_status::peer_calls;
+use abide_node_status::state::Phase;
+use abide_types::error_chain;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use crate::background::hand_over;
+use crate::error::{ExitReason, FatalSender, NodeError};
+use crate::signals::{SignalAction, Signals};
+use crate::start::running::Running;
+use crate::start::start;
+use crate::storage::outdated;
+
+/// Time to export the last spans.
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time to send the last notice.
+const NOTICE_TIME: Duration = Duration::from_millis(20);
+/// The share of `shutdown-timeout` that the hand-over may take.
+const HAND_OVER_SHARE: f64 = 0.5;
+
+/// A node of a cluster.
+pub struct Node;
+
+impl Node {
+    /// Runs a node until a signal stops it. `commit` identifies the program in the status.
+    ///
+    /// # Errors
+    /// The node cannot start, its storage fails, or it cannot stay in the cluster.
+    pub async fn run(
+        config: Config,
+        log_filter: LogFilter,
+        commit: &'static str,
+    ) -> Result<ExitReason, NodeError> {
+        let config = Arc::new(config);
+        let ended = Self::run_until_stopped(Arc::clone(&config), log_filter, commit).await;
+        match ended {
+            // The StatefulSet has grown again, and has kept the volume.
+            Err(NodeError::Removed { node } | NodeError::Join(JoinError::Removed { node }))
+                if StatefulSet::of(&config).is_some() =>
+            {
+                outdated::mark(&config.node_dir(), 0).map_err(NodeError::MoveAside)?;
+                Err(NodeError::Outdated(ServerFailure::Removed { node }))
+            }
+            ended => ended,
+        }
+    }
+
+    async fn run_until_stopped(
+        config: Arc<Config>,
+        log_filter: LogFilter,
+        commit: &'static str,
+    ) -> Result<ExitReason, NodeError> {
+        let signals = Signals::listen().map_err(NodeError::Signals)?;
+        let (fatal, failures) = FatalSender::new();
+        let mut events = Events {
+            signals,
+            failures,
+            config: Arc::clone(&config),
+        };
+        let running = tokio::select! {
+            running = start(Arc::clone(&config), log_filter, commit, fatal) => running?,
+            // The node does not lead any partition yet, so there is nothing to hand over.
+            signal = events.stop_signal() => return Ok(ExitReason::Signal(signal?)),
+        };
+        let signal = match events.stop_signal().await {
+            Ok(signal) => signal,
+            Err(failure) => {
+                report_to_others(&running, &failure);
+                // Closing the databases could wait for a disk that does not respond.
+                mem::forget(running);
+                return Err(failure);
+            }
+        };
+        tracing::info!(signal, "stopping");
+        tokio::select! {
+            () = stop(running, config.shutdown_timeout) => Ok(ExitReason::Signal(signal)),
+            second = events.stop_signal() => second.map(|_| ExitReason::SecondSignal),
+        }
+    }
+}
+
+/// Everything that can stop the node.
+struct Events {
+    signals: Signals,
+    failures: mpsc::Receiver<NodeError>,
+    config: Arc<Config>,
+}
+
+impl Events {
+    /// Waits for a signal to stop and returns its name. Fails when a part of the node fails.
+    async fn stop_signal(&mut self) -> Result<&'static str, NodeError> {
+        loop {
+            tokio::select! {
+                // First the failures with a specific cause, because they can end tasks.
+                biased;
+                Some(failure) = self.failures.recv() => return Err(exit_soon(failure)),
+                failure = abide_supervisor::failed() => return Err(exit_soon(failure.into())),
+                action = self.signals.next() => match action {
+                    SignalAction::DumpConfig => eprint!("{}", self.config.to_toml()),
+                    SignalAction::Stop(signal) => return Ok(signal),
+                },
+            }
+        }
+    }
+}
+
+/// Limits the time until the process exits. What it closes on the way may depend on what has failed.
+fn exit_soon(failure: NodeError) -> NodeError {
+    abide_supervisor::abort_after_timeout(&failure);
+    failure
+}
+
+/// Tells the other nodes why this one stops, for `abidectl status`. They notice the failure itself when the process exits.
+fn report_to_others(running: &Running, failure: &NodeError) {
+    let member = running.member();
+    let view = member.metadata.view();
+    let others = view.nodes.members().map(|(node, _)| node);
+    let notice = peer_calls::failed_notice(error_chain(failure));
+    let others = others.filter(|node| *node != member.joined.node);
+    peer_calls::send_notice(&member.fabric, others, notice);
+    // Blocks this thread only: the connections write on others, and the runtime's clock may have stopped.
+    std::thread::sleep(NOTICE_TIME);
+}
+
+/// Hands the leadership over while everything still works, then stops the parts from the clients inwards.
+async fn stop(running: Running, timeout: Duration) {
+    running.state.enter(Phase::Stopping);
+    let member = running.member();
+    if let Some(set) = StatefulSet::of(&running.state.config) {
+        Box::pin(wait_until_dispensable(&running.state, member, &set)).await;
+    }
+    let started = Instant::now();
+    hand_over::hand_over(member, started + timeout.mul_f64(HAND_OVER_SHARE)).await;
+    let stopped = async {
+        running.clients.cancel();
+        running.client_tasks.close();
+        running.client_tasks.wait().await;
+        if let Some(processors) = member.processors.get() {
+            processors.stop().await;
+        }
+        running.background.cancel();
+        member.controller.stop().await;
+        if let Some(server) = running.state.server.get() {
+            server.shutdown().await;
+        }
+        member.metadata.close();
+        member.fabric.close();
+        running.node_port.cancel();
+        let exporting = running.exporting.lock().ok().and_then(|mut it| it.take());
+        if let Some(exporting) = exporting {
+            exporting.finish(EXPORT_TIMEOUT).await;
+        }
+    };
+    if tokio::time::timeout_at(started + timeout, stopped)
+        .await
+        .is_err()
+    {
+        tracing::warn!(
+            ?timeout,
+            "stopped before all tasks had finished; committed data is safe"
+        );
+    }
+    tracing::info!(took = ?started.elapsed(), "stopped");
+}

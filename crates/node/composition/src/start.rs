@@ -1,0 +1,171 @@
+//! Starts a node. Its parts start in the order in which they need each other.
+//!
+//! [`start`] binds the ports, opens the databases, serves the node port, joins the cluster, and then starts
+//! everything that needs the cluster's metadata. The node port comes before the join, because other nodes may be
+//! waiting for this node's metadata server.
+
+mod clients;
+mod databases;
+mod join;
+mod member;
+pub(crate) mod running;
+mod tls;
+
+use std::sync::{Arc, Mutex};
+
+use abide_audit::AuditLog;
+use abide_config::Config;
+use abide_node_operations::backups;
+use abide_node_operations::kubernetes::{StatefulSet, departed};
+use abide_node_status::exposure;
+use abide_node_status::log_filter::LogFilter;
+use abide_node_status::metrics::{leader_changes, recorder};
+use abide_node_status::ports::BoundPort;
+use abide_node_status::problem_log;
+use abide_node_status::state::{Member, NodeState, Phase};
+use abide_processor::SnapshotRepository;
+use abide_supervisor::{guard, spawn};
+use metrics_exporter_prometheus::PrometheusHandle;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use self::clients::ClientServers;
+use self::member::MemberParts;
+use self::running::Running;
+use crate::background::{history, membership, peers, replica_reports};
+use crate::error::{FatalSender, NodeError};
+use crate::listen::listeners::Listeners;
+use crate::listen::metrics_port;
+use crate::listen::node_port::NodePort;
+use crate::listen::routes;
+use crate::options;
+use crate::storage::data_dir;
+
+/// Returns when the node serves requests.
+pub(crate) async fn start(
+    config: Arc<Config>,
+    log_filter: LogFilter,
+    commit: &'static str,
+    fatal: FatalSender,
+) -> Result<Running, NodeError> {
+    abide_supervisor::count_panics();
+    abide_supervisor::start_watchdog().map_err(NodeError::Watchdog)?;
+    let prometheus = recorder::install(&config)?;
+    data_dir::prepare(&config.node_dir(), &config.cluster_name, &config.node_name)?;
+    // Invalid settings should fail the start before other nodes rely on this one.
+    let invoker = options::invoker(&config)?;
+    let snapshots = SnapshotRepository::open(options::snapshots(&config))?;
+    backups::read_key(&config).map_err(NodeError::Component)?;
+    let (tracer, exporting) = options::tracing(&config)?;
+    let access = options::access(&config)?;
+    let listeners = Listeners::bind(&config)?;
+    let ports = listeners.bound_ports(&config);
+    let background = CancellationToken::new();
+    let tls = tls::load(&config, &background).await?;
+    warn_if_open(&config, &ports);
+    let audit = AuditLog::open(config.node_dir().join("audit")).map_err(NodeError::Audit)?;
+    let state = NodeState::new(config, tls, ports, log_filter, audit, commit);
+    let state = Arc::new(state);
+    let databases = databases::open(&state, &fatal).await?;
+    let running = Running {
+        state: Arc::clone(&state),
+        clients: CancellationToken::new(),
+        client_tasks: TaskTracker::new(),
+        background,
+        node_port: CancellationToken::new(),
+        tracer,
+        exporting: Mutex::new(exporting),
+    };
+    let metrics = recorder::text(&state, &prometheus);
+    let metrics = state.metrics.get_or_init(|| metrics);
+    let (fabric_slot, fabric) = watch::channel(None);
+    let port = NodePort {
+        router: Arc::new(routes::router(&state, metrics, &snapshots, &fatal)),
+        open_router: Arc::new(routes::open_router(&state, metrics)),
+        tls: state.tls.clone(),
+        state: Some(Arc::clone(&state)),
+        fabric,
+        stop: running.node_port.clone(),
+    };
+    spawn("node port", &running.node_port, port.serve(listeners.node));
+    if let Some(listener) = listeners.metrics {
+        let (metrics, stop) = (Arc::clone(metrics), running.node_port.clone());
+        let served = metrics_port::serve(listener, metrics, state.tls.clone(), stop);
+        spawn("metrics port", &running.node_port, served);
+    }
+
+    let (metadata, joined) = join::join(&state).await?;
+    join::claim_data(&state, &metadata).await?;
+    let recovery = join::watch_recovery(metadata.superseded(), fatal.clone());
+    tokio::spawn(guard("recovery watch", recovery));
+    let parts = MemberParts::new(&running, metadata, joined, Arc::clone(&snapshots));
+    let engine = parts.start(databases, invoker).await;
+    let member = running.member();
+    // All handlers are registered, so other nodes may connect now.
+    fabric_slot.send_replace(Some(Arc::clone(&member.fabric)));
+    start_background(&running, member, fatal, prometheus, snapshots);
+    // The ingress computes when delayed calls are due.
+    abide_clock::agreement::compared().await;
+    let servers = ClientServers {
+        running: &running,
+        member,
+        engine: &engine,
+    };
+    servers.start(access, listeners.ingress, listeners.admin);
+    state.enter(Phase::Alive);
+    tracing::info!(
+        node = %member.incarnation(),
+        name = state.config.node_name,
+        took = ?state.started.elapsed(),
+        "node started"
+    );
+    Ok(running)
+}
+
+/// Warns if other machines can control the cluster without credentials.
+fn warn_if_open(config: &Config, ports: &[BoundPort]) {
+    for address in exposure::open_addresses(config, ports) {
+        tracing::warn!(
+            address,
+            "anyone who can reach this port can control the cluster; see docs/security.md"
+        );
+    }
+}
+
+/// Starts the tasks that run until [`Running::background`] is cancelled.
+fn start_background(
+    running: &Running,
+    member: &Member,
+    fatal: FatalSender,
+    prometheus: PrometheusHandle,
+    snapshots: Arc<SnapshotRepository>,
+) {
+    let (state, stop) = (&running.state, &running.background);
+    let peers = peers::follow(
+        member.metadata.clone(),
+        Arc::clone(&member.fabric),
+        stop.clone(),
+    );
+    spawn("peers", stop, peers);
+    let reports = replica_reports::run(Arc::clone(state), stop.clone());
+    spawn("replica reports", stop, reports);
+    let membership = membership::run(Arc::clone(state), fatal, stop.clone());
+    spawn("membership", stop, membership);
+    let upkeep = recorder::run_upkeep(prometheus, stop.clone());
+    spawn("metrics", stop, upkeep);
+    let history = history::record(Arc::clone(state), stop.clone());
+    spawn("history", stop, history);
+    let problems = problem_log::run(Arc::clone(state), stop.clone());
+    spawn("problem log", stop, problems);
+    let backups = backups::runner::run(Arc::clone(state), snapshots, stop.clone());
+    spawn("backups", stop, backups);
+    if let Some(set) = StatefulSet::of(&state.config) {
+        let departed = departed::follow(Arc::clone(state), set, stop.clone());
+        spawn("departed pods", stop, departed);
+    }
+    if let Some(server) = state.server.get() {
+        let changes = leader_changes::count(server.clone(), stop.clone());
+        spawn("leader changes", stop, changes);
+    }
+}

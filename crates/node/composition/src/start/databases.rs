@@ -1,0 +1,131 @@
+//! Opens the databases that the node's roles need, all at the same time.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use abide_log_server::{LogServer, LogServerOptions, StoreError};
+use abide_metadata::{MetadataServer, ServerFailure};
+use abide_node_status::joining;
+use abide_node_status::state::NodeState;
+use abide_partition_store::PartitionStores;
+use abide_types::{Role, error_chain};
+
+use crate::error::{FatalSender, NodeError};
+use crate::options;
+use crate::storage::{compaction_thread, data_dir, outdated, partition_stores};
+
+/// The open databases. Each is `None` without its role.
+pub(super) struct Databases {
+    pub(super) metadata_server: Option<MetadataServer>,
+    pub(super) log_server: Option<Arc<LogServer>>,
+    pub(super) partition_stores: Option<Arc<PartitionStores>>,
+    /// Stops the node when the partition stores fail.
+    pub(super) partition_stores_failed: abide_processor::Fatal,
+}
+
+/// Opens the databases. From then on, a failed database stops the node.
+pub(super) async fn open(
+    state: &Arc<NodeState>,
+    fatal: &FatalSender,
+) -> Result<Databases, NodeError> {
+    let former = outdated::move_aside(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
+    compaction_thread::start();
+    let (metadata_server, log_server, partition_stores) = tokio::try_join!(
+        open_metadata_server(state, fatal, former),
+        open_log_server(state, fatal),
+        open_partition_stores(state)
+    )?;
+    let (fatal, path) = (fatal.clone(), partition_stores_dir(state));
+    Ok(Databases {
+        metadata_server,
+        log_server,
+        partition_stores,
+        partition_stores_failed: Arc::new(move |reason| fatal.storage_failed(&path, reason)),
+    })
+}
+
+async fn open_metadata_server(
+    state: &NodeState,
+    fatal: &FatalSender,
+    former_directory: Option<u64>,
+) -> Result<Option<MetadataServer>, NodeError> {
+    if !has_role(state, Role::MetadataServer) {
+        return Ok(None);
+    }
+    let path = state.config.node_dir().join("metadata");
+    let description = joining::description(state);
+    let mut options = joining::metadata_options(state);
+    options.former_directory = former_directory;
+    if !path.exists() && data_dir::is_claimed(&state.config.node_dir()) {
+        // A new cluster would have other records at the same positions as the logs on this disk.
+        tracing::warn!(directory = %path.display(), "the metadata of this node is missing; waiting for its cluster");
+        options.auto_provision = None;
+    }
+    let server = MetadataServer::start(&path, description, options).await?;
+    let watch = watch_metadata_server(server.clone(), fatal.clone(), path);
+    tokio::spawn(abide_supervisor::guard("metadata server watch", watch));
+    Ok(Some(state.server.get_or_init(|| server).clone()))
+}
+
+async fn open_log_server(
+    state: &NodeState,
+    fatal: &FatalSender,
+) -> Result<Option<Arc<LogServer>>, NodeError> {
+    if !has_role(state, Role::LogServer) {
+        return Ok(None);
+    }
+    let path = state.config.node_dir().join("log");
+    let (fatal, failed_path) = (fatal.clone(), path.clone());
+    let options = LogServerOptions {
+        fatal: Arc::new(move |error: &StoreError| {
+            fatal.storage_failed(&failed_path, error_chain(error));
+        }),
+        ..options::log_server(&state.config)
+    };
+    blocking(move || Ok(Some(LogServer::open(&path, options)?))).await
+}
+
+async fn open_partition_stores(
+    state: &NodeState,
+) -> Result<Option<Arc<PartitionStores>>, NodeError> {
+    if !has_role(state, Role::Worker) {
+        return Ok(None);
+    }
+    let (path, options) = (partition_stores_dir(state), options::stores(&state.config));
+    blocking(move || Ok(Some(partition_stores::open(&path, options)?))).await
+}
+
+fn partition_stores_dir(state: &NodeState) -> PathBuf {
+    state.config.node_dir().join("partitions")
+}
+
+fn has_role(state: &NodeState, role: Role) -> bool {
+    state.config.roles.contains(&role)
+}
+
+/// Runs a function that waits for the disk on a thread of its own.
+async fn blocking<T: Send + 'static>(
+    open: impl FnOnce() -> Result<T, NodeError> + Send + 'static,
+) -> Result<T, NodeError> {
+    let opened = tokio::task::spawn_blocking(open).await;
+    opened.unwrap_or_else(|error| Err(NodeError::Component(error.to_string())))
+}
+
+/// Stops the node when its metadata server fails.
+async fn watch_metadata_server(server: MetadataServer, fatal: FatalSender, directory: PathBuf) {
+    let mut failure = server.failure();
+    let failed = failure.wait_for(Option::is_some).await;
+    let Ok(Some(failure)) = failed.as_deref().cloned() else {
+        return;
+    };
+    match failure {
+        ServerFailure::Raft(reason) => fatal.storage_failed(&directory, reason),
+        ServerFailure::Superseded(reason) => fatal.send(NodeError::RestartRequired(reason)),
+        ServerFailure::Outdated { directory: id, .. } => {
+            let marked = outdated::mark(directory.parent().unwrap_or(&directory), id);
+            fatal.send(marked.map_or_else(NodeError::MoveAside, |()| NodeError::Outdated(failure)));
+        }
+        ServerFailure::Diverged { .. } => fatal.send(NodeError::Diverged(failure)),
+        ServerFailure::Removed { node } => fatal.send(NodeError::Removed { node }),
+    }
+}

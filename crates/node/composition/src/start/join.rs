@@ -1,0 +1,110 @@
+//! Joins the cluster, or creates it if the configuration says so.
+
+use std::future::pending;
+use std::pin::Pin;
+use std::time::Duration;
+
+use abide_metadata::{JoinError, Joined, Metadata};
+use abide_node_operations::kubernetes::{StatefulSet, replacing};
+use abide_node_status::joining;
+use abide_node_status::state::NodeState;
+use futures::FutureExt as _;
+use tokio::sync::watch;
+
+use crate::error::{FatalSender, NodeError};
+use crate::storage::{data_dir, outdated};
+
+/// A join that takes longer than this is logged with its reason.
+const LOG_WAIT_AFTER: Duration = Duration::from_secs(2);
+/// The pause between two attempts to replace a former self.
+const REPLACE_AFTER: Duration = Duration::from_secs(3);
+
+type Joining<'a> = Pin<Box<dyn Future<Output = Result<(Metadata, Joined), JoinError>> + Send + 'a>>;
+
+/// Registers this start of the node with the cluster. A pod with a new volume waits until it has replaced its former self.
+pub(super) async fn join(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
+    let Some(set) = StatefulSet::of(&state.config) else {
+        return register(state).await;
+    };
+    loop {
+        let joined = register(state).await;
+        let Err(NodeError::Join(JoinError::NameTaken { node: former, .. })) = joined else {
+            return joined;
+        };
+        state.former_self.get_or_init(|| former);
+        let removed = match replacing::is_former_self(state, &set, former).boxed().await {
+            Ok(true) => replacing::remove(state, former).boxed().await,
+            Ok(false) => return joined,
+            Err(reason) => Err(reason),
+        };
+        match removed {
+            Ok(()) => {
+                tracing::warn!(%former, "removed the former node of this pod, whose volume is lost")
+            }
+            Err(reason) => {
+                tracing::warn!(reason, "{}", state.join_blocker());
+                tokio::time::sleep(REPLACE_AFTER).await;
+            }
+        }
+    }
+}
+
+/// Waits up to `initialization-timeout` for a cluster.
+async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
+    let config = &state.config;
+    // Boxed, because the futures below nest too deeply for the compiler.
+    let joining: Joining<'_> = match state.server.get() {
+        Some(server) => Box::pin(server.join()),
+        None => {
+            let description = joining::description(state);
+            Box::pin(Metadata::join(
+                joining::metadata_options(state),
+                description,
+            ))
+        }
+    };
+    let log_wait = async {
+        tokio::time::sleep(LOG_WAIT_AFTER).await;
+        tracing::info!(
+            addresses = ?config.metadata_client.addresses,
+            reason = %state.join_blocker(),
+            "not a member of a cluster yet"
+        );
+        pending::<()>().await;
+    };
+    let timeout = config.initialization_timeout;
+    tokio::select! {
+        joined = joining => Ok(joined?),
+        () = log_wait => unreachable!("this future never ends"),
+        () = tokio::time::sleep(timeout) => Err(NodeError::NoCluster {
+            waited: timeout,
+            addresses: config.metadata_client.addresses.join(", "),
+        }),
+    }
+}
+
+/// Checks that the data in this node's directory belongs to the cluster that it has joined.
+pub(super) async fn claim_data(state: &NodeState, metadata: &Metadata) -> Result<(), NodeError> {
+    outdated::finish(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
+    let mut views = metadata.watch();
+    let view = views.wait_for(|view| view.cluster.is_some()).await;
+    // An error means that the node stops.
+    if let Ok(view) = view
+        && let Some(cluster) = &view.cluster
+    {
+        let former = &cluster.former_fingerprints;
+        data_dir::claim(&state.config.node_dir(), cluster.fingerprint, former)?;
+    }
+    Ok(())
+}
+
+/// Restarts the node when its cluster was recovered without it, so that it joins the recovered cluster.
+pub(super) async fn watch_recovery(
+    mut superseded: watch::Receiver<Option<String>>,
+    fatal: FatalSender,
+) {
+    let found = superseded.wait_for(Option::is_some).await;
+    if let Ok(Some(reason)) = found.as_deref() {
+        fatal.send(NodeError::RestartRequired(reason.clone()));
+    }
+}

@@ -1,0 +1,8 @@
+//! Backups that the cluster creates by itself. [`runner`] creates them, as `backup_schedule` in the status says.
+//! [`verify`] checks backups for operators.
+
+mod key;
+pub mod runner;
+pub(crate) mod verify;
+
+pub use key::read_key;

@@ -1,0 +1,218 @@
+//! Compactions that operators start. Each database runs at most one at a time.
+//!
+//! Start at [`answer`]. [`Compactions`] remembers the last run of each database until the node stops.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use abide_log_server::LogServer;
+use abide_metadata::MetadataServer;
+use abide_node_status::state::NodeState;
+use abide_partition_store::PartitionStores;
+use abide_rpc::proto::cluster::{Compact, CompactState, DatabaseState};
+
+/// The progress of the selected databases. Starts their compactions first if the request says so.
+pub(crate) fn answer(
+    compactions: &Arc<Compactions>,
+    state: &NodeState,
+    request: &Compact,
+) -> CompactState {
+    let selected = |name: &str| {
+        request.databases.is_empty() || request.databases.iter().any(|database| database == name)
+    };
+    let databases = databases(state).into_iter();
+    let databases = databases.filter(|database| selected(database.name()));
+    let states = databases.map(|database| {
+        if request.start {
+            compactions.start(state, &database);
+        }
+        compactions.progress(&database)
+    });
+    CompactState {
+        databases: states.collect(),
+    }
+}
+
+/// The last compaction of each database, by the database's name.
+#[derive(Default)]
+pub(crate) struct Compactions(Mutex<BTreeMap<&'static str, Run>>);
+
+struct Run {
+    started: Instant,
+    bytes_before: u64,
+    /// `None` while the compaction runs.
+    end: Option<RunEnd>,
+}
+
+struct RunEnd {
+    took: Duration,
+    /// Why the compaction did not run; empty if it did.
+    problem: String,
+}
+
+impl Compactions {
+    /// Does nothing if a compaction of this database is running.
+    fn start(self: &Arc<Self>, state: &NodeState, database: &Database) {
+        let name = database.name();
+        if !self.begin(name, database.bytes()) {
+            return;
+        }
+        let started = check_free_space(state, database).and_then(|()| self.spawn(database.clone()));
+        if let Err(problem) = started {
+            self.end(name, problem);
+        }
+    }
+
+    fn spawn(self: &Arc<Self>, database: Database) -> Result<(), String> {
+        let name = database.name();
+        let compactions = Arc::clone(self);
+        let work = move || {
+            database.compact();
+            compactions.end(name, String::new());
+            tracing::info!(database = name, bytes = database.bytes(), "compacted");
+        };
+        // A plain thread, because a stopping node waits for blocking tasks of the runtime. RocksDB's files are
+        // consistent at every moment.
+        let thread = std::thread::Builder::new().name("compaction".to_owned());
+        thread.spawn(work).map_err(|error| error.to_string())?;
+        tracing::info!(database = name, "compaction started by an operator");
+        Ok(())
+    }
+
+    fn progress(&self, database: &Database) -> DatabaseState {
+        let bytes = database.bytes();
+        let runs = self.lock();
+        let mut state = DatabaseState {
+            name: database.name().to_owned(),
+            bytes_before: bytes,
+            bytes,
+            ..DatabaseState::default()
+        };
+        if let Some(run) = runs.get(database.name()) {
+            let took = match &run.end {
+                Some(end) => end.took,
+                None => run.started.elapsed(),
+            };
+            state.bytes_before = run.bytes_before;
+            state.running = run.end.is_none();
+            state.took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+            state.problem = (run.end.as_ref()).map_or_else(String::new, |end| end.problem.clone());
+        }
+        state
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Run>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns `false` if a compaction of this database is running.
+    fn begin(&self, database: &'static str, bytes_before: u64) -> bool {
+        let mut runs = self.lock();
+        if runs.get(database).is_some_and(|run| run.end.is_none()) {
+            return false;
+        }
+        let run = Run {
+            started: Instant::now(),
+            bytes_before,
+            end: None,
+        };
+        runs.insert(database, run);
+        true
+    }
+
+    fn end(&self, database: &'static str, problem: String) {
+        if let Some(run) = self.lock().get_mut(database) {
+            let took = run.started.elapsed();
+            run.end = Some(RunEnd { took, problem });
+        }
+    }
+}
+
+/// A compaction writes all files again before it deletes the old ones.
+fn check_free_space(state: &NodeState, database: &Database) -> Result<(), String> {
+    let member = state.member.get();
+    let log_server = member.and_then(|member| member.log_server.as_ref());
+    let Some(free) = log_server.and_then(|server| server.free_bytes()) else {
+        return Ok(());
+    };
+    let reserved = state.config.log_server.min_free_space.0;
+    let needed = database.bytes().saturating_add(reserved);
+    match needed <= free {
+        true => Ok(()),
+        false => Err(format!(
+            "not enough disk space: needs {} MiB, {} MiB are free",
+            needed >> 20,
+            free >> 20
+        )),
+    }
+}
+
+fn databases(state: &NodeState) -> Vec<Database> {
+    let member = state.member.get();
+    let stores = member.and_then(|member| member.stores.as_ref()?.upgrade());
+    let log = member.and_then(|member| member.log_server.clone());
+    let found = [
+        stores.map(Database::Partitions),
+        log.map(Database::Log),
+        state.server.get().cloned().map(Database::Metadata),
+    ];
+    found.into_iter().flatten().collect()
+}
+
+#[derive(Clone)]
+enum Database {
+    Partitions(Arc<PartitionStores>),
+    Log(Arc<LogServer>),
+    Metadata(MetadataServer),
+}
+
+impl Database {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Partitions(_) => "partitions",
+            Self::Log(_) => "log",
+            Self::Metadata(_) => "metadata",
+        }
+    }
+
+    /// The size of its files.
+    fn bytes(&self) -> u64 {
+        const FILES: &str = "rocksdb.total-sst-files-size";
+        let bytes = match self {
+            Self::Partitions(stores) => {
+                let properties = [FILES, "rocksdb.total-blob-file-size"];
+                properties
+                    .into_iter()
+                    .map(|name| stores.property(name))
+                    .sum()
+            }
+            Self::Log(server) => server.property(FILES),
+            Self::Metadata(server) => server.property(FILES),
+        };
+        bytes.unwrap_or(0)
+    }
+
+    fn compact(&self) {
+        match self {
+            Self::Partitions(stores) => stores.compact(),
+            Self::Log(server) => server.compact(),
+            Self::Metadata(server) => server.compact(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_database_runs_one_compaction_at_a_time() {
+        let runs = Compactions::default();
+        assert!(runs.begin("log", 1));
+        assert!(!runs.begin("log", 2));
+        assert!(runs.begin("partitions", 3));
+        runs.end("log", String::new());
+        assert!(runs.begin("log", 4));
+    }
+}

@@ -1,0 +1,242 @@
+//! Finds the metadata server from which the cluster can be recovered when most metadata servers are lost.
+//!
+//! Start at [`survey`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_metadata::{Holdings, LogPosition, NodeDescription};
+use abide_node_status::joining::{self, host_and_port};
+use abide_node_status::node_order::NodeOrder;
+use abide_node_status::state::NodeState;
+use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
+use abide_rpc::proto::recovery::{
+    DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyMetadata,
+};
+use abide_tls::{Tls, connect_channel};
+use abide_types::{Role, error_chain};
+use tonic::transport::{Channel, Endpoint};
+
+/// Time that a server has to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What the metadata server of this node stores. `None` without the role.
+pub(crate) fn own(state: &NodeState) -> Option<MetadataHolding> {
+    let NodeDescription { name, address, .. } = joining::description(state);
+    let holding = match state.server.get()?.holdings() {
+        Ok(holdings) => holding_of(holdings, address),
+        Err(error) => MetadataHolding {
+            name,
+            address,
+            unreachable: error.to_string(),
+            ..MetadataHolding::default()
+        },
+    };
+    Some(holding)
+}
+
+/// What all known metadata servers store, and which one has the most.
+pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
+    let own_address = joining::description(state).address;
+    let own = own(state);
+    let asked = addresses(state)
+        .into_iter()
+        .filter(|address| *address != own_address)
+        .map(|address| async move { ask(&address, state.tls.clone()).await });
+    let mut servers: Vec<MetadataHolding> = own.into_iter().collect();
+    for answer in futures::future::join_all(asked).await {
+        // A server may be known by several addresses. Nodes without a metadata server send an empty answer.
+        let known = |found: &MetadataHolding| answer.node != 0 && found.node == answer.node;
+        let is_empty = answer.name.is_empty() && answer.unreachable.is_empty();
+        if !is_empty && !servers.iter().any(known) {
+            servers.push(answer);
+        }
+    }
+    servers.sort_by_cached_key(|server| (server.node == 0, NodeOrder::of(&server.name)));
+    let best = best(&servers);
+    MetadataSurvey {
+        quorum: best.is_some_and(|best| has_quorum(best, &servers)),
+        best: best.map_or(0, |best| best.node),
+        servers,
+    }
+}
+
+/// All known addresses: from the configuration, the metadata, and the log of this node's server.
+fn addresses(state: &NodeState) -> BTreeSet<String> {
+    let mut addresses: BTreeSet<String> =
+        BTreeSet::from_iter(state.config.metadata_client.hosts_and_ports());
+    if let Some(member) = state.member.get() {
+        let view = member.metadata.view();
+        let servers = view.nodes.with_role(Role::MetadataServer);
+        addresses.extend(servers.map(|(_, entry)| host_and_port(&entry.address).to_owned()));
+    }
+    if let Some(Ok(holdings)) = state.server.get().map(|server| server.holdings()) {
+        addresses.extend(
+            holdings
+                .servers
+                .iter()
+                .map(|(_, address)| host_and_port(address).to_owned()),
+        );
+    }
+    addresses
+}
+
+async fn ask(address: &str, tls: Option<Arc<Tls>>) -> MetadataHolding {
+    let unreachable = |reason: String| MetadataHolding {
+        address: address.to_owned(),
+        unreachable: reason,
+        ..MetadataHolding::default()
+    };
+    let mut client = match client(address, tls).await {
+        Ok(client) => client,
+        Err(reason) => return unreachable(reason),
+    };
+    match client.metadata(SurveyMetadata { local: true }).await {
+        Ok(survey) => {
+            let mut servers = survey.into_inner().servers.into_iter();
+            servers.next().unwrap_or_default()
+        }
+        Err(status) => unreachable(status.message().to_owned()),
+    }
+}
+
+/// A connection to the recovery service of another node.
+pub(crate) async fn client(
+    address: &str,
+    tls: Option<Arc<Tls>>,
+) -> Result<RecoveryClient<Channel>, String> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| format!("invalid address '{address}': {error}"))?
+        .connect_timeout(ANSWER_TIMEOUT)
+        .timeout(ANSWER_TIMEOUT);
+    let connecting = connect_channel(&endpoint, tls);
+    let connecting = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await;
+    let channel = connecting
+        .map_err(|_| format!("no connection within {ANSWER_TIMEOUT:?}"))?
+        .map_err(|error| error_chain(&error))?;
+    Ok(RecoveryClient::new(channel))
+}
+
+fn holding_of(holdings: Holdings, address: String) -> MetadataHolding {
+    MetadataHolding {
+        node: holdings.node.map_or(0, |node| node.0),
+        name: holdings.name,
+        address,
+        unreachable: String::new(),
+        fingerprint: holdings.fingerprint,
+        former: holdings.former,
+        term: holdings.term,
+        last: Some(Position {
+            term: holdings.last.term,
+            node: holdings.last.node,
+            index: holdings.last.index,
+        }),
+        committed: holdings.committed,
+        applied: holdings.applied,
+        voters: holdings.voters.iter().map(|voter| voter.0).collect(),
+        quorum: u32::try_from(holdings.quorum).unwrap_or(u32::MAX),
+        documents: holdings
+            .documents
+            .into_iter()
+            .map(|(key, version)| DocumentVersion { key, version })
+            .collect(),
+    }
+}
+
+/// The last entry of a server's log.
+pub(crate) fn position(last: Option<&Position>) -> LogPosition {
+    last.map_or_else(LogPosition::default, |last| LogPosition {
+        term: last.term,
+        node: last.node,
+        index: last.index,
+    })
+}
+
+/// The server with the most committed changes: the one with the highest last entry, as in an election. Servers that
+/// an earlier recovery abandoned do not count.
+fn best(servers: &[MetadataHolding]) -> Option<&MetadataHolding> {
+    let is_abandoned = |found: &MetadataHolding| {
+        let fingerprint = found.fingerprint;
+        servers
+            .iter()
+            .any(|other| other.former.contains(&fingerprint))
+    };
+    servers
+        .iter()
+        .filter(|found| found.node != 0 && found.fingerprint != 0 && !is_abandoned(found))
+        // Among equals the first one wins, so that all nodes give the same answer.
+        .rev()
+        .max_by_key(|found| position(found.last.as_ref()))
+}
+
+/// Whether enough voters answer to elect a leader. `best` knows the current voters.
+fn has_quorum(best: &MetadataHolding, servers: &[MetadataHolding]) -> bool {
+    let votes = |found: &&MetadataHolding| {
+        found.fingerprint == best.fingerprint && best.voters.contains(&found.node)
+    };
+    let answering = servers.iter().filter(votes).count();
+    0 < best.quorum && best.quorum as usize <= answering
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holding(node: u32, fingerprint: u64, term: u64, index: u64) -> MetadataHolding {
+        MetadataHolding {
+            node,
+            fingerprint,
+            last: Some(Position {
+                term,
+                node: 1,
+                index,
+            }),
+            voters: vec![1, 2, 3],
+            quorum: 2,
+            ..MetadataHolding::default()
+        }
+    }
+
+    fn judge(servers: &[MetadataHolding]) -> (u32, bool) {
+        best(servers).map_or((0, false), |best| (best.node, has_quorum(best, servers)))
+    }
+
+    #[test]
+    fn the_server_with_the_highest_last_entry_is_best() {
+        assert_eq!(judge(&[]), (0, false));
+        assert_eq!(judge(&[holding(3, 7, 2, 9)]), (3, false));
+        // A higher term beats a longer log.
+        let learner = MetadataHolding {
+            voters: vec![1, 2, 3],
+            ..holding(4, 7, 3, 8)
+        };
+        assert_eq!(judge(&[holding(3, 7, 2, 9), learner]), (4, false));
+    }
+
+    #[test]
+    fn a_majority_needs_no_recovery() {
+        assert_eq!(
+            judge(&[holding(1, 7, 2, 9), holding(3, 7, 2, 9)]),
+            (1, true)
+        );
+        // Servers of another cluster or with an empty disk do not count.
+        let empty = MetadataHolding::default();
+        assert_eq!(
+            judge(&[holding(1, 8, 1, 1), holding(3, 7, 2, 9), empty]),
+            (3, false)
+        );
+    }
+
+    #[test]
+    fn abandoned_servers_do_not_count() {
+        let recovered = MetadataHolding {
+            former: vec![7],
+            voters: vec![3],
+            quorum: 1,
+            ..holding(3, 8, 1, 5)
+        };
+        let old = [holding(1, 7, 9, 99), holding(2, 7, 9, 99), recovered];
+        assert_eq!(judge(&old), (3, true));
+    }
+}

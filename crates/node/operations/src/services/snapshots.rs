@@ -1,0 +1,396 @@
+//! The gRPC service for snapshots of partitions and backups of the cluster.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use abide_metadata::{Txn, keys};
+use abide_node_status::backup_schedule::{Event, Schedule, Settings};
+use abide_node_status::state::NodeState;
+use abide_partition_client::PartitionClient;
+use abide_processor::backup::{self, Order, Progress};
+use abide_processor::{Origin, SnapshotRepository};
+use abide_rpc::proto::partition::TakeSnapshot;
+use abide_rpc::proto::snapshots::snapshots_server::Snapshots;
+use abide_rpc::proto::snapshots::{
+    Backup, BackupProgress, CreateBackupRequest, CreateSnapshots, DeleteBackupRequest, Document,
+    ListBackupsReply, ListBackupsRequest, ListSnapshots, ListSnapshotsReply, PlanRestoreReply,
+    PlanRestoreRequest, ResumeReply, ResumeRequest, SetBackupScheduleReply,
+    SetBackupScheduleRequest, SnapshotOutcome, VerifyBackupRequest, backup_progress::Step,
+    snapshot_outcome::Outcome,
+};
+use abide_snapshots::{
+    BackupManifest, Backups, Destination, ListedBackup, RepositoryError, new_id,
+};
+use abide_types::{PartitionId, Timestamp, error_chain};
+use futures::{Stream, StreamExt as _};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use crate::backups::{read_key, verify};
+use crate::{commit, snapshots};
+
+/// A warning before the deletion of a backup from which this cluster was restored.
+const RESTORED_FROM_IT: &str = "this cluster was restored from this backup: until the first snapshot, a replica that loses its state can only be rebuilt from it or from another replica";
+/// Progress steps that are buffered for a client.
+const MAX_BUFFERED_STEPS: usize = 16;
+
+/// Answers from the leaders of the partitions and from the object store.
+pub(super) struct SnapshotsService {
+    pub(super) state: Arc<NodeState>,
+    pub(super) repository: Arc<SnapshotRepository>,
+}
+
+type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+#[tonic::async_trait]
+impl Snapshots for SnapshotsService {
+    type CreateStream = Answers<SnapshotOutcome>;
+    type CreateBackupStream = Answers<BackupProgress>;
+    type VerifyBackupStream = Answers<BackupProgress>;
+    type DeleteBackupStream = Answers<BackupProgress>;
+
+    async fn create(
+        &self,
+        request: Request<CreateSnapshots>,
+    ) -> Result<Response<Self::CreateStream>, Status> {
+        let request = request.into_inner();
+        let partitions = self.partitions(&request.partitions)?;
+        let router = self.router()?;
+        let (sender, receiver) = mpsc::channel(MAX_BUFFERED_STEPS);
+        for partition in partitions {
+            let (router, sender) = (router.clone(), sender.clone());
+            let take = TakeSnapshot {
+                min_lsn: request.min_lsn,
+                trim: request.trim,
+            };
+            tokio::spawn(async move {
+                let snapshot = snapshots::take(&router, partition, take).await;
+                let outcome = SnapshotOutcome {
+                    partition: partition.0.into(),
+                    outcome: Some(match snapshot {
+                        Ok(stored) => Outcome::Stored(snapshots::to_wire(&stored)),
+                        Err(reason) => Outcome::Failed(reason),
+                    }),
+                };
+                // Fails if the client has disconnected. The snapshot is stored all the same.
+                let _ = sender.send(Ok(outcome)).await;
+            });
+        }
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+
+    async fn list(
+        &self,
+        request: Request<ListSnapshots>,
+    ) -> Result<Response<ListSnapshotsReply>, Status> {
+        let partitions = self.partitions(&request.into_inner().partitions)?;
+        let router = self.router()?;
+        let lists = partitions
+            .into_iter()
+            .map(|partition| snapshots::list(&router, partition));
+        let (destinations, partitions): (Vec<_>, Vec<_>) =
+            futures::future::join_all(lists).await.into_iter().unzip();
+        let destination = destinations.into_iter().find(|url| !url.is_empty());
+        Ok(Response::new(ListSnapshotsReply {
+            destination: destination.unwrap_or_default(),
+            partitions,
+        }))
+    }
+
+    async fn create_backup(
+        &self,
+        request: Request<CreateBackupRequest>,
+    ) -> Result<Response<Self::CreateBackupStream>, Status> {
+        let url = request.into_inner().url;
+        let router = self.router()?;
+        let order = Order {
+            id: new_id(),
+            destination: self.destination(&url)?,
+            key: read_key(&self.state.config).map_err(Status::unknown)?,
+            is_scheduled: false,
+        };
+        let state = Arc::clone(&self.state);
+        Ok(run_with_progress(|progress| {
+            Box::pin(async move {
+                let member = state.joined().map_err(|blocker| blocker.to_string())?;
+                let made = backup::back_up(&member.metadata, &router, &order, &progress);
+                let manifest = made.await;
+                let manifest = manifest.map_err(|error| error_chain(&error))?;
+                let at = manifest.created_at;
+                note(&state, &url, &manifest.id, Event::Created { at }).await;
+                Ok(backup::summary(&manifest))
+            })
+        }))
+    }
+
+    async fn list_backups(
+        &self,
+        request: Request<ListBackupsRequest>,
+    ) -> Result<Response<ListBackupsReply>, Status> {
+        let backups = self.backups(&request.into_inner().url)?;
+        let listed = verify::list(&backups, self.repository.known_files()).await;
+        let backups = listed.map_err(|error| to_status(&error))?;
+        Ok(Response::new(ListBackupsReply { backups }))
+    }
+
+    async fn verify_backup(
+        &self,
+        request: Request<VerifyBackupRequest>,
+    ) -> Result<Response<Self::VerifyBackupStream>, Status> {
+        let VerifyBackupRequest { url, id } = request.into_inner();
+        let (found, backups) = (self.find(&url, &id).await?, self.backups(&url)?);
+        let (state, repository) = (Arc::clone(&self.state), Arc::clone(&self.repository));
+        Ok(run_with_progress(|progress| {
+            Box::pin(async move {
+                let verified = verify::verify(&backups, found, repository.known_files(), &progress);
+                let backup = verified.await.map_err(|error| error_chain(&error))?;
+                let Backup { id, problem, .. } = &backup;
+                if !problem.is_empty() {
+                    note(&state, &url, id, Event::Lost).await;
+                    return Err(format!("backup {id} is damaged: {problem}"));
+                }
+                note(&state, &url, id, Event::Verified).await;
+                Ok(backup)
+            })
+        }))
+    }
+
+    async fn delete_backup(
+        &self,
+        request: Request<DeleteBackupRequest>,
+    ) -> Result<Response<Self::DeleteBackupStream>, Status> {
+        let DeleteBackupRequest { url, id, dry_run } = request.into_inner();
+        if id.is_empty() {
+            return Err(Status::invalid_argument(
+                "the request lacks the id of the backup",
+            ));
+        }
+        let (found, backups) = (self.find(&url, &id).await?, self.backups(&url)?);
+        let (state, summary) = (Arc::clone(&self.state), verify::summary(&found));
+        let is_restored_from_it = found.manifest.is_ok_and(|it| self.is_restored_from(&it));
+        Ok(run_with_progress(move |progress| {
+            Box::pin(async move {
+                let notify = async |text: String| {
+                    let sent = backup::notify(&progress, Step::Doing(text)).await;
+                    sent.map_err(|error| error.to_string())
+                };
+                if is_restored_from_it {
+                    notify(RESTORED_FROM_IT.to_owned()).await?;
+                }
+                if !dry_run {
+                    tracing::warn!(id, url, "an operator deletes a backup");
+                    let now = Timestamp::from_system(abide_clock::time_of_day());
+                    let deleted = backups.delete(&id, now.0).await;
+                    let deleted = deleted.map_err(|error| error_chain(&error))?;
+                    note(&state, &url, &id, Event::Lost).await;
+                    notify(format!("deleted {deleted} objects")).await?;
+                }
+                Ok(summary)
+            })
+        }))
+    }
+
+    async fn plan_restore(
+        &self,
+        request: Request<PlanRestoreRequest>,
+    ) -> Result<Response<PlanRestoreReply>, Status> {
+        let PlanRestoreRequest { url, id, paused } = request.into_inner();
+        let manifest = self.find(&url, &id).await?.manifest;
+        let manifest = manifest.map_err(|error| to_status(&error))?;
+        let key = read_key(&self.state.config).map_err(Status::unknown)?;
+        let plan = backup::plan_restore(&url, manifest, key.as_ref());
+        let mut plan = plan.map_err(|error| Status::data_loss(error_chain(&error)))?;
+        plan.documents.extend(paused.then(|| Document {
+            key: keys::PAUSED.to_owned(),
+            value: "{}".into(),
+        }));
+        Ok(Response::new(plan))
+    }
+
+    async fn resume(&self, _: Request<ResumeRequest>) -> Result<Response<ResumeReply>, Status> {
+        let metadata = &self.state.joined()?.metadata;
+        let was_paused = commit::read(metadata, keys::PAUSED).await?.is_some();
+        if was_paused {
+            commit::commit(metadata, Txn::new().delete(keys::PAUSED)).await?;
+        }
+        Ok(Response::new(ResumeReply { was_paused }))
+    }
+
+    async fn set_backup_schedule(
+        &self,
+        request: Request<SetBackupScheduleRequest>,
+    ) -> Result<Response<SetBackupScheduleReply>, Status> {
+        let SetBackupScheduleRequest {
+            url,
+            every_ms,
+            keep,
+        } = request.into_inner();
+        let metadata = &self.state.joined()?.metadata;
+        let settings = (!url.is_empty()).then_some(Settings {
+            url,
+            every_ms,
+            keep,
+        });
+        if let Some(Settings { url, .. }) = &settings {
+            if every_ms < 1000 || keep == 0 {
+                return Err(Status::invalid_argument(
+                    "use an interval of 1s or more, and keep at least one backup",
+                ));
+            }
+            // A mistake shows now, and not only in the status.
+            self.backups(url)?
+                .list()
+                .await
+                .map_err(|error| to_status(&error))?;
+        }
+        let now = Timestamp::from_system(abide_clock::time_of_day());
+        let change = |schedule: &mut Schedule| {
+            schedule.set(settings.clone(), now);
+            Ok(true)
+        };
+        commit::change(metadata, change).await?;
+        Ok(Response::new(SetBackupScheduleReply {}))
+    }
+}
+
+impl SnapshotsService {
+    fn router(&self) -> Result<PartitionClient, Status> {
+        let processors = self.state.joined()?.processors.get();
+        let processors = processors.ok_or_else(|| Status::unavailable("the node is starting"))?;
+        Ok(processors.router())
+    }
+
+    /// Checks partition numbers. An empty list means all partitions.
+    fn partitions(&self, numbers: &[u32]) -> Result<Vec<PartitionId>, Status> {
+        let count = self.state.joined()?.partition_count();
+        if numbers.is_empty() {
+            return Ok((0..count).map(PartitionId).collect());
+        }
+        let check = |number: &u32| {
+            let partition = u16::try_from(*number).ok();
+            let partition = partition.filter(|partition| *partition < count);
+            partition.map(PartitionId).ok_or_else(|| {
+                Status::not_found(format!(
+                    "partition {number} does not exist; the cluster has {count}"
+                ))
+            })
+        };
+        numbers.iter().map(check).collect()
+    }
+
+    fn backups(&self, url: &str) -> Result<Backups, Status> {
+        self.destination(url).map(Backups::at)
+    }
+
+    fn destination(&self, url: &str) -> Result<Destination, Status> {
+        let allowed = &self.state.config.worker.snapshots.backup_destinations;
+        if !is_allowed(url, allowed) {
+            return Err(Status::permission_denied(format!(
+                "backups at '{url}' are not allowed; see `worker.snapshots.backup-destinations`"
+            )));
+        }
+        let destination = self.repository.destination(url);
+        destination.map_err(|error| to_status(&error))
+    }
+
+    /// An empty id means the latest backup.
+    async fn find(&self, url: &str, id: &str) -> Result<ListedBackup, Status> {
+        let found = self.backups(url)?.get((!id.is_empty()).then_some(id)).await;
+        found.map_err(|error| to_status(&error))
+    }
+
+    /// Whether this cluster was restored from the backup, so that replicas that lost their state may need it.
+    fn is_restored_from(&self, manifest: &BackupManifest) -> bool {
+        let Some(member) = self.state.member.get() else {
+            return false;
+        };
+        let view = member.metadata.view();
+        manifest.snapshots.iter().any(|found| {
+            let origin = Origin::of(&view, PartitionId(found.partition));
+            origin.is_some_and(|origin| origin.snapshot.id == found.snapshot.id)
+        })
+    }
+}
+
+/// Updates the status of backups after a command, whose result does not depend on it.
+async fn note(state: &NodeState, url: &str, id: &str, event: Event) {
+    let change = |schedule: &mut Schedule| Ok(schedule.note(url, id, event));
+    // The view comes first, so that most commands do not wait for metadata servers without a quorum.
+    if let Some(member) = state.member.get()
+        && Schedule::of(&member.metadata.view())
+            .unwrap_or_default()
+            .note(url, id, event)
+        && let Err(error) = commit::change(&member.metadata, change).await
+    {
+        tracing::warn!(
+            id,
+            error = error_chain(&error),
+            "cannot update the status of backups"
+        );
+    }
+}
+
+/// Whether `url` is one of the `allowed` ones or below it. An empty list allows all.
+fn is_allowed(url: &str, allowed: &[String]) -> bool {
+    let is_below = |allowed: &String| {
+        let allowed = allowed.trim_end_matches('/');
+        let rest = url.strip_prefix(allowed);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    // Some stores resolve `..`.
+    let leaves = url.split('/').any(|part| part == "..");
+    allowed.is_empty() || (!leaves && allowed.iter().any(is_below))
+}
+
+type Running = Pin<Box<dyn Future<Output = Result<Backup, String>> + Send>>;
+
+/// Runs an operation in its own task and streams its steps and its result to the client.
+fn run_with_progress(run: impl FnOnce(Progress) -> Running) -> Response<Answers<BackupProgress>> {
+    let (progress, receiver) = mpsc::channel(MAX_BUFFERED_STEPS);
+    let running = run(progress.clone());
+    tokio::spawn(async move {
+        let step = match running.await {
+            Ok(backup) => Step::Done(backup),
+            Err(reason) => Step::Failed(reason),
+        };
+        // Fails if the client has disconnected.
+        let _ = backup::notify(&progress, step).await;
+    });
+    let steps = ReceiverStream::new(receiver);
+    let steps = steps.map(|step| Ok(BackupProgress { step: Some(step) }));
+    Response::new(Box::pin(steps))
+}
+
+fn to_status(error: &RepositoryError) -> Status {
+    let message = error_chain(error);
+    match error {
+        RepositoryError::Url { .. } | RepositoryError::Id { .. } => {
+            Status::invalid_argument(message)
+        }
+        RepositoryError::Busy { .. } => Status::aborted(message),
+        RepositoryError::Missing { .. } => Status::not_found(message),
+        RepositoryError::Store { .. } | RepositoryError::Io { .. } => Status::unknown(message),
+        _ => Status::data_loss(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backups_stay_at_the_allowed_destinations() {
+        let allowed = ["s3://backups/prod/".to_owned()];
+        for (url, expected) in [
+            ("s3://backups/prod", true),
+            ("s3://backups/prod/daily", true),
+            ("s3://backups/production", false),
+            ("s3://backups/prod/../other", false),
+            ("file:///etc", false),
+        ] {
+            assert_eq!(is_allowed(url, &allowed), expected, "{url}");
+            assert!(is_allowed(url, &[]));
+        }
+    }
+}

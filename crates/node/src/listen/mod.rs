@@ -1,7 +1,0 @@
-//! Ports and Unix sockets. Start at [`listeners::Listeners::bind`].
-
-pub(crate) mod files;
-pub(crate) mod listeners;
-pub(crate) mod metrics_port;
-pub(crate) mod node_port;
-pub(crate) mod ports;

@@ -1,0 +1,358 @@
+//! The document with the schedule of backups and their state.
+//!
+//! A *run* creates a backup if the last good one is an interval old. Then it checks the backups and deletes old ones.
+
+use std::time::Duration;
+
+use abide_metadata::{Document, View, keys};
+use abide_partition_client::millis;
+use abide_rpc::proto::cluster::{BackupSchedule, DamagedBackup};
+use abide_snapshots::{History, RepositoryError};
+use abide_types::{Timestamp, error_chain};
+use serde::{Deserialize, Serialize};
+
+/// A failed run is repeated after this time, unless the next backup is due earlier.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// The longest time between two runs.
+const CHECK_AFTER: Duration = Duration::from_secs(60 * 60);
+/// The number of damaged backups that the document names.
+const DAMAGED_MAX: usize = 8;
+
+/// The metadata document [`keys::BACKUPS`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Schedule {
+    #[serde(skip)]
+    version: u64,
+    /// `None` without a schedule.
+    pub settings: Option<Settings>,
+    /// Set while a node creates a backup, or has stopped in the middle of one.
+    pub claim: Option<Claim>,
+    /// When the last run began that has ended.
+    ran_at: Option<u64>,
+    /// When the last backup was created. A leader of version 0.2.0 counts the interval from it.
+    tried_at: Option<u64>,
+    /// Whether an operator has changed the settings or the backups since the last run began.
+    is_run_wanted: bool,
+    /// The last backup at the destination that has succeeded.
+    pub last_id: String,
+    /// When it was created, or else when the destination was set.
+    good_at: u64,
+    /// Why the last run has failed. Empty if it has not.
+    pub failure: String,
+    /// The ids and problems of the latest damaged backups, and the number of all.
+    damaged: Vec<(String, String)>,
+    damaged_count: usize,
+    /// The id and the time of the last backup of an operator or of a former schedule.
+    unscheduled: Option<(String, u64)>,
+    is_turned_off: bool,
+}
+
+/// What an operator has ordered.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// The destination.
+    pub url: String,
+    /// The interval.
+    pub every_ms: u64,
+    /// The number of backups to keep.
+    pub keep: u32,
+}
+
+/// The right of one node to create a backup and to delete old ones.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// The id of the backup.
+    pub id: String,
+    /// Its destination.
+    pub url: String,
+    /// Increases while the node works, so that others can tell when it has stopped.
+    pub renewals: u64,
+}
+
+/// What an operator has done with a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Event {
+    /// Created it.
+    Created {
+        /// When.
+        at: u64,
+    },
+    /// Found it intact.
+    Verified,
+    /// Deleted it, or found it damaged.
+    Lost,
+}
+
+/// How a run has ended.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The backups at the destination, if they were checked.
+    pub history: Option<History>,
+    /// Why it has failed.
+    pub failure: Option<String>,
+}
+
+impl Document for Schedule {
+    const KEY: &'static str = keys::BACKUPS;
+
+    fn version(&self) -> u64 {
+        self.version
+    }
+
+    fn set_version(&mut self, version: u64) {
+        self.version = version;
+    }
+}
+
+impl Schedule {
+    /// The document in a view, if it is valid.
+    pub fn of(view: &View) -> Option<Self> {
+        Self::from_versioned(view.raw(Self::KEY)?).ok()
+    }
+
+    /// Changes the settings. The first backup at a new destination is due at once.
+    pub fn set(&mut self, settings: Option<Settings>, now: Timestamp) {
+        if settings.as_ref().map(|it| &it.url) != self.url() {
+            *self = Self {
+                version: self.version,
+                claim: self.claim.take(),
+                good_at: now.0,
+                unscheduled: self.last_backup(),
+                ..Self::default()
+            };
+        }
+        (self.is_run_wanted, self.is_turned_off) = (true, settings.is_none());
+        self.settings = settings;
+    }
+
+    /// Notes what an operator has done with a backup at `url`. Returns whether the document has changed.
+    pub fn note(&mut self, url: &str, id: &str, event: Event) -> bool {
+        let before = self.clone();
+        match event {
+            Event::Created { at } => self.unscheduled = Some((id.to_owned(), at)),
+            Event::Lost => _ = self.unscheduled.take_if(|(last, _)| last == id),
+            Event::Verified => {}
+        }
+        let is_here = self
+            .url()
+            .is_some_and(|own| own.trim_end_matches('/') == url.trim_end_matches('/'));
+        // A new backup can repair others.
+        self.is_run_wanted |= is_here && (event == Event::Lost || 0 < self.damaged_count);
+        *self != before
+    }
+
+    /// The time of the last backup at any destination.
+    pub(crate) fn last_backup_at(&self) -> Option<u64> {
+        self.last_backup().map(|(_, at)| at)
+    }
+
+    fn last_backup(&self) -> Option<(String, u64)> {
+        let scheduled = (!self.last_id.is_empty()).then(|| (self.last_id.clone(), self.good_at));
+        scheduled
+            .into_iter()
+            .chain(self.unscheduled.clone())
+            .max_by_key(|(_, at)| *at)
+    }
+
+    /// Whether no operator has set the schedule or turned it off.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.settings.is_none() && !self.is_turned_off
+    }
+
+    fn url(&self) -> Option<&String> {
+        self.settings.as_ref().map(|settings| &settings.url)
+    }
+
+    /// Whether a run is due.
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        self.settings.as_ref().is_some_and(|settings| {
+            let pause = match self.failure.is_empty() {
+                _ if self.is_run_wanted || self.claim.is_some() => 0,
+                true if self.needs_backup(now) => 0,
+                true => millis(CHECK_AFTER),
+                false => settings.every_ms.min(millis(RETRY_AFTER)),
+            };
+            // In both directions, because a clock may have been ahead.
+            self.ran_at.is_none_or(|at| pause <= at.abs_diff(now.0))
+        })
+    }
+
+    /// Whether a run has to create a backup.
+    pub fn needs_backup(&self, now: Timestamp) -> bool {
+        let is_old = |settings: &Settings| settings.every_ms <= self.good_at.abs_diff(now.0);
+        self.last_id.is_empty() || self.settings.as_ref().is_some_and(is_old)
+    }
+
+    /// Claims a run. Returns the claim of the last one, if that was interrupted.
+    pub fn begin(&mut self, id: &str, url: &str) -> Option<Claim> {
+        self.is_run_wanted = false;
+        self.claim.replace(Claim {
+            id: id.to_owned(),
+            url: url.to_owned(),
+            renewals: 0,
+        })
+    }
+
+    /// Notes the backup of the current run.
+    pub fn backed_up(&mut self, at: u64) {
+        if let Some(claim) = self
+            .claim
+            .clone()
+            .filter(|claim| Some(&claim.url) == self.url())
+        {
+            (self.last_id, self.good_at, self.tried_at) = (claim.id, at, Some(at));
+        }
+    }
+
+    /// Ends the claim of a run that began at `begun`.
+    pub fn finish(&mut self, begun: Timestamp, outcome: &Outcome) {
+        if self
+            .claim
+            .take()
+            .is_none_or(|claim| Some(&claim.url) != self.url())
+        {
+            return;
+        }
+        self.ran_at = Some(begun.0);
+        self.failure = outcome.failure.clone().unwrap_or_default();
+        let Some(history) = &outcome.history else {
+            return;
+        };
+        let damaged = history
+            .problems
+            .iter()
+            .rev()
+            .filter(|(_, error)| error.is_damage());
+        self.damaged = damaged
+            .map(|(id, error)| (id.clone(), error_chain(error)))
+            .collect();
+        self.unscheduled
+            .take_if(|(last, _)| self.damaged.iter().any(|(id, _)| id == last));
+        self.damaged_count = self.damaged.len();
+        self.damaged.truncate(DAMAGED_MAX);
+        // A damaged or deleted backup is replaced without waiting for the interval. A failed read says nothing about it.
+        if history
+            .problems
+            .get(&self.last_id)
+            .is_none_or(RepositoryError::is_damage)
+        {
+            (self.last_id, self.good_at) = history
+                .latest()
+                .cloned()
+                .unwrap_or((String::new(), self.good_at));
+        }
+    }
+
+    /// `None` without a schedule.
+    pub fn status(self, now: Timestamp) -> Option<BackupSchedule> {
+        let Settings {
+            url,
+            every_ms,
+            keep,
+        } = self.settings?;
+        Some(BackupSchedule {
+            url,
+            every_ms,
+            keep,
+            last_id: self.last_id,
+            age_ms: now.0.saturating_sub(self.good_at),
+            failure: self.failure,
+            damaged: self
+                .damaged
+                .into_iter()
+                .map(|(id, problem)| DamagedBackup { id, problem })
+                .collect(),
+            damaged_count: self.damaged_count as u64,
+        })
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    const HOUR: u64 = 3_600_000;
+
+    fn hourly(url: &str) -> Option<Settings> {
+        let (url, every_ms) = (url.to_owned(), HOUR);
+        Some(Settings {
+            url,
+            every_ms,
+            keep: 2,
+        })
+    }
+
+    fn run(schedule: &mut Schedule, url: &str, at: u64, failure: Option<&str>) {
+        schedule.begin(&format!("at{at}"), url);
+        if failure.is_none_or(|step| step == "pruning") {
+            schedule.backed_up(at);
+        }
+        let (history, failure) = (None, failure.map(str::to_owned));
+        schedule.finish(Timestamp(at), &Outcome { history, failure });
+    }
+
+    #[test]
+    fn a_failed_or_interrupted_pruning_is_repeated_without_a_backup() {
+        let mut schedule = Schedule::default();
+        schedule.set(hourly("a"), Timestamp(0));
+        run(&mut schedule, "a", 0, Some("pruning"));
+        let next = |schedule: &Schedule, at| {
+            (
+                schedule.is_due(Timestamp(at)),
+                schedule.needs_backup(Timestamp(at)),
+            )
+        };
+        assert_eq!(next(&schedule, 59_999), (false, false));
+        assert_eq!(next(&schedule, 60_000), (true, false));
+        assert_eq!(next(&schedule, HOUR), (true, true));
+        run(&mut schedule, "a", HOUR, None);
+        schedule.begin("interrupted", "a");
+        schedule.backed_up(2 * HOUR);
+        assert_eq!(next(&schedule, 2 * HOUR + 1), (true, false));
+    }
+
+    #[test]
+    fn daily_backups_are_checked_each_hour() {
+        let mut schedule = Schedule::default();
+        schedule.set(
+            hourly("a").map(|it| Settings {
+                every_ms: 24 * HOUR,
+                ..it
+            }),
+            Timestamp(0),
+        );
+        run(&mut schedule, "a", 0, None);
+        assert!(!schedule.is_due(Timestamp(HOUR - 1)));
+        assert!(schedule.is_due(Timestamp(HOUR)) && !schedule.needs_backup(Timestamp(HOUR)));
+    }
+
+    #[test]
+    fn a_failure_is_repeated_soon_and_keeps_the_last_good_backup() {
+        let mut schedule = Schedule::default();
+        assert!(!schedule.is_due(Timestamp(0)));
+        schedule.set(hourly("a"), Timestamp(0));
+        assert!(schedule.is_due(Timestamp(0)));
+        run(&mut schedule, "a", 0, None);
+        assert!(!schedule.is_due(Timestamp(HOUR - 1)));
+        run(&mut schedule, "a", HOUR, Some("full"));
+        assert!(schedule.is_due(Timestamp(HOUR + 60_000)));
+        let status = schedule.status(Timestamp(HOUR)).unwrap();
+        assert_eq!(
+            (&*status.last_id, status.age_ms, &*status.failure),
+            ("at0", HOUR, "full")
+        );
+    }
+
+    #[test]
+    fn neither_a_wrong_clock_nor_a_former_destination_delays_a_backup() {
+        let mut schedule = Schedule::default();
+        schedule.set(hourly("a"), Timestamp(0));
+        run(&mut schedule, "a", 99 * HOUR, None);
+        assert!(schedule.is_due(Timestamp(HOUR)));
+        schedule.set(hourly("b"), Timestamp(HOUR));
+        run(&mut schedule, "a", HOUR, None);
+        assert!(schedule.is_due(Timestamp(HOUR)));
+    }
+}

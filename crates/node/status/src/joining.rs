@@ -1,0 +1,64 @@
+//! How this node reaches the metadata plane, and what it tells about itself.
+
+use std::sync::Arc;
+
+use abide_config::Config;
+use abide_metadata::{Http2, MetadataOptions, NodeDescription, ProvisionSettings};
+
+use crate::ports::Port;
+use crate::state::NodeState;
+
+/// The options of its metadata server and client.
+pub fn metadata_options(state: &NodeState) -> MetadataOptions {
+    let (config, tls) = (&*state.config, state.tls.clone());
+    let client = &config.metadata_client;
+    let server = &config.metadata_server;
+    MetadataOptions {
+        addresses: client.hosts_and_ports(),
+        connector: Arc::new(Http2 { tls }),
+        auto_provision: config.auto_provision.then(|| provision(config)),
+        provision_defaults: provision(config),
+        heartbeat_interval: server.heartbeat_interval,
+        election_timeout_min: server.min_election_timeout,
+        election_timeout_max: server.max_election_timeout,
+        voters_max: server.max_voters.into(),
+        snapshot_every: server.log_trim_threshold,
+        request_timeout: client.request_timeout,
+        connect_timeout: client.connect_timeout,
+        memory_bytes: config.metadata_server_memory().as_usize(),
+        clock_offset_max: config.networking.max_clock_offset,
+        ..MetadataOptions::default()
+    }
+}
+
+fn provision(config: &Config) -> ProvisionSettings {
+    ProvisionSettings {
+        partitions: config.default_num_partitions,
+        replication: config.default_replication,
+    }
+}
+
+/// Its entry in the list of nodes.
+pub fn description(state: &NodeState) -> NodeDescription {
+    let NodeState { config, ports, .. } = state;
+    let advertised = |port| {
+        let bound = ports.iter().find(|bound| bound.port == port);
+        bound.map(|bound| bound.advertised.clone())
+    };
+    let node = advertised(Port::Node).unwrap_or_default();
+    NodeDescription {
+        cluster_name: config.cluster_name.clone(),
+        name: config.node_name.clone(),
+        address: host_and_port(&node).to_owned(),
+        ingress_address: advertised(Port::Ingress),
+        admin_address: advertised(Port::Admin),
+        roles: config.roles.clone(),
+        location: config.location.clone(),
+    }
+}
+
+/// The part `host:port` of a URL.
+pub fn host_and_port(url: &str) -> &str {
+    let rest = url.strip_prefix("http://").unwrap_or(url);
+    rest.trim_end_matches('/')
+}

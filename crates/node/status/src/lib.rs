@@ -1,0 +1,30 @@
+//! What the parts of a node share, and what the node reports to operators and load balancers.
+//!
+//! [`state`] holds the parts. [`node`] describes this node, [`cluster`] combines the descriptions of all nodes, and `problems`
+//! explains what is wrong. [`health`], [`metrics`] and [`observer`] serve the results.
+
+pub mod backup_schedule;
+pub mod cluster;
+pub mod document_refresh;
+pub mod exposure;
+mod failures;
+pub mod files;
+pub mod health;
+pub mod history;
+pub mod joining;
+pub mod load;
+pub mod log_filter;
+pub mod logs;
+pub mod metrics;
+pub mod node;
+pub mod node_order;
+pub mod observer;
+pub mod peer_calls;
+pub mod ports;
+pub mod problem_log;
+mod problems;
+mod process;
+mod ready;
+pub mod replicas;
+pub mod state;
+mod stats;

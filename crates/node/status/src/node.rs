@@ -1,0 +1,157 @@
+//! The status of this node, as `cluster.proto` describes it.
+
+use abide_clock::agreement::{self, ClockFault};
+use abide_metadata::{MetadataServer, ServerState};
+use abide_rpc::proto::cluster::clock_status::Fault;
+use abide_rpc::proto::cluster::{
+    ClockStatus, DiskStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage,
+    PanicStatus, outage,
+};
+use abide_types::{NodeId, PartitionId};
+
+use super::{exposure, ready, replicas};
+use crate::files;
+use crate::state::{Member, NodeState};
+
+/// The status without the load, which only `abidectl top` needs.
+pub fn describe(state: &NodeState) -> NodeStatus {
+    let member = state.member.get();
+    let incarnation = member.map(Member::incarnation);
+    NodeStatus {
+        node: incarnation.map_or(0, |incarnation| incarnation.node.0),
+        generation: incarnation.map_or(0, |incarnation| incarnation.generation.0),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        commit: state.commit.to_owned(),
+        uptime_ms: u64::try_from(state.started.elapsed().as_millis()).unwrap_or(u64::MAX),
+        state: state.phase().name().to_owned(),
+        metadata_server: (state.server.get()).map(metadata_server),
+        metadata_version: member.map_or(0, |member| member.metadata.view().version),
+        replicas: member.map(replicas::statuses).unwrap_or_default(),
+        logs: member.map(logs).unwrap_or_default(),
+        lost_logs: member.and_then(lost_logs).unwrap_or_default(),
+        load: None,
+        disk: member.and_then(|member| disk(state, member)),
+        unready: Some(ready::unready_reason(state).unwrap_or_default()),
+        panics: Some(panics()),
+        open_addresses: exposure::open_addresses(&state.config, &state.ports),
+        clock: agreement::fault().map(clock),
+        outages: member.map(outages).unwrap_or_default(),
+        files: Some(file_status(state)),
+    }
+}
+
+fn lost_logs(member: &Member) -> Option<Vec<u32>> {
+    let (view, storage) = (
+        member.metadata.view(),
+        member.log_server.as_ref()?.storage(),
+    );
+    Some(super::logs::lost(&view, member.incarnation().node, storage))
+}
+
+fn file_status(state: &NodeState) -> FileStatus {
+    let files = files::budget(&state.config);
+    FileStatus {
+        limit: files.limit,
+        refused_clients: files.ingress.refused_recently(),
+        clients_max: files.ingress.max() as u64,
+    }
+}
+
+fn outages(member: &Member) -> Vec<Outage> {
+    let deployments = member.invoker.get().into_iter().flat_map(|it| it.outages());
+    let deployments = deployments.map(|outage| Outage {
+        kind: outage::Kind::Deployment.into(),
+        id: outage.deployment.to_string(),
+        name: outage.address,
+        reason: outage.reason,
+        age_ms: replicas::millis(outage.age),
+    });
+    let subscriptions = member.kafka.get().into_iter().flat_map(|it| it.list());
+    let subscriptions = subscriptions.map(|outage| Outage {
+        kind: outage::Kind::Subscription.into(),
+        id: outage.subscription,
+        name: outage.source,
+        reason: outage.reason,
+        age_ms: replicas::millis(outage.age),
+    });
+    deployments.chain(subscriptions).collect()
+}
+
+fn clock(fault: ClockFault) -> ClockStatus {
+    let (fault, offset_ms, postponed) = match fault {
+        ClockFault::Wrong { offset_ms } => (Fault::Wrong, offset_ms, None),
+        ClockFault::Disputed { offset_ms } => (Fault::Disputed, offset_ms, None),
+        ClockFault::Jumped {
+            offset_ms,
+            was_stopped,
+            left,
+        } => match was_stopped {
+            true => (Fault::JumpedWhileStopped, offset_ms, Some(left)),
+            false => (Fault::Jumped, offset_ms, Some(left)),
+        },
+    };
+    ClockStatus {
+        fault: fault.into(),
+        offset_ms,
+        postponed_ms: postponed.map_or(0, replicas::millis),
+    }
+}
+
+fn panics() -> PanicStatus {
+    let panics = abide_supervisor::panic_count();
+    let (age, last_location) = match panics.last {
+        Some((at, location)) => (at.elapsed(), location),
+        None => return PanicStatus::default(),
+    };
+    PanicStatus {
+        count: panics.count,
+        last_age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
+        last_location,
+    }
+}
+
+fn disk(state: &NodeState, member: &Member) -> Option<DiskStatus> {
+    let server = member.log_server.as_ref()?;
+    Some(DiskStatus {
+        is_full: server.status().is_full,
+        free_bytes: server.free_bytes(),
+        free_bytes_min: state.config.log_server.min_free_space.0,
+    })
+}
+
+fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
+    let (status, conflicts) = (server.status(), server.conflicts());
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
+    MetadataServerStatus {
+        state: metadata_server_state(status.state).to_owned(),
+        term: status.term,
+        leader: status.leader.map_or(0, |leader| leader.0),
+        last_log: status.last_log,
+        applied: status.applied,
+        snapshot: status.snapshot,
+        voters: ids(&status.voters),
+        learners: ids(&status.learners),
+        diverged_from: ids(&conflicts.diverged_from),
+        foreign_addresses: conflicts.foreign_addresses,
+    }
+}
+
+const fn metadata_server_state(state: ServerState) -> &'static str {
+    match state {
+        ServerState::Unprovisioned => "unprovisioned",
+        ServerState::Learner => "learner",
+        ServerState::Follower => "follower",
+        ServerState::Candidate => "candidate",
+        ServerState::Leader => "leader",
+        ServerState::Stopped => "stopped",
+    }
+}
+
+/// The logs as the local log server stores them.
+fn logs(member: &Member) -> Vec<LogStatus> {
+    let Some(server) = &member.log_server else {
+        return Vec::new();
+    };
+    let partitions = (0..member.partition_count()).map(PartitionId);
+    partitions.map(|it| server.log_status(it)).collect()
+}

@@ -1,0 +1,144 @@
+//! The status of the partition replicas on this node.
+
+use std::time::Duration;
+
+use abide_log::LocalLog;
+use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
+use abide_rpc::proto::cluster::{LogCopy, ReplicaStatus, SnapshotState};
+use abide_types::{Lsn, PartitionId};
+use tokio::time::Instant;
+
+use crate::state::Member;
+
+/// A follower that has more records left to apply is shown as catching up.
+const MAX_LAG_RECORDS: u64 = 2000;
+/// A replica with at most this many records left to apply has caught up and can replace another one. Higher than the
+/// number of records that are in flight at any moment.
+pub const MAX_SETTLED_LAG_RECORDS: u64 = 200;
+
+/// All replicas on this node.
+pub fn statuses(member: &Member) -> Vec<ReplicaStatus> {
+    let Some(processors) = member.processors.get() else {
+        return Vec::new();
+    };
+    let server = member.log_server.as_deref();
+    let statuses = processors.statuses().into_iter();
+    let statuses = statuses.map(|(partition, status)| {
+        let committed = server.map(|server| *LocalLog::subscribe(server, partition).borrow());
+        replica(partition, status, committed)
+    });
+    statuses.collect()
+}
+
+/// `committed` is the end of the committed records that this node's log server knows of.
+fn replica(
+    partition: PartitionId,
+    status: PartitionStatus,
+    committed: Option<Lsn>,
+) -> ReplicaStatus {
+    let committed = committed.unwrap_or(Lsn::ZERO);
+    let tail = match status.role {
+        PartitionRole::Leader => status.tail,
+        _ => committed.max(status.applied.next()),
+    };
+    let lag = status.applied.next().until(tail);
+    let (role, state) = match status.role {
+        PartitionRole::Leader => ("leader", "active"),
+        PartitionRole::TakingOver => ("leader", "taking-over"),
+        PartitionRole::Follower if lag > MAX_LAG_RECORDS => ("follower", "catching-up"),
+        PartitionRole::Follower => ("follower", "active"),
+        PartitionRole::Rebuilding => ("follower", "rebuilding"),
+        PartitionRole::Stopped => ("follower", "stopped"),
+    };
+    ReplicaStatus {
+        partition: partition.0.into(),
+        role: role.to_owned(),
+        state: state.to_owned(),
+        epoch: status.epoch.0,
+        applied: status.applied.0,
+        durable: status.durable.0,
+        snapshot_lsn: status.snapshot_lsn.0,
+        snapshots: status.snapshots.map(snapshots),
+        tail: tail.0,
+        problem: status.stopped.unwrap_or_default(),
+        restore_failure: status.restore_failure.unwrap_or_default(),
+        rule_book_version: status.rule_book_version,
+        uncommitted_ms: (status.load.oldest_uncommitted).map_or(0, |since| millis(since.elapsed())),
+        log_copies: match status.role {
+            PartitionRole::Leader => log_copies(&status.log_copies),
+            _ => Vec::new(),
+        },
+    }
+}
+
+fn log_copies(copies: &LogCopies) -> Vec<LogCopy> {
+    let copies = copies.iter(Instant::now());
+    let copies = copies.map(|(copy, behind)| LogCopy {
+        node: copy.node.0,
+        connected: copy.connected,
+        end: copy.acknowledged.0,
+        behind_ms: millis(behind),
+    });
+    copies.collect()
+}
+
+pub(super) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn snapshots(health: SnapshotHealth) -> SnapshotState {
+    SnapshotState {
+        age_ms: health.age.map(millis),
+        overdue_ms: millis(health.overdue),
+        overdue_ms_max: millis(health.overdue_max),
+        problem: health.problem.unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use abide_processor::PartitionLoad;
+    use abide_types::Epoch;
+
+    fn status(role: PartitionRole, applied: u64, tail: u64) -> PartitionStatus {
+        PartitionStatus {
+            role,
+            epoch: Epoch(3),
+            applied: Lsn(applied),
+            durable: Lsn::ZERO,
+            snapshot_lsn: Lsn::ZERO,
+            snapshots: None,
+            tail: Lsn(tail),
+            log_copies: LogCopies::default(),
+            invoked: 0,
+            rule_book_version: None,
+            stopped: None,
+            restore_failure: None,
+            load: PartitionLoad::default(),
+            said_at: Instant::now(),
+        }
+    }
+
+    #[test]
+    fn a_follower_lags_behind_the_records_that_its_log_server_knows() {
+        let replica = |applied, committed| {
+            let status = status(PartitionRole::Follower, applied, 0);
+            let replica = replica(PartitionId(0), status, Some(Lsn(committed)));
+            (replica.state, replica.tail)
+        };
+        assert_eq!(replica(10, 11), ("active".to_owned(), 11));
+        assert_eq!(replica(10, 5000), ("catching-up".to_owned(), 5000));
+        assert_eq!(replica(10, 1), ("active".to_owned(), 11));
+    }
+
+    #[test]
+    fn a_leader_reports_its_own_tail() {
+        let status = status(PartitionRole::Leader, 10, 14);
+        let replica = replica(PartitionId(0), status, Some(Lsn(11)));
+        assert_eq!(
+            (replica.role.as_str(), replica.state.as_str(), replica.tail),
+            ("leader", "active", 14)
+        );
+    }
+}

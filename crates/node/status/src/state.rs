@@ -1,0 +1,239 @@
+//! The shared state of this node while it starts, runs and stops.
+//!
+//! [`NodeState`] is filled in step by step: the metadata server first, then, when the node has joined a cluster, its
+//! [`Member`]. Health, status, metrics and services only read it.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Instant;
+
+use abide_admin::{MetricsText, Sql};
+use abide_audit::AuditLog;
+use abide_config::Config;
+use abide_controller::Controller;
+use abide_invoker::Invoker;
+use abide_log::LogClient;
+use abide_log_server::LogServer;
+use abide_metadata::{Joined, Metadata, MetadataServer};
+use abide_partition_store::PartitionStores;
+use abide_processor::PartitionManager;
+use abide_rpc::Fabric;
+use abide_tls::Tls;
+use abide_types::{NodeId, NodeIncarnation};
+use tonic::Status;
+
+use crate::failures::Failures;
+use crate::history::ClusterHistory;
+use crate::log_filter::LogFilter;
+use crate::ports::BoundPort;
+
+/// The phase of a node's life. Phases only move forward.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum Phase {
+    /// The node has not joined, or some of its roles are not running yet.
+    Starting = 0,
+    /// The node serves requests.
+    Alive = 1,
+    /// The node hands over its partitions and stops.
+    Stopping = 2,
+}
+
+impl Phase {
+    /// The name in the health report.
+    pub const fn health_name(self) -> &'static str {
+        match self {
+            Self::Starting => "StartingUp",
+            Self::Alive => "Alive",
+            Self::Stopping => "Stopping",
+        }
+    }
+
+    /// The name in listings.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Starting => "starting-up",
+            Self::Alive => "alive",
+            Self::Stopping => "stopping",
+        }
+    }
+}
+
+/// Why the node has not joined a cluster yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JoinBlocker {
+    /// No cluster exists, or none was found.
+    Cluster,
+    /// The node belongs to a cluster, but most of its metadata servers are missing.
+    Majority,
+    /// Its directory is an older copy, and the other servers are no majority.
+    Outdated,
+    /// The node runs no metadata server and found no other one.
+    Server,
+    /// It has a new volume, and this node of the cluster has its name.
+    FormerSelf(NodeId),
+}
+
+impl std::fmt::Display for JoinBlocker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Cluster => {
+                "waiting for a cluster to be provisioned or found at the metadata addresses"
+            }
+            Self::Majority => "waiting for a majority of the cluster's metadata servers",
+            Self::Outdated => "the data directory is older than the state that another node has seen; waiting for a majority without it",
+            Self::Server => "waiting for a metadata server at the metadata addresses",
+            Self::FormerSelf(node) => return write!(f, "waiting until its former self {node} can be removed without losing data; `abidectl nodes remove {node} --force` shows the obstacle"),
+        })
+    }
+}
+
+impl From<JoinBlocker> for Status {
+    /// `unavailable` resolves itself; `failed_precondition` needs an operator.
+    fn from(blocker: JoinBlocker) -> Self {
+        match blocker {
+            JoinBlocker::Cluster => Self::failed_precondition(blocker.to_string()),
+            JoinBlocker::Majority
+            | JoinBlocker::Outdated
+            | JoinBlocker::Server
+            | JoinBlocker::FormerSelf(_) => Self::unavailable(blocker.to_string()),
+        }
+    }
+}
+
+/// The state that all parts of the node share.
+pub struct NodeState {
+    /// The configuration.
+    pub config: Arc<Config>,
+    /// When the process started.
+    pub started: Instant,
+    /// `None` if the ports do not use TLS.
+    pub tls: Option<Arc<Tls>>,
+    /// The ports that it listens on.
+    pub ports: Vec<BoundPort>,
+    /// Set if the node has the role `metadata-server`.
+    pub server: OnceLock<MetadataServer>,
+    /// Set when the node has joined its cluster.
+    pub member: OnceLock<Member>,
+    /// Set if this pod has lost its volume.
+    pub former_self: OnceLock<NodeId>,
+    /// The commit from which the program was built.
+    pub commit: &'static str,
+    /// Changes what the node logs.
+    pub log_filter: LogFilter,
+    /// Records changes by operators.
+    pub audit: AuditLog,
+    /// What this node has noticed in the cluster.
+    pub history: ClusterHistory,
+    /// The failures that other nodes reported.
+    pub failures: Failures,
+    /// Writes the current metrics as text.
+    pub metrics: OnceLock<MetricsText>,
+    phase: AtomicU8,
+}
+
+/// The parts that a node has once it belongs to a cluster.
+pub struct Member {
+    /// Its identity in the cluster.
+    pub joined: Joined,
+    /// The client of the metadata plane.
+    pub metadata: Metadata,
+    /// The connections to the other nodes.
+    pub fabric: Arc<Fabric>,
+    /// Watches the other nodes, and places partitions if this one leads the metadata plane.
+    pub controller: Controller,
+    /// Set on log servers.
+    pub log_server: Option<Arc<LogServer>>,
+    /// Reads and writes logs on all log servers.
+    pub log: Arc<LogClient>,
+    /// Weak, so that status and metrics do not keep the stores open.
+    pub stores: Option<Weak<PartitionStores>>,
+    /// Set when the partitions of this node run.
+    pub processors: OnceLock<Arc<PartitionManager>>,
+    /// Set when it can run attempts.
+    pub invoker: OnceLock<Arc<Invoker>>,
+    /// Set on workers.
+    pub kafka: OnceLock<abide_ingress_kafka::Outages>,
+    /// Set when it can answer queries.
+    pub sql: OnceLock<Arc<dyn Sql>>,
+}
+
+impl Member {
+    /// This node and its generation.
+    pub fn incarnation(&self) -> NodeIncarnation {
+        NodeIncarnation {
+            node: self.joined.node,
+            generation: self.joined.generation,
+        }
+    }
+
+    /// The number of partitions of the cluster; 0 until this node knows it.
+    pub fn partition_count(&self) -> u16 {
+        let view = self.metadata.view();
+        (view.cluster.as_ref()).map_or(0, |cluster| cluster.partitions)
+    }
+}
+
+impl NodeState {
+    /// The state of a node that is starting.
+    pub fn new(
+        config: Arc<Config>,
+        tls: Option<Arc<Tls>>,
+        ports: Vec<BoundPort>,
+        log_filter: LogFilter,
+        audit: AuditLog,
+        commit: &'static str,
+    ) -> Self {
+        Self {
+            config,
+            tls,
+            started: Instant::now(),
+            ports,
+            server: OnceLock::new(),
+            member: OnceLock::new(),
+            former_self: OnceLock::new(),
+            commit,
+            log_filter,
+            audit,
+            history: ClusterHistory::default(),
+            failures: Failures::default(),
+            metrics: OnceLock::new(),
+            phase: AtomicU8::new(Phase::Starting as u8),
+        }
+    }
+
+    /// The current phase.
+    pub fn phase(&self) -> Phase {
+        match self.phase.load(Ordering::Relaxed) {
+            0 => Phase::Starting,
+            1 => Phase::Alive,
+            _ => Phase::Stopping,
+        }
+    }
+
+    /// Moves to `phase`; never moves back.
+    pub fn enter(&self, phase: Phase) {
+        self.phase.fetch_max(phase as u8, Ordering::Relaxed);
+    }
+
+    /// The parts of the joined node, or why it has not joined.
+    pub fn joined(&self) -> Result<&Member, JoinBlocker> {
+        self.member.get().ok_or_else(|| self.join_blocker())
+    }
+
+    /// Why the node has not joined. Meaningless once it has.
+    pub fn join_blocker(&self) -> JoinBlocker {
+        if let Some(node) = self.former_self.get() {
+            return JoinBlocker::FormerSelf(*node);
+        }
+        let server = self.server.get();
+        if server.is_some_and(|server| server.conflicts().outdated_by.is_some()) {
+            return JoinBlocker::Outdated;
+        }
+        match server.map(|server| server.status().node) {
+            Some(Some(_)) => JoinBlocker::Majority,
+            Some(None) => JoinBlocker::Cluster,
+            None => JoinBlocker::Server,
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! The figures of all handlers of a node, and the counts of ramps.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use abide_invoker::api::Sent;
+use abide_partition_client::millis;
+use abide_rpc::{Handler, Reply};
+use abide_schema::{Evidence, Schema, Tally};
+use abide_types::{DeploymentId, NodeId, Timestamp};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message as _;
+
+use crate::prometheus;
+use crate::ramps::{RampCount, Review};
+use crate::report::{self as wire, Period, Query, Report};
+use crate::series::{KEPT_MS, Names, Series};
+
+/// The maximum number of series. Further handlers share the series [`OTHER`].
+const SERIES_MAX: usize = 300;
+/// A series without events for this long gives its place to a new one.
+const IDLE_MS: u64 = 10 * 60_000;
+/// No service can have this name.
+const OTHER: &str = "(other)";
+
+/// What a figure belongs to.
+#[derive(Debug, Clone, Copy)]
+pub struct Subject<'a> {
+    /// The service.
+    pub service: &'a str,
+    /// The handler.
+    pub handler: &'a str,
+    /// `None` before the first attempt.
+    pub deployment: Option<DeploymentId>,
+}
+
+/// The bytes of an invocation's attempts. The leader collects them until it has something else to report.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// What the attempts have sent.
+    pub sent: Sent,
+    /// The size of the journal.
+    pub journal_bytes: u64,
+}
+
+impl Usage {
+    fn add_to(self, period: &mut Period) {
+        period.add(&Period {
+            attempts: self.sent.attempts.into(),
+            replays: self.sent.replays.into(),
+            sent_bytes: self.sent.bytes,
+            state_bytes: self.sent.state_bytes,
+            replayed_bytes: self.sent.replayed_bytes,
+            largest_journal_bytes: self.journal_bytes,
+            ..Period::default()
+        });
+    }
+}
+
+/// The figures that the leaders of a node have counted.
+#[derive(Debug, Default)]
+pub struct Figures(Mutex<Book>);
+
+#[derive(Debug, Default)]
+struct Book {
+    /// Sorted by their names.
+    series: Vec<(Names, Series)>,
+    /// By candidate and start of the ramp.
+    ramps: BTreeMap<(DeploymentId, Timestamp), Evidence>,
+    reviews: Vec<Review>,
+}
+
+impl Figures {
+    /// An invocation has ended.
+    pub fn completed(
+        &self,
+        subject: Subject<'_>,
+        has_failed: bool,
+        took: Duration,
+        usage: Usage,
+        now: Timestamp,
+    ) {
+        self.0.lock().series_of(subject, now).count(now, |period| {
+            period.add_completion(has_failed, millis(took));
+            usage.add_to(period);
+        });
+    }
+
+    /// An attempt has failed.
+    pub fn attempt_failed(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
+        self.0.lock().series_of(subject, now).count(now, |period| {
+            period.failed_attempts += 1;
+            usage.add_to(period);
+        });
+    }
+
+    /// An invocation is suspended or paused.
+    pub fn stopped(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
+        let count = |period: &mut Period| usage.add_to(period);
+        self.0.lock().series_of(subject, now).count(now, count);
+    }
+
+    /// Counts an invocation in the stage at `at`, if its deployment is on one side of a ramp.
+    pub fn count_for_ramp(
+        &self,
+        schema: &Schema,
+        subject: Subject<'_>,
+        at: Timestamp,
+        tally: Tally,
+    ) {
+        let Some((candidate, ramp, side)) = subject
+            .deployment
+            .and_then(|it| schema.side_of(it, subject.service))
+        else {
+            return;
+        };
+        let handler = format!("{}/{}", subject.service, subject.handler);
+        let ramps = &mut self.0.lock().ramps;
+        let key = (candidate, ramp.started_at);
+        if !ramps.contains_key(&key) {
+            ramps.retain(|(id, at), _| schema.ramp(*id).is_some_and(|it| it.started_at == *at));
+        }
+        ramps
+            .entry(key)
+            .or_default()
+            .add(handler, ramp.stage_at(at), side, tally);
+    }
+
+    /// Replaces what this node reports about the ramps that it judges.
+    pub fn publish(&self, reviews: Vec<Review>) {
+        self.0.lock().reviews = reviews;
+    }
+
+    /// The periods of all series and the counts of ramps, for [`Self::restore`].
+    pub fn save(&self) -> Vec<u8> {
+        let book = self.0.lock();
+        let report = Report {
+            series: book.series(|_| true, 0, 1),
+            ramps: book.ramp_counts(),
+            reviews: Vec::new(),
+        };
+        drop(book);
+        report.encode_to_vec()
+    }
+
+    /// Adds saved figures. Returns false if they are damaged.
+    pub fn restore(&self, saved: &[u8], now: Timestamp) -> bool {
+        let Ok(report) = Report::decode(saved) else {
+            return false;
+        };
+        let mut book = self.0.lock();
+        for count in &report.ramps {
+            if let Some(ramp) = count.ramp() {
+                count.add_to(book.ramps.entry(ramp).or_default());
+            }
+        }
+        for saved in report.series {
+            let subject = Subject {
+                service: &saved.service,
+                handler: &saved.handler,
+                deployment: saved.deployment.parse().ok(),
+            };
+            for period in saved
+                .periods
+                .iter()
+                .filter(|it| now.0.abs_diff(it.at) <= KEPT_MS)
+            {
+                let periods = &mut book.series_of(subject, now).periods;
+                let sum = periods.entry(period.at).or_default();
+                sum.at = period.at;
+                sum.add(period);
+            }
+        }
+        true
+    }
+
+    /// The totals as metrics. `labels` are those of the node, as `name="value"` with commas between them.
+    pub fn to_prometheus(&self, labels: &str) -> String {
+        let book = self.0.lock();
+        let totals =
+            (book.series.iter()).map(|(names, series)| (names.clone(), series.total.clone()));
+        let totals: Vec<_> = totals.collect();
+        drop(book);
+        prometheus::write(&totals, labels)
+    }
+
+    fn report(&self, query: &Query) -> Report {
+        let book = self.0.lock();
+        Report {
+            series: book.series(
+                |service| service == query.service,
+                query.since,
+                query.period_ms,
+            ),
+            ramps: book.ramp_counts(),
+            reviews: book.reviews.clone(),
+        }
+    }
+}
+
+impl Book {
+    fn ramp_counts(&self) -> Vec<RampCount> {
+        self.ramps
+            .iter()
+            .flat_map(|((id, at), evidence)| RampCount::all(*id, *at, evidence))
+            .collect()
+    }
+
+    fn series(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+        since: u64,
+        period_ms: u64,
+    ) -> Vec<wire::Series> {
+        let wanted = self
+            .series
+            .iter()
+            .filter(|((service, ..), _)| is_wanted(service));
+        let series = wanted.map(|((service, handler, deployment), series)| wire::Series {
+            service: service.clone(),
+            handler: handler.clone(),
+            deployment: deployment.map(|id| id.to_string()).unwrap_or_default(),
+            periods: series.periods(since, period_ms),
+        });
+        series.collect()
+    }
+
+    fn position(&self, subject: Subject<'_>) -> Result<usize, usize> {
+        let wanted = (subject.service, subject.handler, subject.deployment);
+        (self.series).binary_search_by(|((service, handler, id), _)| {
+            (&**service, &**handler, *id).cmp(&wanted)
+        })
+    }
+
+    fn series_of(&mut self, mut subject: Subject<'_>, now: Timestamp) -> &mut Series {
+        let mut position = self.position(subject);
+        if position.is_err() && SERIES_MAX <= self.series.len() {
+            let times = self.series.iter().map(|(_, series)| series.active_at());
+            match times.zip(0..).min().filter(|(at, _)| at + IDLE_MS < now.0) {
+                Some((_, idlest)) => drop(self.series.remove(idlest)),
+                None => {
+                    (subject.service, subject.handler, subject.deployment) = (OTHER, OTHER, None)
+                }
+            }
+            position = self.position(subject);
+        }
+        let index = position.unwrap_or_else(|index| {
+            let names = (
+                subject.service.to_owned(),
+                subject.handler.to_owned(),
+                subject.deployment,
+            );
+            self.series.insert(index, (names, Series::default()));
+            index
+        });
+        &mut self.series[index].1
+    }
+}
+
+impl Handler for Figures {
+    fn on_message(&self, _: NodeId, _: Bytes) {}
+
+    fn on_call(&self, _: NodeId, payload: Bytes, reply: Reply) {
+        match Query::decode(payload) {
+            Ok(query) => reply.send(self.report(&query).encode_to_vec().into()),
+            Err(_) => reply.refuse("invalid query"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Timestamp = Timestamp(KEPT_MS);
+
+    fn complete(figures: &Figures, deployment: u128, now: Timestamp) {
+        let subject = Subject {
+            service: "S",
+            handler: "h",
+            deployment: Some(DeploymentId(deployment)),
+        };
+        let took = Duration::from_millis(3);
+        figures.completed(subject, false, took, Usage::default(), now);
+    }
+
+    #[test]
+    fn the_number_of_series_is_limited_and_idle_ones_make_room() {
+        let figures = Figures::default();
+        (0..1000).for_each(|deployment| complete(&figures, deployment, NOW));
+        let has = |deployment| {
+            figures
+                .to_prometheus("")
+                .contains(&DeploymentId(deployment).to_string())
+        };
+        assert_eq!(figures.0.lock().series.len(), SERIES_MAX + 1);
+        assert_eq!(
+            figures.0.lock().series[0].1.total.succeeded,
+            700,
+            "the shared one"
+        );
+        assert!(has(0) && !has(999));
+        complete(&figures, 999, Timestamp(NOW.0 + 2 * IDLE_MS));
+        assert_eq!(figures.0.lock().series.len(), SERIES_MAX + 1);
+        assert!(has(999));
+    }
+
+    #[test]
+    fn periods_survive_a_restart_and_totals_start_again() {
+        let (before, after) = (Figures::default(), Figures::default());
+        complete(&before, 1, NOW);
+        complete(&after, 1, NOW);
+        assert!(after.restore(&before.save(), NOW) && !after.restore(b"\xff", NOW));
+        let book = after.0.lock();
+        let series = &book.series[0].1;
+        assert_eq!(
+            (series.total.succeeded, series.periods(0, 1)[0].succeeded),
+            (1, 2)
+        );
+    }
+}

@@ -1,0 +1,14 @@
+//! Counts completions, failures and durations by handler and deployment, in the memory of each node and outside of the log.
+//!
+//! Start at [`Figures`] for the counts of one node, and at [`collect`] for those of the cluster. `series` has the history of one
+//! handler, and `prometheus` writes the totals.
+
+mod book;
+mod prometheus;
+mod ramps;
+mod report;
+mod series;
+
+pub use self::book::{Figures, Subject, Usage};
+pub use self::ramps::{RampCount, Review};
+pub use self::report::{Collected, Period, Query, Report, Series, collect};

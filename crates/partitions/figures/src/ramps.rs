@@ -1,0 +1,120 @@
+//! The evidence of ramps, as nodes exchange it. Only add fields to the messages.
+
+use abide_schema::{Evidence, Ramp, Side, Tally};
+use abide_types::{DeploymentId, Timestamp};
+use prost::Message;
+
+/// The invocations of a handler on one side of a ramp in one stage. The numbers are those of [`Tally`].
+#[derive(Clone, PartialEq, Message)]
+pub struct RampCount {
+    #[prost(string, tag = "1")]
+    candidate: String,
+    #[prost(uint64, tag = "2")]
+    started_at: u64,
+    #[prost(uint64, tag = "3")]
+    stage: u64,
+    #[prost(bool, tag = "4")]
+    at_candidate: bool,
+    #[prost(uint64, tag = "5")]
+    attempted: u64,
+    #[prost(uint64, tag = "6")]
+    failing: u64,
+    #[prost(uint64, tag = "7")]
+    succeeded: u64,
+    #[prost(uint64, tag = "8")]
+    failed: u64,
+    #[prost(uint64, tag = "9")]
+    interrupted: u64,
+    #[prost(uint64, tag = "10")]
+    unfinished: u64,
+    #[prost(uint64, tag = "11")]
+    hanging: u64,
+    #[prost(uint64, tag = "12")]
+    succeeded_ms: u64,
+    #[prost(uint64, tag = "13")]
+    oldest_ms: u64,
+    /// `Service/handler`. Empty from nodes of an older version, which count only `attempted` and `failing`.
+    #[prost(string, tag = "14")]
+    handler: String,
+}
+
+/// What only the node that judges a ramp knows about it.
+#[derive(Clone, PartialEq, Message)]
+pub struct Review {
+    /// The id of the candidate.
+    #[prost(string, tag = "1")]
+    pub candidate: String,
+    /// See [`Ramp::started_at`].
+    #[prost(uint64, tag = "2")]
+    pub started_at: u64,
+    /// What the stored invocations have shown last.
+    #[prost(message, repeated, tag = "3")]
+    pub stored: Vec<RampCount>,
+    /// What keeps the ramp from advancing even if its candidate is sound.
+    #[prost(string, optional, tag = "4")]
+    pub obstacle: Option<String>,
+}
+
+impl RampCount {
+    /// Encodes the evidence of a ramp.
+    pub fn all(candidate: DeploymentId, started_at: Timestamp, evidence: &Evidence) -> Vec<Self> {
+        let counts = evidence
+            .tallies()
+            .map(|(handler, stage, side, tally)| Self {
+                candidate: candidate.to_string(),
+                started_at: started_at.0,
+                stage: stage as u64,
+                at_candidate: side == Side::Candidate,
+                handler: handler.to_owned(),
+                attempted: tally.attempted,
+                failing: tally.failing,
+                succeeded: tally.succeeded,
+                failed: tally.failed,
+                interrupted: tally.interrupted,
+                unfinished: tally.unfinished,
+                hanging: tally.hanging,
+                succeeded_ms: tally.succeeded_ms,
+                oldest_ms: tally.oldest_ms,
+            });
+        counts.collect()
+    }
+
+    /// The candidate and the start of its ramp.
+    pub fn ramp(&self) -> Option<(DeploymentId, Timestamp)> {
+        Some((self.candidate.parse().ok()?, Timestamp(self.started_at)))
+    }
+
+    /// Adds its numbers, unless they lack a handler.
+    pub fn add_to(&self, evidence: &mut Evidence) {
+        let tally = Tally {
+            attempted: self.attempted,
+            failing: self.failing,
+            succeeded: self.succeeded,
+            failed: self.failed,
+            interrupted: self.interrupted,
+            unfinished: self.unfinished,
+            hanging: self.hanging,
+            succeeded_ms: self.succeeded_ms,
+            oldest_ms: self.oldest_ms,
+        };
+        let side = if self.at_candidate {
+            Side::Candidate
+        } else {
+            Side::Current
+        };
+        if let (Ok(stage), false) = (usize::try_from(self.stage), self.handler.is_empty()) {
+            evidence.add(self.handler.clone(), stage, side, tally);
+        }
+    }
+}
+
+pub(crate) fn evidence_of(counts: &[RampCount], candidate: DeploymentId, ramp: &Ramp) -> Evidence {
+    let mut evidence = Evidence::default();
+    for count in counts
+        .iter()
+        .filter(|it| it.ramp() == Some((candidate, ramp.started_at)))
+    {
+        count.add_to(&mut evidence);
+    }
+    evidence
+}

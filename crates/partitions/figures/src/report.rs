@@ -1,0 +1,260 @@
+//! The figures of handlers, as nodes exchange and store them. Only add fields.
+//!
+//! Each node counts what its leaders see. Start at [`collect`].
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use abide_partition_client::PartitionClient;
+use abide_rpc::Service;
+use abide_schema::{Evidence, Ramp};
+use abide_types::{DeploymentId, NodeId};
+use prost::Message;
+
+use crate::ramps::{RampCount, Review, evidence_of};
+
+/// The upper limits of the buckets of durations, in milliseconds. A last bucket has all longer ones.
+pub const BUCKETS_MS: [u64; 18] = [
+    1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000, 60_000, 300_000,
+    1_800_000, 21_600_000,
+];
+/// The time that a node has to answer.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Which figures to report. Those of ramps are always included.
+#[derive(Clone, PartialEq, Message)]
+pub struct Query {
+    /// The service whose series to report. Empty: none.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// The start of the first period.
+    #[prost(uint64, tag = "2")]
+    pub since: u64,
+    /// The length of the reported periods.
+    #[prost(uint64, tag = "3")]
+    pub period_ms: u64,
+}
+
+/// The figures of one node or of several.
+#[derive(Clone, PartialEq, Message)]
+pub struct Report {
+    /// Several can have the same names.
+    #[prost(message, repeated, tag = "1")]
+    pub series: Vec<Series>,
+    /// The counts of ramps.
+    #[prost(message, repeated, tag = "2")]
+    pub ramps: Vec<RampCount>,
+    /// From the node that judges the ramps.
+    #[prost(message, repeated, tag = "3")]
+    pub reviews: Vec<Review>,
+}
+
+/// The figures of a handler at a deployment.
+#[derive(Clone, PartialEq, Message)]
+pub struct Series {
+    /// The service.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// The handler.
+    #[prost(string, tag = "2")]
+    pub handler: String,
+    /// The id of the deployment. Empty for invocations that ended before an attempt.
+    #[prost(string, tag = "3")]
+    pub deployment: String,
+    /// The periods in which something happened, the oldest first.
+    #[prost(message, repeated, tag = "4")]
+    pub periods: Vec<Period>,
+}
+
+/// What happened in a period.
+#[derive(Clone, PartialEq, Message)]
+pub struct Period {
+    /// Its start.
+    #[prost(uint64, tag = "1")]
+    pub at: u64,
+    /// Invocations that completed with a value.
+    #[prost(uint64, tag = "2")]
+    pub succeeded: u64,
+    /// Invocations that completed with a failure.
+    #[prost(uint64, tag = "3")]
+    pub failed: u64,
+    /// Attempts that failed.
+    #[prost(uint64, tag = "4")]
+    pub failed_attempts: u64,
+    /// The sum of the durations of completed invocations.
+    #[prost(uint64, tag = "5")]
+    pub millis: u64,
+    /// Their number in each of [`BUCKETS_MS`]. Empty buckets at the end are left out.
+    #[prost(uint64, repeated, tag = "6")]
+    pub durations: Vec<u64>,
+    /// Attempts that have reached their service.
+    #[prost(uint64, tag = "7")]
+    pub attempts: u64,
+    /// Those of them whose journal had more than the input.
+    #[prost(uint64, tag = "8")]
+    pub replays: u64,
+    /// All bytes that attempts have sent.
+    #[prost(uint64, tag = "9")]
+    pub sent_bytes: u64,
+    /// The state among them that was sent with the start of an attempt.
+    #[prost(uint64, tag = "10")]
+    pub state_bytes: u64,
+    /// The journals of the replays among them.
+    #[prost(uint64, tag = "11")]
+    pub replayed_bytes: u64,
+    /// The size of the largest journal.
+    #[prost(uint64, tag = "12")]
+    pub largest_journal_bytes: u64,
+}
+
+/// The figures of a cluster.
+#[derive(Debug, Default)]
+pub struct Collected {
+    /// Those of all nodes that answered.
+    pub report: Report,
+    /// Whether the leaders of all partitions are among these nodes.
+    pub has_all_leaders: bool,
+    /// Whether all nodes answered.
+    pub has_all_nodes: bool,
+}
+
+impl Report {
+    /// What the nodes have counted for a ramp.
+    pub fn counted(&self, candidate: DeploymentId, ramp: &Ramp) -> Evidence {
+        evidence_of(&self.ramps, candidate, ramp)
+    }
+
+    /// The same, complemented by the [`Review`] of the ramp, and its obstacle.
+    pub fn reviewed(&self, candidate: DeploymentId, ramp: &Ramp) -> (Evidence, Option<&str>) {
+        let mut evidence = self.counted(candidate, ramp);
+        let review = (self.reviews.iter())
+            .find(|it| it.candidate == candidate.to_string() && it.started_at == ramp.started_at.0);
+        if let Some(review) = review {
+            evidence.complement(&evidence_of(&review.stored, candidate, ramp));
+        }
+        (evidence, review.and_then(|it| it.obstacle.as_deref()))
+    }
+}
+
+/// Asks all nodes for their figures.
+pub async fn collect(client: &PartitionClient, query: &Query) -> Collected {
+    let fabric = client.fabric();
+    let mut nodes: BTreeSet<NodeId> = fabric.peers().borrow().keys().copied().collect();
+    nodes.insert(fabric.identity().node);
+    let calls = nodes.iter().map(|node| async move {
+        let answer = fabric.call(
+            *node,
+            Service::Figures,
+            query.encode_to_vec().into(),
+            TIMEOUT,
+        );
+        Some((*node, Report::decode(answer.await.ok()?).ok()?))
+    });
+    let (mut all, mut answered) = (Report::default(), BTreeSet::new());
+    for (node, report) in futures::future::join_all(calls).await.into_iter().flatten() {
+        answered.insert(node);
+        all.series.extend(report.series);
+        all.ramps.extend(report.ramps);
+        all.reviews.extend(report.reviews);
+    }
+    let leaders = client.leaders().borrow().by_node();
+    let led = leaders.iter().filter(|(node, _)| answered.contains(node));
+    let led: usize = led.map(|(_, partitions)| partitions.len()).sum();
+    Collected {
+        report: all,
+        has_all_leaders: led == usize::from(client.partition_count()),
+        has_all_nodes: answered == nodes,
+    }
+}
+
+impl Period {
+    /// Counts a completed invocation.
+    pub fn add_completion(&mut self, has_failed: bool, millis: u64) {
+        *(if has_failed {
+            &mut self.failed
+        } else {
+            &mut self.succeeded
+        }) += 1;
+        self.millis = self.millis.saturating_add(millis);
+        let bucket = BUCKETS_MS.partition_point(|limit| *limit < millis);
+        self.durations
+            .resize(self.durations.len().max(bucket + 1), 0);
+        self.durations[bucket] += 1;
+    }
+
+    /// Adds the counts of another period.
+    pub fn add(&mut self, other: &Self) {
+        self.durations
+            .resize(self.durations.len().max(other.durations.len()), 0);
+        self.largest_journal_bytes = self.largest_journal_bytes.max(other.largest_journal_bytes);
+        let sums = [
+            &mut self.succeeded,
+            &mut self.failed,
+            &mut self.failed_attempts,
+            &mut self.millis,
+            &mut self.attempts,
+            &mut self.replays,
+            &mut self.sent_bytes,
+            &mut self.state_bytes,
+            &mut self.replayed_bytes,
+        ];
+        let terms = [
+            &other.succeeded,
+            &other.failed,
+            &other.failed_attempts,
+            &other.millis,
+            &other.attempts,
+            &other.replays,
+            &other.sent_bytes,
+            &other.state_bytes,
+            &other.replayed_bytes,
+        ];
+        for (sum, term) in
+            (sums.into_iter().zip(terms)).chain(self.durations.iter_mut().zip(&other.durations))
+        {
+            *sum = sum.saturating_add(*term);
+        }
+    }
+
+    /// The duration in milliseconds that a share of the invocations did not exceed, interpolated within its bucket.
+    pub fn quantile(&self, share: f64) -> Option<f64> {
+        let mut rank = share
+            * self
+                .durations
+                .iter()
+                .map(|count| *count as f64)
+                .sum::<f64>();
+        let mut lower = 0.0;
+        for (bucket, count) in self.durations.iter().map(|count| *count as f64).enumerate() {
+            let upper = BUCKETS_MS.get(bucket).map_or(lower, |limit| *limit as f64);
+            if 0.0 < count && rank <= count {
+                return Some(lower + (upper - lower) * rank / count);
+            }
+            (rank, lower) = (rank - count, upper);
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quantiles_lie_in_the_buckets_of_their_invocations() {
+        let (mut period, mut slow) = (Period::default(), Period::default());
+        assert_eq!(period.quantile(0.5), None);
+        (0..98).for_each(|_| period.add_completion(false, 7));
+        slow.add_completion(true, 400);
+        slow.add_completion(true, u64::MAX);
+        period.add(&slow);
+        assert_eq!((period.succeeded, period.failed), (98, 2));
+        assert!(
+            period
+                .quantile(0.5)
+                .is_some_and(|it| (5.0..=10.0).contains(&it))
+        );
+        assert_eq!(period.quantile(0.99), Some(500.0));
+        assert_eq!(period.quantile(1.0), Some(21_600_000.0));
+    }
+}

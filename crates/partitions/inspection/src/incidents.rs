@@ -1,0 +1,91 @@
+//! Groups the invocations that are stuck or have failed by their handlers and causes.
+//!
+//! Each leader keeps counts in memory, so that the cost does not depend on the number of invocations. A search finds the
+//! members of a group by its [`IncidentId`]. Start at [`incidents`].
+
+use std::collections::BTreeMap;
+
+use abide_partition_client::api::RouteError;
+use abide_partition_client::summary::SummaryFilter;
+use abide_partition_client::troubles::{IncidentId, Part, Signature, Tally, Trouble, TroubleKind};
+use abide_partition_client::{PartitionClient, Stored};
+use abide_types::{DeploymentId, PartitionId};
+
+/// The incidents of all partitions.
+#[derive(Debug, Default)]
+pub struct Incidents {
+    /// The stuck ones first.
+    pub found: BTreeMap<Signature, Incident>,
+    /// Whether all leaders have answered and counted all their invocations.
+    pub complete: bool,
+}
+
+/// The invocations with one [`Signature`].
+#[derive(Debug)]
+pub struct Incident {
+    /// All of them.
+    pub tally: Tally,
+    /// Their numbers by what has happened to them.
+    pub kinds: BTreeMap<TroubleKind, u64>,
+    /// Their numbers by deployment, as far as that is known.
+    pub deployments: BTreeMap<DeploymentId, u64>,
+}
+
+/// The incidents of all partitions that answer within a second.
+///
+/// # Errors
+/// No partition answers.
+pub async fn incidents(client: &PartitionClient) -> Result<Incidents, RouteError> {
+    let filter = SummaryFilter {
+        counts_troubles: true,
+        ..SummaryFilter::default()
+    };
+    let partitions = (0..client.partition_count()).map(PartitionId);
+    let asked = partitions.map(|partition| client.summarize(partition, filter.clone()));
+    let answers = futures::future::join_all(asked).await;
+    if let Some(Err(error)) = answers.first()
+        && answers.iter().all(Result::is_err)
+    {
+        return Err(error.clone());
+    }
+    let mut incidents = Incidents {
+        complete: true,
+        ..Incidents::default()
+    };
+    for answer in answers {
+        // A leader of an older version answers without them.
+        let troubles = answer.ok().and_then(|it| it.troubles).unwrap_or_default();
+        incidents.complete &= troubles.complete;
+        for (part, tally) in troubles.counts {
+            incidents.add(part, &tally);
+        }
+    }
+    Ok(incidents)
+}
+
+impl Incidents {
+    fn add(&mut self, part: Part, tally: &Tally) {
+        let known = self.found.entry(part.signature);
+        let incident = known
+            .and_modify(|incident| incident.tally.add(tally))
+            .or_insert_with(|| Incident {
+                tally: tally.clone(),
+                kinds: BTreeMap::new(),
+                deployments: BTreeMap::new(),
+            });
+        *incident.kinds.entry(part.kind).or_default() += tally.count;
+        if let Some(deployment) = part.deployment {
+            *incident.deployments.entry(deployment).or_default() += tally.count;
+        }
+    }
+}
+
+/// The incident to which an invocation belongs now.
+pub fn incident_of(stored: &Stored) -> Option<IncidentId> {
+    let (row, attempt) = (&stored.row, &stored.attempt);
+    let trouble = match attempt.failure.as_ref().filter(|_| attempt.is_retried) {
+        Some(failure) => Trouble::retrying(row, failure, attempt.deployment),
+        None => Trouble::of(row)?,
+    };
+    Part::of(&trouble).signature.id()
+}

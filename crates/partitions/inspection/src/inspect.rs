@@ -1,0 +1,285 @@
+//! Reads one invocation with its journal, and changes it on that basis. Start at [`inspect`].
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use abide_partition_client::api::{InvocationStatus, RouteError};
+use abide_partition_client::rows::{decode_entry, only_key, page_of};
+use abide_partition_client::scan::{ScanError, ScanRequest};
+use abide_partition_client::{PartitionClient, Stored};
+use abide_service_protocol::replay::Recording;
+use abide_service_protocol::{Await, ErrorCode, NotificationId, ProtocolVersion, RawEntry};
+use abide_state_machine::keys::{self, TimerKey, TimerKind};
+use abide_state_machine::proto::{self as state, Status, command::Kind};
+use abide_types::{AwakeableId, InvocationId, RunTag, Timestamp};
+
+use crate::outline::{OpenStep, Outline};
+
+/// Larger journals cannot be replayed.
+pub const JOURNAL_BYTES_MAX: usize = 32 << 20;
+
+/// What to keep of a journal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    /// What an unfinished invocation waits for.
+    Waits,
+    /// Also the entries, for a replay.
+    Entries,
+}
+
+/// An invocation, and what its whole journal shows.
+#[derive(Debug, Clone)]
+pub struct Inspected {
+    /// The invocation.
+    pub stored: Stored,
+    outline: Outline,
+    /// The notifications that the handler awaits, if it has reported them.
+    awaited: Option<BTreeSet<NotificationId>>,
+    /// The first entries, up to [`JOURNAL_BYTES_MAX`].
+    journal: Vec<RawEntry>,
+}
+
+/// Why a journal cannot be replayed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum NoRecording {
+    /// It was deleted.
+    #[error("the journal is no longer retained")]
+    Purged,
+    /// It exceeds [`JOURNAL_BYTES_MAX`].
+    #[error("the journal is larger than 32 MiB")]
+    TooLarge,
+}
+
+/// Reads an invocation and its journal.
+pub async fn inspect(
+    client: &PartitionClient,
+    id: InvocationId,
+    detail: Detail,
+) -> Result<Option<Inspected>, ScanError> {
+    let partition = client.partition_of(&id);
+    let request = ScanRequest {
+        attempts: true,
+        ..page_of(vec![only_key(keys::invocation(&id))])
+    };
+    let now = Timestamp::from_system(abide_clock::times().expiry);
+    let row = client.scan(partition, request).await?.rows.pop();
+    let Some(Some(stored)) = row
+        .map(|row| Stored::read(partition, row, now))
+        .transpose()?
+    else {
+        return Ok(None);
+    };
+    // Entries never change, so these belong to the row even if others were added since.
+    let range = keys::journal(&id, 0)..keys::journal(&id, stored.row.journal_length);
+    let (mut outline, mut journal, mut bytes) = (Outline::default(), Vec::new(), 0);
+    let is_needed = detail == Detail::Entries || stored.row.status() != Status::Completed;
+    if range.start < range.end && is_needed {
+        client
+            .for_each_row(partition, page_of(vec![range]), |row| {
+                bytes += row.value.len();
+                let entry = decode_entry(partition, row.value)?;
+                outline.add(&entry);
+                if detail == Detail::Entries && bytes <= JOURNAL_BYTES_MAX {
+                    journal.push(entry);
+                }
+                Ok(ControlFlow::Continue(()))
+            })
+            .await?;
+    }
+    let awaited = awaited(&stored, &outline);
+    Ok(Some(Inspected {
+        stored,
+        outline,
+        awaited,
+        journal,
+    }))
+}
+
+/// Ends the first sleep that an invocation awaits, or its delay. Returns whether it has one.
+pub async fn wake(client: &PartitionClient, inspected: &Inspected) -> Result<bool, RouteError> {
+    let Some(timer) = inspected.next_timer() else {
+        return Ok(false);
+    };
+    let command = Kind::FireTimer(state::FireTimer {
+        key: keys::timer(&timer),
+    });
+    client
+        .propose(inspected.stored.info.partition, command)
+        .await?;
+    Ok(true)
+}
+
+impl Inspected {
+    /// What a replay needs. Requires [`Detail::Entries`].
+    pub fn recording(&self) -> Result<Recording, NoRecording> {
+        let Stored { info, row, .. } = &self.stored;
+        if self.journal.is_empty() && row.status() == Status::Completed {
+            return Err(NoRecording::Purged);
+        }
+        if self.journal.len() != row.journal_length as usize {
+            return Err(NoRecording::TooLarge);
+        }
+        let protocol = row
+            .pinned
+            .as_ref()
+            .and_then(|pinned| pinned.protocol.try_into().ok());
+        Ok(Recording {
+            id: info.id,
+            run: self.run(),
+            service: info.target.service.clone(),
+            key: info.target.key.clone(),
+            handler: info.target.handler.clone(),
+            // A journal with only the input fits each version.
+            protocol: (protocol.and_then(ProtocolVersion::from_number))
+                .unwrap_or(ProtocolVersion::MIN),
+            random_seed: row.random_seed,
+            scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
+            limit_key: row.flow.as_ref().and_then(|flow| flow.limit_key.clone()),
+            idempotency_key: row.idempotency_key.clone(),
+            journal: self.journal.clone(),
+        })
+    }
+
+    /// The tag in the ids of its awakeables.
+    pub fn run(&self) -> RunTag {
+        RunTag(self.stored.row.run)
+    }
+
+    /// Whether its journal has a cancellation.
+    pub fn is_cancelled(&self) -> bool {
+        self.stored.row.cancelled
+    }
+
+    /// The awakeables for which the handler is known to wait. SDKs before protocol 7 tell that only when they suspend.
+    pub fn awakeables(&self) -> Vec<AwakeableId> {
+        let signals = (self.awaited.iter().flatten()).filter_map(NotificationId::awakeable);
+        signals.map(|signal| self.awakeable(signal)).collect()
+    }
+
+    fn awakeable(&self, signal: u32) -> AwakeableId {
+        AwakeableId {
+            invocation: self.stored.info.id,
+            run: self.run(),
+            signal,
+        }
+    }
+
+    /// Whether the handler may still need the result of an awakeable that it has created. A replay confirms the number of an
+    /// awakeable only if a later command has waited for it. Requires [`Detail::Entries`].
+    pub fn may_await_awakeable(&self) -> bool {
+        let last = self.stored.row.last_awakeable;
+        let mut awaited = (NotificationId::FIRST_AWAKEABLE..=last).map(NotificationId::Signal);
+        let mut completed = (self.outline.results.keys()).filter_map(NotificationId::awakeable);
+        self.hides_wait()
+            || !self.awakeables().is_empty()
+            || awaited.any(|id| !self.has_result(&id))
+            || completed.any(|index| last < index)
+            || !self.outline.late_awakeables.is_empty()
+            || self.has_passed_on_awakeable()
+    }
+
+    /// Whether its attempt may have ended in a wait that it has not reported.
+    fn hides_wait(&self) -> bool {
+        let Stored { info, row, .. } = &self.stored;
+        let has_trees = (row.pinned.as_ref())
+            .is_some_and(|it| u32::from(ProtocolVersion::V7.number()) <= it.protocol);
+        match &info.last_failure {
+            _ if self.awaited.is_some() => false,
+            // The handler has thrown an error, so that it did not wait.
+            Some((_, _, Some(code))) if code == ErrorCode::Rt0007.as_str() => false,
+            Some(_) => !has_trees,
+            None => !has_trees || row.status() == Status::Paused && row.paused_by.is_none(),
+        }
+    }
+
+    /// Whether an entry, such as a call or a value of the state, has the id of one of its open awakeables.
+    fn has_passed_on_awakeable(&self) -> bool {
+        let example = self.awakeable(0).to_string();
+        // The index changes at most the last seven characters.
+        let prefix = &example[..example.len() - 7];
+        self.journal.iter().any(|entry| {
+            let text = String::from_utf8_lossy(&entry.payload);
+            let ids =
+                (text.match_indices(prefix)).filter_map(|(at, _)| text.get(at..at + example.len()));
+            ids.flat_map(str::parse)
+                .any(|id: AwakeableId| !self.has_result(&NotificationId::Signal(id.signal)))
+        })
+    }
+
+    /// Whether the journal has a completion, or the result of an awakeable.
+    pub fn has_result(&self, id: &NotificationId) -> bool {
+        self.outline.results.contains_key(id)
+    }
+
+    /// Whether the handler is known to await an awakeable or a named signal.
+    pub(crate) fn awaits_signal(&self) -> bool {
+        let mut awaited = self.awaited.iter().flatten();
+        awaited.any(|id| !matches!(id, NotificationId::Completion(_)))
+    }
+
+    /// The steps that the handler awaits, with their completions.
+    ///
+    /// If it has not reported them, these are the open steps. A sleep then counts only as the last entry, because a timeout
+    /// stays open after it has lost its race.
+    pub(crate) fn awaited_steps(&self) -> impl Iterator<Item = (&u32, &OpenStep)> {
+        let Outline { open, last, .. } = &self.outline;
+        open.iter()
+            .filter(move |(completion, step)| match &self.awaited {
+                Some(awaited) => awaited.contains(&NotificationId::Completion(**completion)),
+                None => !matches!(step, OpenStep::Sleep(_)) || *last == Some(**completion),
+            })
+    }
+
+    fn next_timer(&self) -> Option<TimerKey> {
+        let Stored { info, row, .. } = &self.stored;
+        let timer = |kind, due, completion_id| TimerKey {
+            due,
+            kind,
+            invocation: info.id,
+            completion_id,
+        };
+        match info.status {
+            // The end of a sleep does not end a back-off.
+            InvocationStatus::Completed | InvocationStatus::BackingOff => None,
+            InvocationStatus::Scheduled => {
+                Some(timer(TimerKind::Start, Timestamp(row.execute_at), 0))
+            }
+            _ => {
+                let sleeps = self
+                    .awaited_steps()
+                    .filter_map(|(completion, step)| match step {
+                        OpenStep::Sleep(due) => Some(timer(TimerKind::Sleep, *due, *completion)),
+                        _ => None,
+                    });
+                sleeps.min_by_key(|timer| timer.due)
+            }
+        }
+    }
+
+    /// Frees the journal.
+    pub fn into_stored(self) -> Stored {
+        self.stored
+    }
+
+    /// Whether it has a sleep or a delay that can be ended.
+    pub fn can_wake(&self) -> bool {
+        self.next_timer().is_some()
+    }
+}
+
+/// The missing notifications of the handler's last wait, other than the cancellation that each wait includes.
+fn awaited(stored: &Stored, outline: &Outline) -> Option<BTreeSet<NotificationId>> {
+    let is_invoked = stored.row.status() == Status::Invoked;
+    let tree = match is_invoked {
+        true => &stored.attempt.awaiting,
+        false => &stored.row.awaiting,
+    };
+    let tree = Await::decode(tree.clone()).ok()?;
+    if tree.is_satisfied(|id| outline.results.get(id).copied()) {
+        // A handler that runs has continued. A paused one waits for nothing else.
+        return (!is_invoked).then(BTreeSet::new);
+    }
+    let is_missing =
+        |id: &&NotificationId| **id != NotificationId::CANCEL && !outline.results.contains_key(id);
+    Some(tree.leaves().filter(is_missing).cloned().collect())
+}

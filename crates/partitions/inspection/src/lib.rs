@@ -1,0 +1,16 @@
+//! Answers the questions of operators from the rows of partitions, without the tasks of their leaders.
+//!
+//! | question | module |
+//! | --- | --- |
+//! | Which invocations have this name or status? | [`search`] |
+//! | Which are stuck or have failed, and for what cause? | [`incidents`] |
+//! | Which need a deployment? | [`dependents`] |
+//! | What has an invocation done, and what is open? | [`inspect`] |
+//! | What does it wait for? | [`explain`] |
+
+pub mod dependents;
+pub mod explain;
+pub mod incidents;
+pub mod inspect;
+mod outline;
+pub mod search;

@@ -1,0 +1,323 @@
+//! Finds invocations by a name, a status, a handler or a deployment.
+//!
+//! A name is looked up in the indexes of each partition. Without one, all rows are read. Start at
+//! [`search_newest`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{ControlFlow, Range};
+
+use abide_partition_client::api::{InvocationInfo, InvocationStatus, MayRead, Outcome};
+use abide_partition_client::rows::{only_key, page_of};
+use abide_partition_client::scan::{ScanError, ScanRequest, ScanRow};
+use abide_partition_client::summary::Listed;
+use abide_partition_client::troubles::IncidentId;
+use abide_partition_client::{PartitionClient, Stored};
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::Status;
+use abide_state_machine::{NAMES_COMPLETE, is_name};
+use abide_types::{DeploymentId, InvocationId, PartitionId, PartitionKey, Timestamp, partition_of};
+use bytes::Bytes;
+use futures::future::try_join_all;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use crate::incidents::incident_of;
+
+/// The invocations of one name that are read from the index at a time.
+const NAMED_MAX: usize = 250;
+/// The partitions that are searched at a time.
+const PARTITIONS_MAX: usize = 8;
+
+/// What to find. All fields must match.
+#[derive(Debug, Clone, Default)]
+pub struct Search {
+    /// An id, a key, an idempotency key or the value of a label. Also `name=value`, `Service/key` and `Service/key/handler`.
+    pub name: Option<String>,
+    /// Of this service.
+    pub service: Option<String>,
+    /// Of this object or workflow key.
+    pub key: Option<String>,
+    /// Of this handler.
+    pub handler: Option<String>,
+    /// With such a status.
+    pub status: Option<StatusFilter>,
+    /// See [`Stored::deployment`].
+    pub deployment: Option<DeploymentId>,
+    /// See [`incident_of`].
+    pub incident: Option<IncidentId>,
+}
+
+/// A status, or a group of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StatusFilter {
+    /// This one.
+    Is(InvocationStatus),
+    /// Not completed.
+    Unfinished,
+    /// Completed with a value.
+    Succeeded,
+    /// Completed with a failure.
+    Failed,
+}
+
+/// The result of [`search_newest`].
+#[derive(Debug, Default)]
+pub struct Newest {
+    /// The newest matches.
+    pub found: BTreeMap<Listed, Stored>,
+    /// The number of all matches.
+    pub count: u64,
+}
+
+/// Counts the matches and returns the newest.
+pub async fn search_newest(
+    client: &PartitionClient,
+    search: &Search,
+    may_read: MayRead<'_>,
+    limit: usize,
+) -> Result<Newest, ScanError> {
+    let of_partition = |partition| async move {
+        let mut newest = Newest::default();
+        let visit = |stored: Stored| {
+            if may_read(&stored.info) {
+                newest.count += 1;
+                newest.add(stored, limit);
+            }
+            ControlFlow::Continue(())
+        };
+        visit_matches(client, search, PartitionId(partition), None, visit).await?;
+        Ok::<_, ScanError>(newest)
+    };
+    let parts = stream::iter(0..client.partition_count()).map(of_partition);
+    let mut parts = parts.buffer_unordered(PARTITIONS_MAX);
+    let mut all = Newest::default();
+    while let Some(part) = parts.try_next().await? {
+        all.count += part.count;
+        part.found
+            .into_values()
+            .for_each(|stored| all.add(stored, limit));
+    }
+    Ok(all)
+}
+
+/// The first `limit` matches whose ids follow `after`, in the order of their ids.
+pub async fn search_page(
+    client: &PartitionClient,
+    search: &Search,
+    may_read: MayRead<'_>,
+    after: Option<InvocationId>,
+    limit: usize,
+) -> Result<Vec<Stored>, ScanError> {
+    let mut page = Vec::new();
+    let first = after.map_or(0, |id| client.partition_of(&id).0);
+    for partition in (first..client.partition_count()).map(PartitionId) {
+        if limit <= page.len() {
+            break;
+        }
+        let visit = |stored: Stored| {
+            page.extend(Some(stored).filter(|stored| may_read(&stored.info)));
+            match page.len() < limit {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
+        };
+        visit_matches(client, search, partition, after, visit).await?;
+    }
+    Ok(page)
+}
+
+/// Visits the matches of a partition in the order of their ids.
+async fn visit_matches(
+    client: &PartitionClient,
+    search: &Search,
+    partition: PartitionId,
+    after: Option<InvocationId>,
+    mut visit: impl FnMut(Stored) -> ControlFlow<()> + Send,
+) -> Result<(), ScanError> {
+    let now = Timestamp::from_system(abide_clock::times().expiry);
+    let mut from = after;
+    loop {
+        let indexed = match search.name.as_ref().or(search.key.as_ref()) {
+            Some(name) => candidates(client, partition, name, from).await?,
+            None => None,
+        };
+        let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
+        let (ranges, until) = indexed.unwrap_or_else(|| (vec![table], None));
+        let request = ScanRequest {
+            attempts: true,
+            services: search.service.iter().cloned().collect(),
+            statuses: search.status.map(StatusFilter::stored).unwrap_or_default(),
+            ..page_of(between(ranges, from, until))
+        };
+        let mut flow = ControlFlow::Continue(());
+        if !request.ranges.is_empty() {
+            client
+                .for_each_row(partition, request, |row| {
+                    let stored = Stored::read(partition, row, now)?;
+                    if let Some(stored) = stored.filter(|stored| search.matches(stored)) {
+                        flow = visit(stored);
+                    }
+                    Ok(flow)
+                })
+                .await?;
+        }
+        if flow.is_break() || until.is_none() {
+            return Ok(());
+        }
+        from = until;
+    }
+}
+
+/// The rows that may have a name, and the id up to which they are complete. `None` if only a scan can find them.
+async fn candidates(
+    client: &PartitionClient,
+    partition: PartitionId,
+    text: &str,
+    after: Option<InvocationId>,
+) -> Result<Option<(Vec<Range<Bytes>>, Option<InvocationId>)>, ScanError> {
+    let names = readings(text);
+    if !names.iter().all(|name| is_name(name)) {
+        return Ok(None);
+    }
+    let lookups = names.iter().map(|name| {
+        let prefix = keys::named(name);
+        let start = after.map_or(prefix.clone(), |id| only_key(keys::name(name, &id)).end);
+        let state = only_key(keys::table_start(Table::Name));
+        let request = ScanRequest {
+            rows_max: 1 + NAMED_MAX,
+            ..page_of(vec![state, start..keys::prefix_end(&prefix)])
+        };
+        client.scan(partition, request)
+    });
+    let (mut ids, mut until) = (BTreeSet::from_iter(text.parse().ok()), None);
+    for page in try_join_all(lookups).await? {
+        let has_all = |row: &&ScanRow| row.key.len() == 1 && row.value == NAMES_COMPLETE;
+        if page.rows.first().filter(has_all).is_none() {
+            return Ok(None);
+        }
+        let named: Vec<_> = page
+            .rows
+            .iter()
+            .filter_map(|row| keys::parse_name(&row.key))
+            .collect();
+        if page.next.is_some() {
+            let Some(last) = named.last() else {
+                return Ok(None);
+            };
+            until = Some(until.map_or(*last, |until: InvocationId| until.min(*last)));
+        }
+        ids.extend(named);
+    }
+    let owned = |key: &PartitionKey| partition_of(*key, client.partition_count()) == partition;
+    let of_keys: BTreeSet<_> = names
+        .iter()
+        .map(|name| PartitionKey::of_key(name))
+        .filter(owned)
+        .collect();
+    ids.retain(|id: &InvocationId| {
+        owned(&id.partition_key()) && !of_keys.contains(&id.partition_key())
+    });
+    let prefixes = (of_keys
+        .iter()
+        .map(|key| keys::ids_of(Table::Invocation, *key)))
+    .chain(ids.iter().map(keys::invocation));
+    let prefixes: BTreeSet<_> = prefixes.collect();
+    let ranges = prefixes
+        .into_iter()
+        .map(|prefix| prefix.clone()..keys::prefix_end(&prefix));
+    Ok(Some((ranges.collect(), until)))
+}
+
+/// The text itself, and its parts that can be the value of a label or a key.
+fn readings(text: &str) -> BTreeSet<&str> {
+    let value = text.split_once('=').map(|(_, value)| value);
+    let key = text.split_once('/').map(|(_, key)| key);
+    let inner = key.and_then(|key| Some(key.rsplit_once('/')?.0));
+    [Some(text), value, key, inner]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Limits ranges of invocations to those after one id and up to another.
+fn between(
+    ranges: Vec<Range<Bytes>>,
+    after: Option<InvocationId>,
+    until: Option<InvocationId>,
+) -> Vec<Range<Bytes>> {
+    let behind = |id: InvocationId| only_key(keys::invocation(&id)).end;
+    let start = after.map_or(Bytes::new(), behind);
+    let end = until.map_or(keys::table_end(Table::Invocation), behind);
+    let ranges =
+        (ranges.into_iter()).map(|it| it.start.max(start.clone())..it.end.min(end.clone()));
+    ranges.filter(|range| range.start < range.end).collect()
+}
+
+impl Search {
+    fn matches(&self, stored: &Stored) -> bool {
+        let (info, target) = (&stored.info, &stored.info.target);
+        (self.service.as_ref()).is_none_or(|service| *service == target.service)
+            && (self.key.is_none() || self.key == target.key)
+            && (self.handler.as_ref()).is_none_or(|handler| *handler == target.handler)
+            && self.status.is_none_or(|status| status.matches(info))
+            && self
+                .deployment
+                .is_none_or(|it| stored.deployment() == Some(it))
+            && (self.name.as_deref()).is_none_or(|name| has_name(stored, name))
+            && self
+                .incident
+                .is_none_or(|it| incident_of(stored) == Some(it))
+    }
+}
+
+fn has_name(stored: &Stored, text: &str) -> bool {
+    let (info, target) = (&stored.info, &stored.info.target);
+    let is_label = |(name, value): (&str, &str)| {
+        value == text
+            || (text.split_once('='))
+                .is_some_and(|it| it.0.eq_ignore_ascii_case(name) && it.1 == value)
+    };
+    let is_key = |key: &str| {
+        let rest = text
+            .strip_prefix(&target.service)
+            .and_then(|it| it.strip_prefix('/')?.strip_prefix(key));
+        key == text
+            || rest.is_some_and(|rest| {
+                rest.is_empty() || rest.strip_prefix('/') == Some(&target.handler)
+            })
+    };
+    info.idempotency_key.as_deref() == Some(text)
+        || target.key.as_deref().is_some_and(is_key)
+        || stored.labels().any(is_label)
+        || text.parse::<InvocationId>().is_ok_and(|id| id == info.id)
+}
+
+impl StatusFilter {
+    fn stored(self) -> Vec<Status> {
+        use Status::{Inboxed, Invoked, Paused, Scheduled, Suspended};
+        match self {
+            Self::Is(status) => status.stored(),
+            Self::Unfinished => vec![Scheduled, Inboxed, Invoked, Suspended, Paused],
+            Self::Succeeded | Self::Failed => vec![Status::Completed],
+        }
+    }
+
+    fn matches(self, info: &InvocationInfo) -> bool {
+        let is_completed = info.status == InvocationStatus::Completed;
+        let has_failed = matches!(info.outcome, Some(Outcome::Failure(_)));
+        match self {
+            Self::Is(status) => info.status == status,
+            Self::Unfinished => !is_completed,
+            Self::Succeeded => is_completed && !has_failed,
+            Self::Failed => is_completed && has_failed,
+        }
+    }
+}
+
+impl Newest {
+    fn add(&mut self, stored: Stored, limit: usize) {
+        self.found.insert(Listed::from(&stored.info), stored);
+        if limit < self.found.len() {
+            self.found.pop_first();
+        }
+    }
+}
