@@ -12,19 +12,21 @@ use abide_types::{DeploymentId, InvocationId, InvocationTarget};
 use bytes::Bytes;
 
 use super::attempts::counts::{self, Completion};
-use super::attempts::invoked::Started;
+use super::attempts::invoked::{Attempts, Started};
 use super::attempts::running::Start;
 use super::attempts::spans;
+use super::clients::waiters::Waiters;
 use super::deadlines::Deadline;
+use super::partition::Partition;
+use super::parts::Parts;
 use super::proposals::Callback;
 use super::rows::read_invocation;
-use super::state::LeaderState;
 
 /// Carries out an action of the state machine.
 #[expect(clippy::too_many_lines, reason = "a flat match")]
-pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
+pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: Action) {
     if let Some(deadline) = touched_by(&action) {
-        state.deadlines.touch(deadline);
+        partition.deadlines.touch(deadline);
     }
     match action {
         Action::Start {
@@ -44,34 +46,34 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
                 handler: &handler,
                 queue: queue.map(|queue| *queue),
                 is_cancelled,
-                is_awaited: state.waiters.is_awaited(&id),
+                is_awaited: parts.waiters.is_awaited(&id),
             };
-            state.attempts.start(started, abide_clock::now());
+            parts.attempts.start(started, abide_clock::now());
         }
         Action::Deferred { id, key, lane } => {
-            (state.attempts).on_deferred(&id, key, *lane, state.context.now());
+            (parts.attempts).on_deferred(&id, key, *lane, partition.context.now());
         }
-        Action::Undeferred { id, lane } => state.attempts.on_undeferred(&id, lane),
-        Action::PauseQueue { queue, paused } => state.attempts.scheduler.pause_queue(queue, paused),
+        Action::Undeferred { id, lane } => parts.attempts.on_undeferred(&id, lane),
+        Action::PauseQueue { queue, paused } => parts.attempts.scheduler.pause_queue(queue, paused),
         Action::Notify { id, index, entry } => {
             if is_cancellation(&entry) {
-                cancel(state, &id);
+                cancel(partition, &mut parts.attempts, &id);
             }
-            state
+            parts
                 .attempts
                 .notify(&id, ToAttempt::Notification { index, entry });
         }
-        Action::CommandAck { id, command_index } => state
+        Action::CommandAck { id, command_index } => parts
             .attempts
             .notify(&id, ToAttempt::CommandAck { command_index }),
-        Action::Stop { id } => stop(state, &id),
-        Action::RetryNow { id } => state.attempts.retry_now(&id),
+        Action::Stop { id } => stop(partition, &mut parts.attempts, &id),
+        Action::RetryNow { id } => parts.attempts.retry_now(&id),
         Action::Created {
             id,
             target,
             at,
             trace,
-        } => spans::started(&state.context.options.tracer, &id, &target, at, &trace),
+        } => spans::started(&partition.context.options.tracer, &id, &target, at, &trace),
         Action::Completed {
             id,
             target,
@@ -87,13 +89,14 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
                 outcome: &outcome,
                 took,
             };
-            counts::completed(state.context, state.attempts.get(&id), &completion);
-            state.expiring.add(purge_at);
+            counts::completed(partition.context, parts.attempts.get(&id), &completion);
+            parts.expiring.add(purge_at);
             if let Some(trace) = trace {
-                let tracer = &state.context.options.tracer;
+                let tracer = &partition.context.options.tracer;
                 spans::ended(tracer, &id, &target, &outcome, &trace);
             }
-            complete(state, &id, &target, &outcome);
+            parts.attempts.remove(&id);
+            complete(&mut parts.waiters, &id, &target, &outcome);
         }
         Action::StatusChanged {
             id,
@@ -102,33 +105,36 @@ pub(crate) fn act(state: &mut LeaderState<'_>, action: Action) {
             counted_until,
             from,
             to,
-        } => (state.index).change(service, Listed { created_at, id }, counted_until, from, to),
+        } => (parts.index).change(service, Listed { created_at, id }, counted_until, from, to),
         Action::TroubleChanged { id, from, to } => {
-            (state.index).change_trouble(&id, from.as_deref(), to.as_deref());
+            (parts.index).change_trouble(&id, from.as_deref(), to.as_deref());
         }
         Action::StateExpired => probe::reached(Probe::StateExpired),
-        Action::ArmTimer { key, .. } => state.timers.arm(key),
-        Action::DisarmTimer { key, .. } => state.timers.disarm(&key),
+        Action::ArmTimer { key, .. } => parts.timers.arm(key),
+        Action::DisarmTimer { key, .. } => parts.timers.disarm(&key),
         Action::Send {
             to,
             position,
             message,
-        } => state.outbox.add(to, position, message),
+        } => parts.outbox.add(to, position, message),
         Action::InstancesChanged {
             service,
             registered,
             removed,
         } => {
             for id in &removed {
-                state.leases.remove(&service, id);
+                parts.registry.leases.remove(&service, id);
             }
             if let Some(instance) = &registered {
                 let (service, id) = (service.clone(), instance.id.clone());
-                (state.leases).register(service, id, instance.position, abide_clock::now());
+                parts
+                    .registry
+                    .leases
+                    .register(service, id, instance.position, abide_clock::now());
             }
-            (state.instance_changes).add(&service, registered.as_deref(), removed);
+            (parts.registry.changes).add(&service, registered.as_deref(), removed);
         }
-        Action::AckDelivery { to, position } => state.inbound.acknowledge(to, position),
+        Action::AckDelivery { to, position } => parts.inbound.acknowledge(to, position),
     }
 }
 
@@ -165,50 +171,49 @@ fn is_cancellation(entry: &RawEntry) -> bool {
 /// Lets a cancelled invocation react now. One that has not started ends: otherwise it would react only when its turn comes, and
 /// its caller, which is cancelled as well, would wait for it. Others start their next attempt, because their handlers may have
 /// to undo what they did.
-fn cancel(state: &mut LeaderState<'_>, id: &InvocationId) {
-    let row = read_invocation(state.store, id).ok().flatten();
+fn cancel(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &InvocationId) {
+    let row = read_invocation(partition.store, id).ok().flatten();
     let has_started = row.is_none_or(|row| row.pinned.is_some());
-    if !has_started && state.waits_to_start(id) {
+    if !has_started && attempts.waits_to_start(partition, id) {
         let cancel = state::Operate {
             id: Bytes::from(id),
             operation: state::Operation::EndCancelled as i32,
             waits: true,
             ..Default::default()
         };
-        (state.proposals).propose(Kind::Operate(cancel), Callback::None);
+        (partition.proposals).propose(Kind::Operate(cancel), Callback::None);
     } else {
-        state.attempts.cancel(id);
+        attempts.cancel(id);
     }
 }
 
 /// Stops the attempts of an invocation. If its cancellation was committed just before the pause after a failure, it resumes:
 /// the same happens if they are committed in the other order.
-fn stop(state: &mut LeaderState<'_>, id: &InvocationId) {
-    let running = state.attempts.get(id);
+fn stop(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &InvocationId) {
+    let running = attempts.get(id);
     if running.is_some_and(|running| running.is_pausing && running.missed_cancellation) {
         let resume = state::Operate {
             id: Bytes::from(id),
             operation: state::Operation::Resume as i32,
             ..Default::default()
         };
-        (state.proposals).propose(Kind::Operate(resume), Callback::None);
+        (partition.proposals).propose(Kind::Operate(resume), Callback::None);
     }
-    if let Some((subject, usage)) = state.attempts.usage(id) {
-        (state.context.figures).stopped(subject, usage, state.context.now());
+    if let Some((subject, usage)) = attempts.usage(id) {
+        (partition.context.figures).stopped(subject, usage, partition.context.now());
     }
-    state.attempts.pause(id);
+    attempts.pause(id);
 }
 
 /// Answers the clients that wait for the result of an invocation.
 fn complete(
-    state: &mut LeaderState<'_>,
+    waiters: &mut Waiters,
     id: &InvocationId,
     target: &InvocationTarget,
     outcome: &state::Outcome,
 ) {
-    state.attempts.remove(id);
     let mut finished = None;
-    for responder in state.waiters.take(id) {
+    for responder in waiters.take(id) {
         let finished = finished.get_or_insert_with(|| Finished {
             outcome: outcome_from_stored(outcome.clone()),
             expires_at: None,

@@ -17,18 +17,20 @@ use abide_types::{Epoch, Lsn};
 use futures::future::OptionFuture;
 use tokio::sync::mpsc;
 
-use super::attempts::{effects, grants, start};
+use super::actions;
+use super::attempts::start::{self, Slots};
+use super::attempts::{effects, grants};
 use super::clients::status_index::Known;
 use super::clients::{replies, requests};
 use super::deadlines::Deadline;
 use super::invariants::Invariants;
 use super::maintenance::Maintenance;
 use super::metadata::{AppliedMetadata, announce};
+use super::partition::Partition;
+use super::parts::Parts;
 use super::proposals::Callback;
-use super::state::LeaderState;
 use super::time::jumps::Jumps;
 use super::time::rewind::Rewind;
-use super::{actions, registry};
 use crate::context::Context;
 use crate::error::PartitionError;
 use crate::event::{Event, Incoming, Notice};
@@ -61,7 +63,8 @@ pub(crate) struct Term {
 
 /// The leader of one partition for one epoch.
 pub(crate) struct Leader<'a> {
-    state: LeaderState<'a>,
+    partition: Partition<'a>,
+    parts: Parts<'a>,
     machine: StateMachine,
     metadata: AppliedMetadata,
     maintenance: Maintenance<'a>,
@@ -92,14 +95,15 @@ impl<'a> Leader<'a> {
         term: Term,
     ) -> Self {
         let (effects_sender, effects) = mpsc::channel(context.options.effects_max);
-        let state = LeaderState::new(context, term.epoch, store);
+        let partition = Partition::new(context, term.epoch, store);
         Self {
-            machine: StateMachine::new(state.partition, context.partitions),
+            machine: StateMachine::new(partition.id, context.partitions),
             metadata: AppliedMetadata::default(),
             maintenance: Maintenance::new(context, term.first),
             rewind: Rewind::new(),
             jumps: Jumps::default(),
-            state,
+            parts: Parts::new(&partition),
+            partition,
             active: false,
             begun: term.begun,
             incoming,
@@ -115,22 +119,28 @@ impl<'a> Leader<'a> {
 
     /// Leads until another leader takes over.
     pub(crate) async fn run(mut self) -> Result<StepDown, PartitionError> {
-        announce(&self.state.context.view(), &mut self.state);
+        announce(
+            &self.partition.context.view(),
+            &mut self.partition,
+            &mut self.parts.attempts.scheduler,
+        );
         let end = self.lead().await;
-        self.state.waiters.dismiss();
-        self.state.proposals.dismiss();
+        self.parts.waiters.dismiss();
+        self.partition.proposals.dismiss();
         end
     }
 
     async fn lead(&mut self) -> Result<StepDown, PartitionError> {
-        let mut views = self.state.context.views.clone();
-        let mut peers = self.state.context.fabric.peers();
+        let mut views = self.partition.context.views.clone();
+        let mut peers = self.partition.context.fabric.peers();
         loop {
-            if let Some(entry) =
-                (self.metadata).update(&views.borrow_and_update(), &mut self.state)?
-            {
+            if let Some(entry) = (self.metadata).update(
+                &views.borrow_and_update(),
+                &mut self.partition,
+                &mut self.parts,
+            )? {
                 self.maintenance.set_replicas(&entry.replicas);
-                if self.state.epoch < entry.epoch {
+                if self.partition.epoch < entry.epoch {
                     return Ok(StepDown::Reassigned);
                 }
             }
@@ -138,16 +148,16 @@ impl<'a> Leader<'a> {
                 return Ok(StepDown::Deposed);
             }
             self.apply_committed()?;
-            store_writes::maintain(self.state.store).await?;
+            store_writes::maintain(self.partition.store).await?;
             let wake_at = if self.active {
                 self.work()?;
-                self.state.deadlines.next()
+                self.partition.deadlines.next()
             } else {
                 self.append();
                 self.log.next_wake()
             };
             let wake_at = wake_at.unwrap_or_else(|| abide_clock::now() + PAUSE_MAX);
-            let takes_in = self.active && self.state.proposals.has_room();
+            let takes_in = self.active && self.partition.proposals.has_room();
             tokio::select! {
                 biased;
                 () = self.log.changed() => {}
@@ -157,16 +167,16 @@ impl<'a> Leader<'a> {
                 },
                 Ok(()) = peers.changed() => self.log.follow_connections(),
                 Some((request, responder)) = self.incoming.snapshot_requests.recv(), if self.active => {
-                    (self.maintenance).on_request(request, responder, &mut self.state.storage(), self.log.sequencer_mut());
+                    (self.maintenance).on_request(request, responder, &mut self.partition, self.log.sequencer_mut());
                     // It can be the hold of a backup.
-                    self.state.deadlines.touch(Deadline::Backup);
+                    self.partition.deadlines.touch(Deadline::Backup);
                 }
-                Some(permit) = OptionFuture::from(self.state.slot.as_mut()) => {
-                    (self.state.slot, self.state.permit) = (None, permit);
-                    self.state.deadlines.touch(Deadline::Attempts);
+                Some(permit) = OptionFuture::from(self.parts.slots.awaited.as_mut()) => {
+                    self.parts.slots = Slots { awaited: None, received: permit };
+                    self.partition.deadlines.touch(Deadline::Attempts);
                 }
                 Some(outcome) = self.maintenance.next_outcome() => {
-                    (self.maintenance).on_outcome(outcome, &mut self.state.storage(), self.log.sequencer_mut());
+                    (self.maintenance).on_outcome(outcome, &mut self.partition, self.log.sequencer_mut());
                 }
                 Some(notice) = self.incoming.notices.recv(), if self.active => {
                     self.on_notices(notice);
@@ -188,7 +198,7 @@ impl<'a> Leader<'a> {
     /// Takes in what waits while there is room for its commands: from attempts and from all others in turns, so that a busy
     /// partition still accepts calls.
     fn take_in(&mut self) -> Result<(), PartitionError> {
-        while self.state.proposals.has_room() {
+        while self.partition.proposals.has_room() {
             if !self.is_turn_of_events()
                 && let Ok(effects) = self.effects.try_recv()
             {
@@ -208,79 +218,99 @@ impl<'a> Leader<'a> {
 
     fn on_effects(&mut self, effects: Effects) -> Result<(), PartitionError> {
         self.events_next = true;
-        Ok(effects::on_effects(&mut self.state, effects)?)
+        Ok(effects::on_effects(
+            &mut self.partition,
+            &mut self.parts.attempts,
+            effects,
+        )?)
     }
 
     fn on_event(&mut self, event: Event) -> Result<(), PartitionError> {
         self.events_next = false;
-        let state = &mut self.state;
+        let (partition, parts) = (&mut self.partition, &mut self.parts);
         match event {
             Event::Request(request, responder) => {
-                requests::on_request(state, request, responder)?;
+                requests::on_request(partition, parts, request, responder)?;
             }
             Event::Deliveries(deliveries) => {
-                (state.inbound).receive(deliveries, state.store, &mut state.proposals)?;
-                state.deadlines.touch(Deadline::Acknowledgements);
+                (parts.inbound).receive(deliveries, partition.store, &mut partition.proposals)?;
+                partition.deadlines.touch(Deadline::Acknowledgements);
             }
             Event::DeliveryAcks(acks) => {
-                state.outbox.receive(&acks, &mut state.proposals);
-                state.deadlines.touch(Deadline::Outbox);
+                parts.outbox.receive(&acks, &mut partition.proposals);
+                partition.deadlines.touch(Deadline::Outbox);
             }
-            Event::Attempts(question) => requests::describe_attempts(state, question),
-            Event::Heartbeats(question) => registry::requests::describe_heartbeats(state, question),
+            Event::Attempts(question) => {
+                requests::describe_attempts(partition, &parts.attempts, question)
+            }
+            Event::Heartbeats(question) => parts
+                .registry
+                .describe_heartbeats(partition.context.now(), question),
         }
         Ok(())
     }
 
     /// Handles a notice and those that wait behind it now.
     fn on_notices(&mut self, first: Notice) {
+        let Parts {
+            grants, attempts, ..
+        } = &mut self.parts;
         let notices = &mut self.incoming.notices;
         let waiting = (0..notices.len()).map_while(|_| notices.try_recv().ok());
         for notice in std::iter::once(first).chain(waiting) {
             match notice {
                 Notice::Progress(node, progress) => self.maintenance.on_progress(node, &progress),
-                Notice::AskForStarts(ask) => grants::answer(&mut self.state, ask),
-                Notice::GrantStarts(answer) => grants::accept(&mut self.state, &answer),
+                Notice::AskForStarts(ask) => {
+                    grants.answer(&mut self.partition, attempts.scheduler.book(), ask)
+                }
+                Notice::GrantStarts(answer) => {
+                    grants.accept(&mut attempts.scheduler, &answer);
+                    self.partition.deadlines.touch(Deadline::Attempts);
+                    self.partition.deadlines.touch(Deadline::Keeper);
+                }
             }
         }
     }
 
     /// Applies the records that are committed, answers their clients and acts on them.
     fn apply_committed(&mut self) -> Result<(), PartitionError> {
-        let (context, partition) = (self.state.context, self.state.partition);
+        let (context, partition) = (self.partition.context, self.partition.id);
         let metrics = &context.metrics;
         while let Some(record) =
-            (self.state.proposals).pop_committed(self.log.sequencer().committed())
+            (self.partition.proposals).pop_committed(self.log.sequencer().committed())
         {
             let lsn = record.lsn;
             let begun = abide_clock::now();
             let waited = begun.saturating_duration_since(record.appended_at);
             metrics.committed(waited, &record.appended);
-            let is_full = !self.state.proposals.has_room();
-            (self.state.attempts.scheduler).on_commit(waited, is_full, begun);
-            self.state.deadlines.touch(Deadline::Attempts);
+            let is_full = !self.partition.proposals.has_room();
+            (self.parts.attempts.scheduler).on_commit(waited, is_full, begun);
+            self.partition.deadlines.touch(Deadline::Attempts);
             self.rewind.on_record(&record.batch);
-            let applied = (self.machine).apply(self.state.store, lsn, record.batch)?;
-            self.state.store.set_applied(lsn);
+            let applied = (self.machine).apply(self.partition.store, lsn, record.batch)?;
+            self.partition.store.set_applied(lsn);
             metrics.took_to_apply(abide_clock::now() - begun);
-            if let Some((keeper, leases)) = &mut self.state.keeper {
+            if let Some((keeper, leases)) = &mut self.parts.grants.keeper {
                 keeper.confirm(record.appended_at);
                 leases.on_commit(waited, self.machine.keeper_leases().into());
             }
             for (reply, callback) in applied.replies.into_iter().zip(record.callbacks) {
-                replies::on_applied(&mut self.state, reply, callback)?;
+                let Parts {
+                    attempts, waiters, ..
+                } = &mut self.parts;
+                replies::on_applied(&mut self.partition, attempts, waiters, reply, callback)?;
             }
             if self.active {
                 for action in applied.actions {
                     metrics.acts(partition, &action);
-                    actions::act(&mut self.state, action);
+                    actions::act(&mut self.partition, &mut self.parts, action);
                 }
             } else {
                 // The first record of a term is its announcement.
                 self.activate(record.appended_at)?;
             }
             if self.maintenance.holds() {
-                self.state.deadlines.touch(Deadline::Backup);
+                self.partition.deadlines.touch(Deadline::Backup);
             }
             metrics.applied(partition, lsn);
         }
@@ -290,30 +320,32 @@ impl<'a> Leader<'a> {
     /// Continues what the former leader left. The first record was appended at `appended`.
     fn activate(&mut self, appended: Instant) -> Result<(), PartitionError> {
         self.active = true;
-        let state = &mut self.state;
-        if state.partition == grants::KEEPER {
-            grants::become_keeper(state, self.machine.keeper_leases().into(), appended);
+        let (partition, parts) = (&mut self.partition, &mut self.parts);
+        if partition.id == grants::KEEPER {
+            parts
+                .grants
+                .become_keeper(self.machine.keeper_leases().into(), appended);
         }
-        state.load()?;
-        state.context.statuses.report(state.partition, |status| {
+        parts.load(partition)?;
+        partition.context.statuses.report(partition.id, |status| {
             status.role = PartitionRole::Leader;
-            status.epoch = state.epoch;
+            status.epoch = partition.epoch;
             status.tail = self.log.sequencer().next();
         });
         let took = abide_clock::now() - self.begun;
-        state.context.metrics.took_over(took, true);
-        tracing::info!(partition = %state.partition, epoch = %state.epoch, ?took, applied = %state.store.applied(),
-            invoked = state.attempts.len(), "leads");
+        partition.context.metrics.took_over(took, true);
+        tracing::info!(partition = %partition.id, epoch = %partition.epoch, ?took, applied = %partition.store.applied(),
+            invoked = parts.attempts.len(), "leads");
         for part in [
             Deadline::Attempts,
             Deadline::Outbox,
             Deadline::Acknowledgements,
         ] {
-            state.deadlines.touch(part);
+            partition.deadlines.touch(part);
         }
         let now = abide_clock::now();
         for part in Deadline::ALL {
-            if self.state.deadlines.get(part).is_none() {
+            if self.partition.deadlines.get(part).is_none() {
                 self.schedule(part, now);
             }
         }
@@ -324,18 +356,23 @@ impl<'a> Leader<'a> {
     fn work(&mut self) -> Result<(), PartitionError> {
         let now = abide_clock::now();
         // The time of day can have jumped.
-        let state = &mut self.state;
-        let time = state.context.now();
+        let (partition, parts) = (&mut self.partition, &mut self.parts);
+        let time = partition.context.now();
         if self.jumps.has_jumped(now, time) {
-            state.attempts.scheduler.set_time(now, time);
-            state.deadlines.touch(Deadline::Attempts);
+            parts.attempts.scheduler.set_time(now, time);
+            partition.deadlines.touch(Deadline::Attempts);
         }
-        (self.rewind).run(state.context, state.store, &mut state.proposals, time)?;
+        (self.rewind).run(
+            partition.context,
+            partition.store,
+            &mut partition.proposals,
+            time,
+        )?;
         self.schedule(Deadline::Timers, now);
         // Nearly each pass has records or replies for the log.
-        self.state.deadlines.touch(Deadline::Log);
+        self.partition.deadlines.touch(Deadline::Log);
         for part in Deadline::ALL {
-            if self.state.deadlines.is_due(part, now) {
+            if self.partition.deadlines.is_due(part, now) {
                 self.run_part(part, now)?;
                 self.schedule(part, now);
             }
@@ -343,7 +380,13 @@ impl<'a> Leader<'a> {
         if let Some(mut invariants) = self.invariants.take() {
             let now = abide_clock::now();
             let needed = |part| self.next_work(part, now);
-            invariants.check(&self.state, &self.maintenance, self.log.sequencer(), needed)?;
+            invariants.check(
+                &self.partition,
+                &self.parts,
+                &self.maintenance,
+                self.log.sequencer(),
+                needed,
+            )?;
             self.invariants = Some(invariants);
         }
         Ok(())
@@ -351,55 +394,61 @@ impl<'a> Leader<'a> {
 
     /// Does the work of a part that is due.
     fn run_part(&mut self, part: Deadline, now: Instant) -> Result<(), PartitionError> {
-        let state = &mut self.state;
-        let (context, partition) = (state.context, state.partition);
+        let (partition, parts) = (&mut self.partition, &mut self.parts);
+        let context = partition.context;
         match part {
             Deadline::Timers => {
-                let count = state.timers_allowed();
-                (state.timers).fire_due(context, state.store, &mut state.proposals, count)?;
+                let (count, proposals) = (partition.timers_allowed(), &mut partition.proposals);
+                (parts.timers).fire_due(context, partition.store, proposals, count)?;
             }
             Deadline::Attempts => {
-                start::run(state, &self.effects_sender, now)?;
+                let (attempts, slots) = (&mut parts.attempts, &mut parts.slots);
+                let effects = &self.effects_sender;
+                start::run(partition, attempts, slots, &parts.waiters, effects, now)?;
                 self.schedule(Deadline::Keeper, now);
             }
             Deadline::Keeper => {
-                grants::ask(state);
+                parts.grants.ask(partition, &mut parts.attempts.scheduler);
                 // The request has a deadline for its answer.
                 self.schedule(Deadline::Attempts, now);
             }
             Deadline::Outbox => {
-                state.outbox.refill(state.store)?;
-                state.outbox.send(context, partition, now);
+                parts.outbox.refill(partition.store)?;
+                parts.outbox.send(context, partition.id, now);
             }
-            Deadline::Acknowledgements => state.inbound.send_acknowledgements(context, partition),
+            Deadline::Acknowledgements => {
+                parts.inbound.send_acknowledgements(context, partition.id)
+            }
             Deadline::Waiters => {
-                for id in state.waiters.expire(now) {
-                    state.note_awaited(id);
+                for id in parts.waiters.expire(now) {
+                    parts.attempts.note_awaited(id, &mut partition.deadlines);
                 }
             }
-            Deadline::InstanceFollowers => state.instance_changes.expire(now),
+            Deadline::InstanceFollowers => parts.registry.changes.expire(now),
             Deadline::Leases => {
-                for removal in state.leases.expire(now) {
+                for removal in parts.registry.leases.expire(now) {
                     let command = Kind::ChangeInstances(Box::new(removal));
-                    state.proposals.propose(command, Callback::None);
+                    partition.proposals.propose(command, Callback::None);
                 }
             }
             Deadline::StatusIndex => {
-                state.index.step(state.store, now)?;
-                let (attempts, store) = (&state.attempts, &*state.store);
-                state.index.answer_waiting(Known { attempts, store }, now);
+                parts.index.step(partition.store, now)?;
+                let (attempts, store) = (&parts.attempts, &*partition.store);
+                parts.index.answer_waiting(Known { attempts, store }, now);
             }
-            Deadline::Retention => self.maintenance.purge(now, state)?,
-            Deadline::StateExpiry => self.maintenance.expire_state(now, state)?,
-            Deadline::Backup => self.maintenance.update_hold(now, &state.storage()),
+            Deadline::Retention => self
+                .maintenance
+                .purge(now, partition, &mut parts.expiring)?,
+            Deadline::StateExpiry => self.maintenance.expire_state(now, partition)?,
+            Deadline::Backup => self.maintenance.update_hold(now, partition),
             Deadline::Archive => {
                 self.maintenance
-                    .archive(now, &mut state.storage(), self.log.sequencer_mut())?
+                    .archive(now, partition, self.log.sequencer_mut())?
             }
             Deadline::Log => {
-                let was_full = !state.proposals.has_room();
+                let was_full = !partition.proposals.has_room();
                 self.append();
-                if was_full && self.state.proposals.has_room() {
+                if was_full && self.partition.proposals.has_room() {
                     self.share_room(now)?;
                 }
             }
@@ -411,7 +460,7 @@ impl<'a> Leader<'a> {
     /// would fill it with requests each time, and no timer would fire.
     fn share_room(&mut self, now: Instant) -> Result<(), PartitionError> {
         self.schedule(Deadline::Timers, now);
-        if self.timers_next && self.state.deadlines.is_due(Deadline::Timers, now) {
+        if self.timers_next && self.partition.deadlines.is_due(Deadline::Timers, now) {
             self.run_part(Deadline::Timers, now)?;
             self.append();
             self.schedule(Deadline::Timers, now);
@@ -424,21 +473,21 @@ impl<'a> Leader<'a> {
 
     /// When a part has work next, even if nothing arrives.
     fn next_work(&self, part: Deadline, now: Instant) -> Option<Instant> {
-        let state = &self.state;
+        let (partition, parts) = (&self.partition, &self.parts);
         match part {
             // Timers do not fire until appending the waiting commands makes room.
-            Deadline::Timers if !state.proposals.has_room() => None,
+            Deadline::Timers if !partition.proposals.has_room() => None,
             // One that is due may have to wait until others are applied.
-            Deadline::Timers => (state.timers.deadline(state.context, now))
-                .filter(|at| now < *at || 0 < state.timers_allowed()),
-            Deadline::Attempts => state.attempts.scheduler.next_wake(),
-            Deadline::Keeper => grants::next_request(state, now),
-            Deadline::Outbox => state.outbox.next_resend(),
+            Deadline::Timers => (parts.timers.deadline(partition.context, now))
+                .filter(|at| now < *at || 0 < partition.timers_allowed()),
+            Deadline::Attempts => parts.attempts.scheduler.next_wake(),
+            Deadline::Keeper => parts.grants.next_request(&parts.attempts.scheduler, now),
+            Deadline::Outbox => parts.outbox.next_resend(),
             Deadline::Acknowledgements => None,
-            Deadline::Waiters => state.waiters.next_expiry(),
-            Deadline::InstanceFollowers => state.instance_changes.next_expiry(),
-            Deadline::Leases => state.leases.next_check(),
-            Deadline::StatusIndex => state.index.next_step(),
+            Deadline::Waiters => parts.waiters.next_expiry(),
+            Deadline::InstanceFollowers => parts.registry.changes.next_expiry(),
+            Deadline::Leases => parts.registry.leases.next_check(),
+            Deadline::StatusIndex => parts.index.next_step(),
             Deadline::Retention => Some(self.maintenance.next_purge()),
             Deadline::StateExpiry => Some(self.maintenance.next_state_expiry()),
             Deadline::Backup => self.maintenance.hold_expiry(),
@@ -449,27 +498,27 @@ impl<'a> Leader<'a> {
 
     fn schedule(&mut self, part: Deadline, now: Instant) {
         let at = self.next_work(part, now);
-        self.state.deadlines.set(part, at);
+        self.partition.deadlines.set(part, at);
     }
 
     /// Appends the queued commands to the log and sends the log servers what they lack.
     fn append(&mut self) {
         self.report();
         if !self.maintenance.holds() {
-            let clock = self.state.context.now;
-            (self.state.proposals).append(self.log.sequencer_mut(), clock);
+            let clock = self.partition.context.now;
+            (self.partition.proposals).append(self.log.sequencer_mut(), clock);
         }
         self.log.send();
     }
 
     fn report(&mut self) {
-        let (state, now) = (&self.state, abide_clock::now());
-        let scheduler = &state.attempts.scheduler;
+        let (partition, parts, now) = (&self.partition, &self.parts, abide_clock::now());
+        let scheduler = &parts.attempts.scheduler;
         if self.blocked.0 <= now {
             self.blocked = (now + RECOUNT_AFTER, scheduler.waiting());
         }
-        let (proposals, proposals_bytes, records) = state.proposals.counts();
-        let (outbox, outbox_sent) = state.outbox.counts();
+        let (proposals, proposals_bytes, records) = partition.proposals.counts();
+        let (outbox, outbox_sent) = parts.outbox.counts();
         let load = PartitionLoad {
             events: self.incoming.events.len(),
             effects: self.effects.len(),
@@ -477,26 +526,26 @@ impl<'a> Leader<'a> {
             proposals_bytes,
             records,
             records_bytes: self.log.sequencer().uncommitted_bytes(),
-            oldest_uncommitted: state.proposals.oldest_in_flight(),
+            oldest_uncommitted: partition.proposals.oldest_in_flight(),
             backing_off: scheduler.retrying() as usize,
             on_disk: scheduler.on_disk() as usize,
             blocked: self.blocked.1,
-            timers: state.timers.len(),
+            timers: parts.timers.len(),
             outbox,
             outbox_sent,
         };
-        let snapshots = self.maintenance.snapshot_health(now, state.context);
-        state.context.statuses.report(state.partition, |status| {
+        let snapshots = self.maintenance.snapshot_health(now, partition.context);
+        partition.context.statuses.report(partition.id, |status| {
             status.load = load;
-            status.applied = state.store.applied();
-            status.durable = state.store.durable_applied();
+            status.applied = partition.store.applied();
+            status.durable = partition.store.durable_applied();
             status.snapshot_lsn = self.maintenance.snapshot_lsn().unwrap_or_default();
             status.snapshots = snapshots;
             status.tail = self.log.sequencer().next();
             let copies = self.log.sequencer().replicas();
             let copies = copies.map(|(node, connected, _, end)| (node, connected, end));
             (status.log_copies).update(copies, self.log.sequencer().committed(), now);
-            status.invoked = state.attempts.len();
+            status.invoked = parts.attempts.len();
             let rules = scheduler.book().version();
             status.rule_book_version = Some(rules).filter(|version| *version > 0);
         });

@@ -18,8 +18,9 @@ use bytes::Bytes;
 use super::attempts::running::Start;
 use super::deadlines::Deadline;
 use super::maintenance::Maintenance;
+use super::partition::Partition;
+use super::parts::Parts;
 use super::rows::{invoked_ids, read_invocation};
-use super::state::LeaderState;
 
 /// The simulation checks all rows after each record if there are no more than these. It checks more rows less often, so that
 /// a record costs the same however large the store is. A broken row usually stays broken until then.
@@ -64,47 +65,48 @@ impl Invariants {
     /// If an invariant does not hold.
     pub(crate) fn check(
         &mut self,
-        state: &LeaderState<'_>,
+        partition: &Partition<'_>,
+        parts: &Parts<'_>,
         maintenance: &Maintenance<'_>,
         sequencer: &Sequencer,
         needed: impl Fn(Deadline) -> Option<Instant>,
     ) -> Result<(), StoreError> {
-        let (applied, proposals) = (state.store.applied(), &state.proposals);
+        let (applied, proposals) = (partition.store.applied(), &partition.proposals);
         assert!(
-            state.store.durable_applied() <= applied,
+            partition.store.durable_applied() <= applied,
             "only applied records are durable"
         );
         sequencer.check_invariants();
         proposals.check_invariants(applied, sequencer, maintenance.holds());
         if self.applied != applied {
             self.applied = applied;
-            self.check_rows(state)?;
-            self.read(state)?;
+            self.check_rows(partition, parts)?;
+            self.read(partition)?;
         }
-        self.time = self.time.max(state.context.now());
-        let timers = &state.timers;
+        self.time = self.time.max(partition.context.now());
+        let timers = &parts.timers;
         timers.check_invariants(&self.timers, proposals, self.time);
-        state.outbox.check_invariants(&self.outbox, proposals);
-        state.inbound.check_invariants(&self.inbound, proposals);
-        (state.attempts).check_invariants(&self.invoked, &self.deferred, proposals.commands());
-        state.waiters.check_invariants();
-        maintenance.check_invariants(state);
+        parts.outbox.check_invariants(&self.outbox, proposals);
+        parts.inbound.check_invariants(&self.inbound, proposals);
+        (parts.attempts).check_invariants(&self.invoked, &self.deferred, proposals.commands());
+        parts.waiters.check_invariants();
+        maintenance.check_invariants(partition);
         for deadline in Deadline::ALL {
-            let (set, needed) = (state.deadlines.get(deadline), needed(deadline));
+            let (set, needed) = (partition.deadlines.get(deadline), needed(deadline));
             assert!(
                 needed.is_none() || set.is_some() && set <= needed,
                 "the deadline {deadline:?} is {set:?}, and its work is due at {needed:?}"
             );
         }
-        self.check_wake_up(state);
+        self.check_wake_up(partition, parts);
         Ok(())
     }
 
     /// Derives the latest deadlines without asking the parts, which could be wrong in the same way twice.
-    fn check_wake_up(&self, state: &LeaderState<'_>) {
-        let (time, now) = (state.context.now(), abide_clock::now());
+    fn check_wake_up(&self, partition: &Partition<'_>, parts: &Parts<'_>) {
+        let (time, now) = (partition.context.now(), abide_clock::now());
         let require = |part: Deadline, latest: Instant| {
-            let (set, wake_up) = (state.deadlines.get(part), state.deadlines.next());
+            let (set, wake_up) = (partition.deadlines.get(part), partition.deadlines.next());
             assert!(
                 [set, wake_up]
                     .iter()
@@ -112,17 +114,17 @@ impl Invariants {
                 "{part:?} has work at {latest:?}; its deadline is {set:?}, and the leader wakes up at {wake_up:?}"
             );
         };
-        if state.waiters.awaited().next().is_some() {
+        if parts.waiters.awaited().next().is_some() {
             require(Deadline::Waiters, now + WAIT_MAX);
         }
         // A commit wakes the leader, and can delete the rows.
-        if state.proposals.commands().next().is_some() {
+        if partition.proposals.commands().next().is_some() {
             return;
         }
         if !self.outbox.is_empty() {
             require(
                 Deadline::Outbox,
-                now + state.context.options.outbox_resend_after,
+                now + partition.context.options.outbox_resend_after,
             );
         }
         if let Some(timer) = self.timers.first().and_then(|key| keys::parse_timer(key)) {
@@ -130,28 +132,32 @@ impl Invariants {
         }
     }
 
-    fn check_rows(&mut self, state: &LeaderState<'_>) -> Result<(), StoreError> {
-        let (partition, applied) = (state.partition, self.applied);
-        for id in state.waiters.awaited() {
-            let status = read_invocation(state.store, id)?.map(|row| row.status());
+    fn check_rows(
+        &mut self,
+        partition: &Partition<'_>,
+        parts: &Parts<'_>,
+    ) -> Result<(), StoreError> {
+        let (number, applied) = (partition.id, self.applied);
+        for id in parts.waiters.awaited() {
+            let status = read_invocation(partition.store, id)?.map(|row| row.status());
             assert!(
                 status.is_some_and(|status| status != Status::Completed),
                 "a client waits for {id}, which is {status:?}"
             );
         }
-        for id in state.attempts.scheduler.waiting_calls() {
-            let status = read_invocation(state.store, id)?.map(|row| row.status());
+        for id in parts.attempts.scheduler.waiting_calls() {
+            let status = read_invocation(partition.store, id)?.map(|row| row.status());
             assert!(
                 matches!(status, Some(Status::Inboxed | Status::Invoked)),
                 "{id} counts as a call that waits for its start, and is {status:?}"
             );
         }
         if cfg!(test) || self.next_whole_check <= applied {
-            let rows = match check_invariants(state.store) {
+            let rows = match check_invariants(partition.store) {
                 Ok(rows) => rows as u64,
                 Err(CheckError::Store(error)) => return Err(error),
                 Err(CheckError::Violated(violation)) => {
-                    panic!("partition {partition} after record {applied}: {violation}")
+                    panic!("partition {number} after record {applied}: {violation}")
                 }
             };
             self.next_whole_check = applied.advance(rows.div_ceil(ROWS_A_RECORD));
@@ -159,7 +165,7 @@ impl Invariants {
         Ok(())
     }
 
-    fn read(&mut self, state: &LeaderState<'_>) -> Result<(), StoreError> {
+    fn read(&mut self, partition: &Partition<'_>) -> Result<(), StoreError> {
         self.timers.clear();
         self.outbox.clear();
         self.inbound.clear();
@@ -170,7 +176,7 @@ impl Invariants {
             keys::table_start(Table::Timer),
             keys::table_end(Table::Inbound),
         );
-        state.store.scan(&from, &to, &mut |key, value| {
+        partition.store.scan(&from, &to, &mut |key, value| {
             if let Some(message) = keys::parse_outbox(key) {
                 self.outbox.insert(message);
             } else if let Some(sender) = keys::parse_inbound(key) {
@@ -181,15 +187,15 @@ impl Invariants {
             }
             ControlFlow::Continue(())
         })?;
-        let mut ids = invoked_ids(state.store)?;
+        let mut ids = invoked_ids(partition.store)?;
         let table = Table::Backlog;
         let (from, to) = (keys::table_start(table), keys::table_end(table));
-        state.store.scan(&from, &to, &mut |key, _| {
+        partition.store.scan(&from, &to, &mut |key, _| {
             ids.extend(keys::parse_backlog(key).map(|(_, id)| id));
             ControlFlow::Continue(())
         })?;
         for id in ids {
-            let row = read_invocation(state.store, &id)?.unwrap_or_default();
+            let row = read_invocation(partition.store, &id)?.unwrap_or_default();
             if let Some(deferred) = &row.deferred {
                 let place = (deferred.lane_id(), keys::backlog(&id, deferred));
                 self.deferred.insert(id, place);

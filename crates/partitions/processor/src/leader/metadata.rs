@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use abide_metadata::{PartitionEntry, View, keys};
+use abide_scheduler::Scheduler;
 use abide_schema::RuleBook;
 use abide_state_machine::{StoreError, VERSION};
 use abide_types::{Feature, NodeId, PartitionId};
 
-use super::announcement::propose_announcement;
-use super::attempts::grants::{self, KEEPER};
+use super::attempts::grants::KEEPER;
 use super::attempts::start::count_running;
 use super::deadlines::Deadline;
-use super::state::LeaderState;
+use super::partition::Partition;
+use super::parts::Parts;
 
 /// The metadata that the leader has applied.
 #[derive(Default)]
@@ -29,17 +30,18 @@ impl AppliedMetadata {
     pub(crate) fn update<'v>(
         &mut self,
         view: &'v View,
-        state: &mut LeaderState<'_>,
+        partition: &mut Partition<'_>,
+        parts: &mut Parts<'_>,
     ) -> Result<Option<&'v PartitionEntry>, StoreError> {
         if view.version == self.view_version {
             return Ok(None);
         }
         self.view_version = view.version;
-        announce(view, state);
-        self.update_rules(view, state)?;
+        announce(view, partition, &mut parts.attempts.scheduler);
+        self.update_rules(view, partition, parts)?;
         let is_paused = view.raw(keys::PAUSED).is_some();
-        if std::mem::replace(&mut state.attempts.scheduler.is_paused, is_paused) != is_paused {
-            state.deadlines.touch(Deadline::Attempts);
+        if std::mem::replace(&mut parts.attempts.scheduler.is_paused, is_paused) != is_paused {
+            partition.deadlines.touch(Deadline::Attempts);
         }
         let table = &view.partition_table;
         if table.version == self.table_version {
@@ -47,21 +49,28 @@ impl AppliedMetadata {
         }
         self.table_version = table.version;
         if let Some(entry) = table.partitions.get(&KEEPER) {
-            grants::on_keeper(state, entry.epoch);
+            parts
+                .grants
+                .on_keeper(entry.epoch, &mut partition.deadlines);
         }
-        for to in state.outbox.destinations().collect::<Vec<_>>() {
+        for to in parts.outbox.destinations().collect::<Vec<_>>() {
             let leader = (table.partitions.get(&to))
                 .and_then(|entry| entry.leader)
                 .map(|leader| leader.node);
             if self.leaders.insert(to, leader) != Some(leader) {
-                state.outbox.resend(to);
-                state.deadlines.touch(Deadline::Outbox);
+                parts.outbox.resend(to);
+                partition.deadlines.touch(Deadline::Outbox);
             }
         }
-        Ok(table.partitions.get(&state.partition))
+        Ok(table.partitions.get(&partition.id))
     }
 
-    fn update_rules(&mut self, view: &View, state: &mut LeaderState<'_>) -> Result<(), StoreError> {
+    fn update_rules(
+        &mut self,
+        view: &View,
+        partition: &mut Partition<'_>,
+        parts: &mut Parts<'_>,
+    ) -> Result<(), StoreError> {
         let Some(stored) = view.raw(keys::LIMITS) else {
             return Ok(());
         };
@@ -76,27 +85,27 @@ impl AppliedMetadata {
                 return Ok(());
             }
         };
-        let adds_subjects = book.adds_subjects(state.attempts.scheduler.book());
-        let (now, time) = (abide_clock::now(), state.context.now());
-        (state.attempts.scheduler).set_book(Arc::new(book), now, time);
-        state.deadlines.touch(Deadline::Attempts);
+        let adds_subjects = book.adds_subjects(parts.attempts.scheduler.book());
+        let (now, time) = (abide_clock::now(), partition.context.now());
+        (parts.attempts.scheduler).set_book(Arc::new(book), now, time);
+        partition.deadlines.touch(Deadline::Attempts);
         if adds_subjects {
-            count_running(state)?;
+            count_running(partition, &mut parts.attempts)?;
         }
-        grants::on_rules(state);
+        parts.grants.report_all(&mut partition.deadlines);
         Ok(())
     }
 }
 
 /// Announces the leader and the version of the state machine that applies from this command on. That is the latest version
 /// that all nodes support, because older followers have to compute the same state.
-pub(crate) fn announce(view: &View, state: &mut LeaderState<'_>) {
+pub(crate) fn announce(view: &View, partition: &mut Partition<'_>, scheduler: &mut Scheduler) {
     let in_force = view.state_machine_in_force();
     let in_force = in_force.min(VERSION);
-    if in_force <= state.version {
+    if in_force <= partition.version {
         return;
     }
-    state.version = in_force;
-    state.attempts.scheduler.can_defer = Feature::Backlog.is_in(in_force);
-    propose_announcement(state, None);
+    partition.version = in_force;
+    scheduler.can_defer = Feature::Backlog.is_in(in_force);
+    partition.announce(None);
 }

@@ -9,7 +9,8 @@
 //! | `proposals` | commands on their way into the log |
 //! | `actions` | carries out what the state machine returns |
 //! | `metadata` | follows the partition table, the rules and the version of the state machine |
-//! | `state`, `rows` | what the parts share, in memory and in the store |
+//! | `parts` | holds the parts below |
+//! | `partition`, `rows` | what each part borrows, and reads from the store |
 //! | `deadlines` | when each part has work |
 //! | `invariants` | what holds after each pass of the loop |
 //! | `clients` | requests and their answers |
@@ -20,7 +21,6 @@
 //! | `maintenance` | snapshots, trimming, backups, and the deletion of what has expired |
 
 mod actions;
-mod announcement;
 mod attempts;
 mod clients;
 mod deadlines;
@@ -29,10 +29,11 @@ mod invariants;
 mod maintenance;
 mod messages;
 mod metadata;
+mod partition;
+mod parts;
 mod proposals;
 mod registry;
 mod rows;
-mod state;
 #[cfg(test)]
 mod tests;
 mod time;

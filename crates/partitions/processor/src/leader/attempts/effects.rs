@@ -17,12 +17,13 @@ use bytes::Bytes;
 
 use super::counts;
 use super::failures::{shorten_failure, stored_failure};
+use super::invoked::Attempts;
 use super::running::{Running, Start};
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
+use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
-use crate::leader::state::LeaderState;
 
 /// Retries in a row that may start without a delay. The minimum delay of further ones doubles from a millisecond up to
 /// [`DELAY_MIN`], so that no endpoint or policy causes a busy loop.
@@ -33,14 +34,18 @@ const DELAY_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 const RESENDS_MAX: u32 = 12;
 
 /// Handles what an attempt did. Effects of attempts that no longer run are ignored.
-pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Result<(), StoreError> {
+pub(crate) fn on_effects(
+    partition: &mut Partition<'_>,
+    attempts: &mut Attempts,
+    effects: Effects,
+) -> Result<(), StoreError> {
     let id = effects.invocation;
-    let Some(running) = state.attempts.of_attempt(&id, effects.attempt) else {
+    let Some(running) = attempts.of_attempt(&id, effects.attempt) else {
         probe::reached(Probe::SupersededEffectsIgnored);
         return Ok(());
     };
-    state.deadlines.touch(Deadline::Attempts);
-    (state.context.metrics).attempt_did(state.partition, &effects);
+    partition.deadlines.touch(Deadline::Attempts);
+    (partition.context.metrics).attempt_did(partition.id, &effects);
     running.usage.sent.add(effects.sent);
     let start = running.start;
     let mut proposed = Vec::with_capacity(effects.effects.len());
@@ -66,7 +71,7 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
             Err(NotStored::Read(read)) => reads.push(read),
             Err(NotStored::Demand(demand)) => running.demand = Some(demand),
             Err(NotStored::Awaiting(tree)) => {
-                proposed.extend(note_wait(running, tree, state.version))
+                proposed.extend(note_wait(running, tree, partition.version))
             }
         }
     }
@@ -77,7 +82,7 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
         running.last_entry = abide_clock::now();
     }
     if !proposed.is_empty() {
-        state.proposals.propose(
+        partition.proposals.propose(
             Kind::AttemptEffects(state::AttemptEffects {
                 id: Bytes::from(id),
                 incarnation: start.incarnation,
@@ -89,19 +94,19 @@ pub(crate) fn on_effects(state: &mut LeaderState<'_>, effects: Effects) -> Resul
             }),
             Callback::Effects(id, start),
         );
-        state.attempts.scheduler.hold(&id);
+        attempts.scheduler.hold(&id);
     }
     if !reads.is_empty() {
-        state_reads::answer(&mut state.attempts, state.store, &id, reads)?;
+        state_reads::answer(attempts, partition.store, &id, reads)?;
     }
     if stored || ended && failure.is_none() {
-        state.attempts.scheduler.progressed(&id);
+        attempts.scheduler.progressed(&id);
     }
     if ended {
-        state.attempts.ended(&id);
+        attempts.ended(&id);
     }
     if let Some(failure) = failure {
-        on_failure(state, id, start, *failure);
+        on_failure(partition, attempts, id, start, *failure);
     }
     Ok(())
 }
@@ -130,16 +135,17 @@ enum Next {
 }
 
 fn on_failure(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &mut Attempts,
     id: InvocationId,
     start: Start,
     mut failure: AttemptFailure,
 ) {
-    let Some(running) = state.attempts.get_mut(&id) else {
+    let Some(running) = attempts.get_mut(&id) else {
         return;
     };
     running.streak = running.streak.saturating_add(1);
-    let row = read_invocation(state.store, &id).ok().flatten();
+    let row = read_invocation(partition.store, &id).ok().flatten();
     let row = row.unwrap_or_default();
     let target = row.target.unwrap_or_default();
     tracing::debug!(invocation = %id, code = failure.code, error = %failure.failure.message, "attempt failed");
@@ -148,7 +154,11 @@ fn on_failure(
     }
     running.deployment = failure.deployment.or(running.deployment);
     running.created_at = Timestamp(row.created_at);
-    let policy = retry_policy(&state.context.schema.borrow(), failure.deployment, &target);
+    let policy = retry_policy(
+        &partition.context.schema.borrow(),
+        failure.deployment,
+        &target,
+    );
     let missed_cancellation = running.missed_cancellation;
     let next = decide(running, failure.retry, &policy);
     running.is_pausing = next == Next::Pause;
@@ -156,12 +166,12 @@ fn on_failure(
         && failure.retry == Retry::Resend
         && running.streak <= RESENDS_MAX
     {
-        return state.attempts.back_off(&id, delay, abide_clock::now());
+        return attempts.back_off(&id, delay, abide_clock::now());
     }
-    counts::attempt_failed(state.context, running, &target);
+    counts::attempt_failed(partition.context, running, &target);
     let result = (next == Next::Fail).then(|| failure.failure.clone());
     shorten_failure(&mut failure);
-    let stored = stored_failure(&failure, state.version);
+    let stored = stored_failure(&failure, partition.version);
     let is_repeated = running.last_failure.as_deref() == Some(&stored);
     if !is_repeated {
         running.last_failure = Some(Box::new(stored.clone()));
@@ -169,13 +179,19 @@ fn on_failure(
     let command = match next {
         Next::RetryAfter(delay) => {
             match missed_cancellation {
-                true => state.attempts.back_off(&id, delay, abide_clock::now()),
-                false => state.attempts.retry(&id, delay, abide_clock::now()),
+                true => attempts.back_off(&id, delay, abide_clock::now()),
+                false => attempts.retry(&id, delay, abide_clock::now()),
             }
             // Otherwise the attempt does not count, and the next leader may be able to reach the deployment at once.
             let has_run = !matches!(failure.retry, Retry::NotStarted | Retry::Resend);
-            let delay = (has_run && Feature::Safeguards.is_in(state.version)).then_some(delay);
-            return record_retry(state, id, (!is_repeated).then_some(stored), delay);
+            let delay = (has_run && Feature::Safeguards.is_in(partition.version)).then_some(delay);
+            return record_retry(
+                partition,
+                attempts,
+                id,
+                (!is_repeated).then_some(stored),
+                delay,
+            );
         }
         Next::Pause => Kind::Pause(state::Pause {
             id: Bytes::from(id),
@@ -191,23 +207,24 @@ fn on_failure(
             start: start.number,
         }),
     };
-    state.proposals.propose(command, Callback::None);
+    partition.proposals.propose(command, Callback::None);
 }
 
 /// Stores a failure that is new to the journal, and a back-off with the counts of the attempts. The next attempt waits for
 /// the counts, so that a failover loses at most one attempt.
 fn record_retry(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &mut Attempts,
     id: InvocationId,
     failure: Option<state::AttemptFailure>,
     delay: Option<Duration>,
 ) {
     // A deferral has both.
-    let delay = delay.filter(|_| !state.attempts.scheduler.is_deferring(&id));
+    let delay = delay.filter(|_| !attempts.scheduler.is_deferring(&id));
     if delay.is_some() {
-        state.attempts.scheduler.hold(&id);
+        attempts.scheduler.hold(&id);
     }
-    let Some(running) = state.attempts.get(&id) else {
+    let Some(running) = attempts.get(&id) else {
         return;
     };
     let callback = match (delay, &failure) {
@@ -225,14 +242,16 @@ fn record_retry(
         }),
         retry: delay.map(|delay| {
             Box::new(state::Retry {
-                attempts: running.past(abide_clock::now(), state.context.now()),
+                attempts: running.past(abide_clock::now(), partition.context.now()),
                 // Rounded up, so that no retry is early.
                 delay_ms: millis(delay) + 1,
                 at: 0,
             })
         }),
     };
-    state.proposals.propose(Kind::RecordEvent(record), callback);
+    partition
+        .proposals
+        .propose(Kind::RecordEvent(record), callback);
 }
 
 /// Decides what follows a failure, and counts it if the policy applies.
@@ -352,7 +371,7 @@ mod tests {
     use tokio::sync::mpsc;
     use tokio_util::sync::CancellationToken;
 
-    use super::super::invoked::{Attempts, Started};
+    use super::super::invoked::Started;
     use super::super::running::Phase;
     use super::*;
     use crate::limits::ProcessorOptions;

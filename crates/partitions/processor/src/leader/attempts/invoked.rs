@@ -23,7 +23,7 @@ use abide_state_machine::{LaneId, Queue, StoreError};
 use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
 
-pub(crate) use self::describe::{Retried, Waits};
+pub(crate) use self::describe::Retried;
 use super::answers::Answers;
 use super::running::{Phase, Running, Start};
 use crate::leader::rows::{invoked_ids, read_invocation};

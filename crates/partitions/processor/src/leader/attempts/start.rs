@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
+use abide_log::BoxFuture;
 use abide_partition_client::deployment_of;
 use abide_probe::{self as probe, Probe};
 use abide_schema::{RuleBook, Schema, StateLimits};
@@ -16,28 +17,41 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use super::eager_state::{self, Preloaded};
 use super::invoked::Attempts;
 use super::{counts, spans};
+use crate::leader::clients::waiters::Waiters;
+use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
-use crate::leader::state::LeaderState;
+
+/// The wait of a leader for a slot of the invoker.
+#[derive(Default)]
+pub(crate) struct Slots {
+    /// Set while attempts wait for one.
+    pub(crate) awaited: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
+    /// The one that they have received, until they start in the same pass.
+    pub(crate) received: Option<OwnedSemaphorePermit>,
+}
 
 /// Makes the invocations ready whose time has come, starts as many as possible, and defers those that have no room.
 pub(crate) fn run(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &mut Attempts,
+    slots: &mut Slots,
+    waiters: &Waiters,
     effects: &mpsc::Sender<Effects>,
     now: Instant,
 ) -> Result<(), StoreError> {
-    let (time, attempts) = (state.context.now(), &mut state.attempts);
-    let is_idle = state.proposals.commands().next().is_none();
+    let time = partition.context.now();
+    let is_idle = partition.proposals.commands().next().is_none();
     attempts.scheduler.wake(is_idle, now);
-    attempts.update_awaited(|id| state.waiters.is_awaited(id), state.store, now, time)?;
+    attempts.update_awaited(|id| waiters.is_awaited(id), partition.store, now, time)?;
     // Those in memory come first: they are older than the backlog.
     loop {
-        start_ready(state, effects)?;
-        if !state.attempts.read_backlog(state.store, now, time)? {
+        start_ready(partition, attempts, slots, effects)?;
+        if !attempts.read_backlog(partition.store, now, time)? {
             break;
         }
     }
-    (state.attempts).propose_deferrals(&mut state.proposals, now, time);
+    attempts.propose_deferrals(&mut partition.proposals, now, time);
     Ok(())
 }
 
@@ -46,17 +60,17 @@ pub(crate) fn run(
 /// It does not wait again after it had a slot and could start nothing. Two leaders would otherwise pass the last slot back and
 /// forth in a busy loop.
 fn start_ready(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &mut Attempts,
+    slots: &mut Slots,
     effects: &mpsc::Sender<Effects>,
 ) -> Result<(), StoreError> {
-    let mut awaited = state.permit.take();
-    let invoker = &state.context.invoker;
+    let mut awaited = slots.received.take();
+    let invoker = &partition.context.invoker;
     loop {
-        let Attempts {
-            scheduler, answers, ..
-        } = &mut state.attempts;
-        answers.report(scheduler);
-        scheduler.lacks_slots = state.slot.is_some();
+        let scheduler = &mut attempts.scheduler;
+        attempts.answers.report(scheduler);
+        scheduler.lacks_slots = slots.awaited.is_some();
         if !scheduler.wants_slot() {
             return Ok(());
         }
@@ -66,13 +80,13 @@ fn start_ready(
         };
         match permit {
             Some(permit) => match scheduler.next(abide_clock::now()) {
-                Some(id) => start(state, effects, permit, id)?,
+                Some(id) => start(partition, attempts, effects, permit, id)?,
                 None => return Ok(()),
             },
             None if scheduler.lacks_slots => return Ok(()),
             None => {
                 probe::reached(Probe::WaitedForSlot);
-                state.slot = Some(invoker.slot());
+                slots.awaited = Some(invoker.slot());
             }
         }
     }
@@ -80,24 +94,30 @@ fn start_ready(
 
 /// Starts an attempt, unless its row shows that it has to wait for something else.
 fn start(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &mut Attempts,
     effects: &mpsc::Sender<Effects>,
     permit: OwnedSemaphorePermit,
     id: InvocationId,
 ) -> Result<(), StoreError> {
-    let row = read_invocation(state.store, &id)?;
+    let row = read_invocation(partition.store, &id)?;
     let Some(row) = row.filter(|row| row.status() == Status::Invoked) else {
-        state.attempts.remove(&id);
+        attempts.remove(&id);
         return Ok(());
     };
     let target = InvocationTarget::from(&row.target.clone().unwrap_or_default());
-    if expire_state_first(state, &id, &row, &target)? {
+    if expire_state_first(partition, attempts, &id, &row, &target)? {
         return Ok(());
     }
     let pinned = row.pinned.as_ref().and_then(pinned_deployment);
-    let deployment = (pinned.map(|pinned| pinned.deployment))
-        .or_else(|| state.context.schema.borrow().deployment_for(&id, &target));
-    let scheduler = &mut state.attempts.scheduler;
+    let deployment = (pinned.map(|pinned| pinned.deployment)).or_else(|| {
+        partition
+            .context
+            .schema
+            .borrow()
+            .deployment_for(&id, &target)
+    });
+    let scheduler = &mut attempts.scheduler;
     if scheduler.has_subjects()
         && !scheduler.confirm(
             &id,
@@ -106,18 +126,18 @@ fn start(
     {
         return Ok(());
     }
-    let journal = read_journal(state.store, &id, &row)?;
-    let preloaded = preload(state, &row, &target)?;
-    let state_limits = state_limits(&state.context.schema.borrow(), &target.service);
-    let number = state.attempts.next_attempt();
+    let journal = read_journal(partition.store, &id, &row)?;
+    let preloaded = preload(partition, &row, &target)?;
+    let state_limits = state_limits(&partition.context.schema.borrow(), &target.service);
+    let number = attempts.next_attempt();
     let now = abide_clock::now();
-    let handler = state.attempts.scheduler.began(&id);
-    let unanswered = handler.map(|handler| state.attempts.answers.expect(handler, now));
+    let handler = attempts.scheduler.began(&id);
+    let unanswered = handler.map(|handler| attempts.answers.expect(handler, now));
     let trace = (row.trace.as_deref()).and_then(|trace| spans::of_attempt(&id, trace));
-    let Some(running) = state.attempts.get_mut(&id) else {
+    let Some(running) = attempts.get_mut(&id) else {
         return Ok(());
     };
-    counts::attempt_started(state.context, running, &row, &target, deployment);
+    counts::attempt_started(partition.context, running, &row, &target, deployment);
     running.last_awakeable = row.last_awakeable;
     running.replayed = row.journal_length;
     running.state_limits = state_limits;
@@ -141,12 +161,12 @@ fn start(
         unanswered,
     };
     running.usage.journal_bytes = attempt.journal_bytes();
-    state.context.metrics.attempt_started(state.partition);
-    let handle = (state.context.invoker).start(permit, attempt, effects.clone());
+    partition.context.metrics.attempt_started(partition.id);
+    let handle = (partition.context.invoker).start(permit, attempt, effects.clone());
     running.started += 1;
-    running.last_start_at = Some(state.context.now());
+    running.last_start_at = Some(partition.context.now());
     running.deployment = deployment;
-    state.attempts.began(&id, number, handle);
+    attempts.began(&id, number, handle);
     Ok(())
 }
 
@@ -160,25 +180,31 @@ fn pinned_deployment(pinned: &state::Pinned) -> Option<PinnedDeployment> {
 /// Proposes to delete the state of the invocation's object if it has expired, and returns whether it has. The attempt then
 /// waits until that is applied.
 fn expire_state_first(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &mut Attempts,
     id: &InvocationId,
     row: &state::Invocation,
     target: &InvocationTarget,
 ) -> Result<bool, StoreError> {
-    if target.key.is_none() || !Feature::Expiry.is_in(state.version) {
+    if target.key.is_none() || !Feature::Expiry.is_in(partition.version) {
         return Ok(false);
     }
-    let expiry = (state.context.schema.borrow().service(&target.service).ok())
-        .and_then(|service| service.state_limits.expiry);
+    let expiry = (partition
+        .context
+        .schema
+        .borrow()
+        .service(&target.service)
+        .ok())
+    .and_then(|service| service.state_limits.expiry);
     // State does not expire while its invocation waits for a slot or a retry.
-    let at = || Timestamp(row.running_at).min(state.context.expiry());
+    let at = || Timestamp(row.running_at).min(partition.context.expiry());
     let Some(used_before) = expiry.and_then(|expiry| expiry.used_before(at())) else {
         return Ok(false);
     };
-    if !has_expired_state(state.store, id, row, used_before)? {
+    if !has_expired_state(partition.store, id, row, used_before)? {
         return Ok(false);
     }
-    let Some(running) = state.attempts.get(id) else {
+    let Some(running) = attempts.get(id) else {
         return Ok(false);
     };
     let effects = state::AttemptEffects {
@@ -192,9 +218,9 @@ fn expire_state_first(
         ..Default::default()
     };
     let callback = Callback::Effects(*id, running.start);
-    (state.proposals).propose(Kind::AttemptEffects(effects), callback);
-    state.attempts.scheduler.hold(id);
-    (state.attempts).back_off(id, Duration::ZERO, abide_clock::now());
+    (partition.proposals).propose(Kind::AttemptEffects(effects), callback);
+    attempts.scheduler.hold(id);
+    attempts.back_off(id, Duration::ZERO, abide_clock::now());
     Ok(true)
 }
 
@@ -208,17 +234,20 @@ pub(crate) fn state_limits(schema: &Schema, service: &str) -> Option<state::Stat
 }
 
 /// Counts running attempts toward rules that did not exist when they started.
-pub(crate) fn count_running(state: &mut LeaderState<'_>) -> Result<(), StoreError> {
-    for id in state.attempts.attempted() {
-        let row = read_invocation(state.store, &id)?;
-        let (Some(row), Some(running)) = (row, state.attempts.get(&id)) else {
+pub(crate) fn count_running(
+    partition: &Partition<'_>,
+    attempts: &mut Attempts,
+) -> Result<(), StoreError> {
+    for id in attempts.attempted() {
+        let row = read_invocation(partition.store, &id)?;
+        let (Some(row), Some(running)) = (row, attempts.get(&id)) else {
             continue;
         };
         let target = InvocationTarget::from(&row.target.unwrap_or_default());
-        let book = state.attempts.scheduler.book();
+        let book = attempts.scheduler.book();
         let subjects = subjects(book, &target, running.deployment, &row.client);
-        state.attempts.scheduler.count_toward(&id, subjects);
-        state.attempts.offer_place(&id);
+        attempts.scheduler.count_toward(&id, subjects);
+        attempts.offer_place(&id);
     }
     Ok(())
 }
@@ -248,19 +277,24 @@ fn subjects(
 
 /// The state to send with the start of an attempt: what the handler wants of its key's state, up to the limit.
 fn preload(
-    state: &LeaderState<'_>,
+    partition: &Partition<'_>,
     row: &state::Invocation,
     target: &InvocationTarget,
 ) -> Result<Preloaded, StoreError> {
-    let options = &state.context.options;
+    let options = &partition.context.options;
     let Some(key) = (target.key.as_ref()).filter(|_| options.eager_state) else {
         return Ok(Preloaded::nothing());
     };
-    let wanted = (state.context.schema.borrow())
+    let wanted = (partition.context.schema.borrow())
         .resolve(&target.service, &target.handler)
         .map(|handler| handler.settings.eager_state.clone())
         .unwrap_or_default();
     let service = keys::service_in(row.flow.as_deref(), &target.service);
     let prefix = keys::state_of(&service, key);
-    eager_state::read(state.store, &prefix, &wanted, options.eager_state_bytes_max)
+    eager_state::read(
+        partition.store,
+        &prefix,
+        &wanted,
+        options.eager_state_bytes_max,
+    )
 }

@@ -12,9 +12,11 @@ use abide_state_machine::proto::{self as state, Status, command::Kind};
 use abide_state_machine::{StoreError, expires_at, is_forgotten, outcome_from_stored};
 use abide_types::{InvocationId, InvocationTarget};
 
+use super::waiters::Waiters;
+use crate::leader::attempts::invoked::Attempts;
+use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
-use crate::leader::state::LeaderState;
 
 /// Whether this node is known to lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,17 +29,19 @@ pub(crate) enum Leadership {
 
 /// Answers a query, or proposes an empty command and answers when that is committed.
 pub(crate) fn answer(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &mut Attempts,
+    waiters: &mut Waiters,
     request: Request,
     responder: Responder,
     leadership: Leadership,
 ) -> Result<(), StoreError> {
-    let expiry = state.context.expiry();
+    let expiry = partition.context.expiry();
     let confirmed = leadership == Leadership::Confirmed;
     let response = match &request {
         Request::Attach(id) | Request::Output(id) => {
             let wait = matches!(request, Request::Attach(_));
-            match read_invocation(state.store, id)? {
+            match read_invocation(partition.store, id)? {
                 // A client that waits may have sent its request before the result expired.
                 Some(row) if row.status() == Status::Completed => {
                     Some(match !wait && is_forgotten(&row, expiry) {
@@ -46,8 +50,8 @@ pub(crate) fn answer(
                     })
                 }
                 Some(_) if wait => {
-                    state.wait_for_result(*id, responder);
-                    state.note_awaited(*id);
+                    waiters.wait(*id, responder, &mut partition.deadlines);
+                    attempts.note_awaited(*id, &mut partition.deadlines);
                     return Ok(());
                 }
                 row => confirmed.then_some(match row {
@@ -56,10 +60,10 @@ pub(crate) fn answer(
                 }),
             }
         }
-        Request::Get(id) => match read_invocation(state.store, id)? {
-            Some(row) if !is_forgotten(&row, expiry) => {
-                Some(Response::Infos(vec![describe(state, *id, &row)]))
-            }
+        Request::Get(id) => match read_invocation(partition.store, id)? {
+            Some(row) if !is_forgotten(&row, expiry) => Some(Response::Infos(vec![describe(
+                partition, attempts, *id, &row,
+            )])),
             _ => confirmed.then_some(Response::NotFound),
         },
         _ => Some(Response::NotLeader),
@@ -71,7 +75,7 @@ pub(crate) fn answer(
             // An empty purge changes nothing. It only has to be committed.
             let command = Kind::Purge(state::Purge::default());
             let callback = Callback::Read(Box::new(request), responder);
-            state.proposals.propose(command, callback);
+            partition.proposals.propose(command, callback);
         }
     }
     Ok(())
@@ -86,7 +90,12 @@ fn retained(row: &state::Invocation) -> Finished {
     }
 }
 
-fn describe(state: &LeaderState<'_>, id: InvocationId, row: &state::Invocation) -> InvocationInfo {
-    let attempt = (state.attempts).describe(&id, row.deferred.as_deref(), state.context.now());
-    describe_attempted(id, state.partition, row, &attempt.unwrap_or_default())
+fn describe(
+    partition: &Partition<'_>,
+    attempts: &Attempts,
+    id: InvocationId,
+    row: &state::Invocation,
+) -> InvocationInfo {
+    let attempt = attempts.describe(&id, row.deferred.as_deref(), partition.context.now());
+    describe_attempted(id, partition.id, row, &attempt.unwrap_or_default())
 }

@@ -15,24 +15,26 @@ use abide_types::InvocationId;
 use bytes::Bytes;
 
 use crate::context::Context;
+use crate::leader::attempts::invoked::Attempts;
 use crate::leader::attempts::running::Running;
+use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
-use crate::leader::state::LeaderState;
 
 /// Resumes an invocation that is suspended, paused or failing.
 pub(crate) fn resume(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &Attempts,
     id: InvocationId,
     choice: DeploymentChoice,
     responder: Responder,
 ) -> Result<(), StoreError> {
-    let row = read_invocation(state.store, &id)?;
+    let row = read_invocation(partition.store, &id)?;
     // An invocation that keeps failing is paused first, so that its deployment can change.
     let is_failing = choice != DeploymentChoice::Keep
         && row
             .as_ref()
-            .is_some_and(|row| keeps_failing(state, &id, row));
+            .is_some_and(|row| keeps_failing(partition, attempts, &id, row));
     let deployment = match (&row, choice) {
         (_, DeploymentChoice::Keep) | (None, _) => Ok(None),
         (Some(row), _) => match row.status() {
@@ -40,7 +42,7 @@ pub(crate) fn resume(
             Status::Invoked if !is_failing => Ok(Some(state::Pinned::default())),
             // An invocation without a deployment uses the latest one anyway.
             Status::Suspended | Status::Paused | Status::Invoked => {
-                pin(state.context, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
+                pin(partition.context, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
             }
             Status::Scheduled | Status::Inboxed | Status::Completed => Ok(None),
         },
@@ -58,36 +60,42 @@ pub(crate) fn resume(
             operation: Operation::Pause as i32,
             ..Default::default()
         };
-        (state.proposals).propose(Kind::Operate(pause), Callback::None);
+        (partition.proposals).propose(Kind::Operate(pause), Callback::None);
     }
     let command = state::Operate {
         id: Bytes::from(id),
         operation: Operation::Resume as i32,
         deployment: deployment.map(Box::new),
-        waits: state.waits_in_scope(&id),
+        waits: attempts.waits_in_scope(partition, &id),
         ..Default::default()
     };
-    (state.proposals).propose(Kind::Operate(command), Callback::Reply(responder));
+    (partition.proposals).propose(Kind::Operate(command), Callback::Reply(responder));
     Ok(())
 }
 
 /// Whether the last attempt has failed, and none has stored an entry since.
-fn keeps_failing(state: &LeaderState<'_>, id: &InvocationId, row: &state::Invocation) -> bool {
-    let attempt = (state.attempts).describe(id, row.deferred.as_deref(), state.context.now());
-    let is_retried = state.attempts.get(id).is_some_and(Running::is_retried);
+fn keeps_failing(
+    partition: &Partition<'_>,
+    attempts: &Attempts,
+    id: &InvocationId,
+    row: &state::Invocation,
+) -> bool {
+    let attempt = attempts.describe(id, row.deferred.as_deref(), partition.context.now());
+    let is_retried = attempts.get(id).is_some_and(Running::is_retried);
     row.status() == Status::Invoked
         && (is_retried || attempt.is_some_and(|it| it.next_retry_at.is_some()))
 }
 
 /// Starts a new invocation with the input and a part of the journal of a completed one.
 pub(crate) fn restart(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &Attempts,
     restart: &Restart,
     responder: Responder,
 ) -> Result<(), StoreError> {
-    let row = read_invocation(state.store, &restart.id)?;
+    let row = read_invocation(partition.store, &restart.id)?;
     let deployment = match row.filter(can_restart) {
-        Some(row) => pin(state.context, &row, restart.deployment),
+        Some(row) => pin(partition.context, &row, restart.deployment),
         None => Ok(None),
     };
     let deployment = match deployment {
@@ -102,9 +110,9 @@ pub(crate) fn restart(
         new_id: Bytes::from(restart.new_id),
         from: restart.from,
         deployment,
-        waits: state.waits_in_scope(&restart.id),
+        waits: attempts.waits_in_scope(partition, &restart.id),
     };
-    (state.proposals).propose(Kind::RestartAsNew(command), Callback::Reply(responder));
+    (partition.proposals).propose(Kind::RestartAsNew(command), Callback::Reply(responder));
     Ok(())
 }
 

@@ -10,12 +10,16 @@ use abide_state_machine::{Invoked, Reply, StoreError, outcome_from_stored};
 use abide_types::{HandlerKind, InvocationId, InvocationTarget};
 
 use super::queries::{self, Leadership};
+use super::waiters::Waiters;
+use crate::leader::attempts::invoked::Attempts;
+use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
-use crate::leader::state::LeaderState;
 
 /// Runs the callback of an applied command. `reply` is what the state machine returned for it.
 pub(crate) fn on_applied(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    attempts: &mut Attempts,
+    waiters: &mut Waiters,
     reply: Reply,
     callback: Callback,
 ) -> Result<(), StoreError> {
@@ -31,12 +35,12 @@ pub(crate) fn on_applied(
             Reply::Invoked(invoked),
         ) => {
             match call.filter(|_| invoked.is_created) {
-                Some(call) => state.attempts.scheduler.accept(id, call),
-                None if wait => state.note_awaited(id),
+                Some(call) => attempts.scheduler.accept(id, call),
+                None if wait => attempts.note_awaited(id, &mut partition.deadlines),
                 None => {}
             }
             match wait {
-                true => answer_caller(state, id, *target, invoked, responder),
+                true => answer_caller(partition, waiters, id, *target, invoked, responder),
                 false => responder.answer(Response::Accepted(Accepted {
                     new: invoked.new,
                     execute_at: invoked.execute_at,
@@ -60,11 +64,18 @@ pub(crate) fn on_applied(
             Reply::None | Reply::Invoked(_) => Response::Done,
         }),
         (Callback::Read(request, responder), _) => {
-            queries::answer(state, *request, responder, Leadership::Confirmed)?;
+            queries::answer(
+                partition,
+                attempts,
+                waiters,
+                *request,
+                responder,
+                Leadership::Confirmed,
+            )?;
         }
         (Callback::Effects(id, start), _) => {
-            if state.attempts.get(&id).is_some_and(|it| it.start == start) {
-                state.attempts.scheduler.release(&id);
+            if attempts.get(&id).is_some_and(|it| it.start == start) {
+                attempts.scheduler.release(&id);
             }
         }
         // The state machine ignored an invalid command. Clients of this version do not send any.
@@ -78,7 +89,8 @@ pub(crate) fn on_applied(
 
 /// Answers a client that waits for the result of an invocation, now or when the invocation ends.
 fn answer_caller(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    waiters: &mut Waiters,
     id: InvocationId,
     target: InvocationTarget,
     invoked: Invoked,
@@ -99,6 +111,6 @@ fn answer_caller(
             target,
         }));
     } else {
-        state.wait_for_result(id, responder);
+        waiters.wait(id, responder, &mut partition.deadlines);
     }
 }

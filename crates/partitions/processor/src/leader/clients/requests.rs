@@ -10,7 +10,7 @@ use abide_partition_client::Responder;
 use abide_partition_client::api::IngestOutcome;
 use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_client::scan::AttemptInfo;
-use abide_scheduler::{Admitted, Call, Refusal};
+use abide_scheduler::{Admitted, Call, Refusal, Scheduler};
 use abide_state_machine::StoreError;
 use abide_state_machine::keys::{self, TimerKind};
 use abide_state_machine::proto::{self as state, command::Kind};
@@ -20,103 +20,115 @@ use super::queries::{self, Leadership};
 use super::redeploy;
 use super::status_index::Known;
 use crate::event::{Invoked, Question};
+use crate::leader::attempts::invoked::Attempts;
 use crate::leader::attempts::start::state_limits;
 use crate::leader::deadlines::Deadline;
-use crate::leader::proposals::Callback;
-use crate::leader::registry;
+use crate::leader::partition::Partition;
+use crate::leader::parts::Parts;
+use crate::leader::proposals::{Callback, Proposals};
 use crate::leader::rows::read_invocation;
-use crate::leader::state::LeaderState;
 
 /// Handles a client's request.
 pub(crate) fn on_request(
-    state: &mut LeaderState<'_>,
+    partition: &mut Partition<'_>,
+    parts: &mut Parts<'_>,
     request: Request,
     responder: Responder,
 ) -> Result<(), StoreError> {
-    let (command, callback) = match request {
+    match request {
         Request::Invoke { invoke, mode } => {
-            let (Some(id), Some(target)) =
-                (InvocationId::from_bytes(&invoke.id), invoke.target.as_ref())
-            else {
-                responder.answer(Response::Stopped("invalid invocation".to_owned()));
-                return Ok(());
-            };
-            let call = match admit(state, &invoke, target, mode).transpose() {
-                Ok(call) => call,
-                // A request that repeats an accepted one adds no work, and its client must not hear that it was refused.
-                Err(_) if read_invocation(state.store, &id)?.is_some() => None,
-                Err(refusal) => {
-                    state.context.metrics.refused(refusal);
-                    responder.answer(Response::Refused(refusal));
-                    return Ok(());
-                }
-            };
-            let callback = Callback::Invoke {
-                id,
-                target: Box::new(InvocationTarget::from(target)),
-                wait: mode == Mode::Call,
-                call,
-                responder,
-            };
-            (Kind::Invoke(invoke), callback)
+            let scheduler = &mut parts.attempts.scheduler;
+            return on_invoke(partition, scheduler, invoke, mode, responder);
         }
-        Request::Ingest(invokes) => {
-            ingest(state, invokes, responder);
-            return Ok(());
-        }
-        Request::Propose(mut command) => {
-            if !prepare(state, &mut command) {
-                responder.answer(Response::Stopped("invalid command".to_owned()));
-                return Ok(());
-            }
-            (command, Callback::Reply(responder))
-        }
+        Request::Ingest(invokes) => ingest(&mut partition.proposals, invokes, responder),
+        Request::Propose(mut command) => match prepare(partition, &parts.attempts, &mut command) {
+            true => (partition.proposals).propose(command, Callback::Reply(responder)),
+            false => responder.answer(Response::Stopped("invalid command".to_owned())),
+        },
         Request::Resume(id, deployment) => {
-            return redeploy::resume(state, id, deployment, responder);
+            return redeploy::resume(partition, &parts.attempts, id, deployment, responder);
         }
-        Request::Restart(restart) => return redeploy::restart(state, &restart, responder),
+        Request::Restart(restart) => {
+            return redeploy::restart(partition, &parts.attempts, &restart, responder);
+        }
         Request::ChangeInstance(request) => {
-            registry::requests::on_request(state, request, responder);
-            return Ok(());
+            parts.registry.on_request(partition, request, responder);
         }
         Request::ConcurrencyState => {
-            let scopes = (state.attempts.scheduler).report(state.partition, abide_clock::now());
+            let scopes = (parts.attempts.scheduler).report(partition.id, abide_clock::now());
             responder.answer(Response::ConcurrencyState(scopes));
-            return Ok(());
         }
         Request::Summarize(filter) => {
-            let (time, now) = (state.context.expiry(), abide_clock::now());
-            let (attempts, store) = (&state.attempts, &*state.store);
-            (state.index).ask(filter, responder, Known { attempts, store }, time, now);
+            let (time, now) = (partition.context.expiry(), abide_clock::now());
+            let (attempts, store) = (&parts.attempts, &*partition.store);
+            (parts.index).ask(filter, responder, Known { attempts, store }, time, now);
             // It can count earlier now, or have begun to count again.
-            state.deadlines.touch(Deadline::StatusIndex);
-            return Ok(());
+            partition.deadlines.touch(Deadline::StatusIndex);
         }
         query @ (Request::Attach(_) | Request::Output(_) | Request::Get(_)) => {
-            return queries::answer(state, query, responder, Leadership::Assumed);
+            return queries::answer(
+                partition,
+                &mut parts.attempts,
+                &mut parts.waiters,
+                query,
+                responder,
+                Leadership::Assumed,
+            );
         }
         // The inbox serves scans itself, and has another queue for requests about snapshots.
         Request::Scan(_) | Request::SnapshotRepository(_) => {
             responder.answer(Response::NotLeader);
+        }
+    }
+    Ok(())
+}
+
+/// Proposes an invocation, unless the scheduler refuses it.
+fn on_invoke(
+    partition: &mut Partition<'_>,
+    scheduler: &mut Scheduler,
+    invoke: state::Invoke,
+    mode: Mode,
+    responder: Responder,
+) -> Result<(), StoreError> {
+    let (Some(id), Some(target)) = (InvocationId::from_bytes(&invoke.id), invoke.target.as_ref())
+    else {
+        responder.answer(Response::Stopped("invalid invocation".to_owned()));
+        return Ok(());
+    };
+    let call = match admit(partition.version, scheduler, &invoke, target, mode).transpose() {
+        Ok(call) => call,
+        // A request that repeats an accepted one adds no work, and its client must not hear that it was refused.
+        Err(_) if read_invocation(partition.store, &id)?.is_some() => None,
+        Err(refusal) => {
+            partition.context.metrics.refused(refusal);
+            responder.answer(Response::Refused(refusal));
             return Ok(());
         }
     };
-    state.proposals.propose(command, callback);
+    let callback = Callback::Invoke {
+        id,
+        target: Box::new(InvocationTarget::from(target)),
+        wait: mode == Mode::Call,
+        call,
+        responder,
+    };
+    partition.proposals.propose(Kind::Invoke(invoke), callback);
     Ok(())
 }
 
 /// Asks the scheduler about a call. `None` if the request cannot be refused.
 fn admit(
-    state: &mut LeaderState<'_>,
+    version: u32,
+    scheduler: &mut Scheduler,
     invoke: &state::Invoke,
     target: &state::Target,
     mode: Mode,
 ) -> Option<Result<Admitted, Refusal>> {
     // An older ingress would not understand a refusal.
-    if mode == Mode::Send || invoke.execute_at != 0 || !Feature::Backlog.is_in(state.version) {
+    if mode == Mode::Send || invoke.execute_at != 0 || !Feature::Backlog.is_in(version) {
         return None;
     }
-    let scheduler = &mut state.attempts.scheduler;
     let is_exclusive = target.handler_kind() == state::HandlerKind::Exclusive;
     let call = Call {
         handler: scheduler.handler(&target.name()),
@@ -127,37 +139,39 @@ fn admit(
 }
 
 /// Adds what only the leader knows to the command of a client. Returns false if clients must not propose it.
-fn prepare(state: &LeaderState<'_>, command: &mut Kind) -> bool {
+fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -> bool {
     match command {
         Kind::Operate(operate) => {
             let id = InvocationId::from_bytes(&operate.id);
             if operate.operation() == state::Operation::Pause
-                && let Some(attempt) = id.and_then(|id| attempts_of(state, &id))
+                && let Some(attempt) = id.and_then(|id| attempts_of(partition, attempts, &id))
             {
                 // Only of an invocation that backs off.
                 operate.last_failure = attempt.next_retry_at.and(attempt.failure).map(Box::new);
                 operate.awaiting = attempt.awaiting;
             }
             operate.waits = id.is_some_and(|id| match operate.operation() {
-                state::Operation::Cancel | state::Operation::Kill => state.waits_to_start(&id),
-                _ => state.waits_in_scope(&id),
+                state::Operation::Cancel | state::Operation::Kill => {
+                    attempts.waits_to_start(partition, &id)
+                }
+                _ => attempts.waits_in_scope(partition, &id),
             });
         }
         Kind::MutateState(change) => {
-            let limits = state_limits(&state.context.schema.borrow(), &change.service);
+            let limits = state_limits(&partition.context.schema.borrow(), &change.service);
             change.expires = limits.is_some_and(|limits| limits.expires);
         }
         Kind::MutateEntry(change) => {
-            let limits = state_limits(&state.context.schema.borrow(), &change.service);
+            let limits = state_limits(&partition.context.schema.borrow(), &change.service);
             change.expires = limits.is_some_and(|limits| limits.expires);
-            return Feature::EntryChanges.is_in(state.version);
+            return Feature::EntryChanges.is_in(partition.version);
         }
         Kind::Move(order) => {
-            let attempt =
-                InvocationId::from_bytes(&order.id).and_then(|id| attempts_of(state, &id));
+            let attempt = InvocationId::from_bytes(&order.id)
+                .and_then(|id| attempts_of(partition, attempts, &id));
             order.runs = attempt.is_some_and(|attempt| attempt.in_flight);
             // Replicas of an older version could not apply it.
-            return Feature::Moves.is_in(state.version);
+            return Feature::Moves.is_in(partition.version);
         }
         Kind::FireTimer(fire) => {
             let timer = keys::parse_timer(&fire.key);
@@ -169,13 +183,17 @@ fn prepare(state: &LeaderState<'_>, command: &mut Kind) -> bool {
     true
 }
 
-fn attempts_of(state: &LeaderState<'_>, id: &InvocationId) -> Option<AttemptInfo> {
-    let deferred = state.deferred(id);
-    (state.attempts).describe(id, deferred.as_deref(), state.context.now())
+fn attempts_of(
+    partition: &Partition<'_>,
+    attempts: &Attempts,
+    id: &InvocationId,
+) -> Option<AttemptInfo> {
+    let deferred = partition.deferred(id);
+    attempts.describe(id, deferred.as_deref(), partition.context.now())
 }
 
 /// Proposes the messages of a producer in their order, so that the last one can answer for all of them.
-fn ingest(state: &mut LeaderState<'_>, invokes: Vec<state::Invoke>, responder: Responder) {
+fn ingest(proposals: &mut Proposals<'_>, invokes: Vec<state::Invoke>, responder: Responder) {
     let known = Arc::new(AtomicU32::new(0));
     let last = invokes.len().saturating_sub(1);
     let mut responder = Some(responder);
@@ -184,7 +202,7 @@ fn ingest(state: &mut LeaderState<'_>, invokes: Vec<state::Invoke>, responder: R
             known: Arc::clone(&known),
             responder: responder.take_if(|_| index == last),
         };
-        state.proposals.propose(Kind::Invoke(invoke), callback);
+        proposals.propose(Kind::Invoke(invoke), callback);
     }
     if let Some(responder) = responder {
         responder.answer(Response::IngestOutcome(IngestOutcome::default()));
@@ -192,10 +210,14 @@ fn ingest(state: &mut LeaderState<'_>, invokes: Vec<state::Invoke>, responder: R
 }
 
 /// Tells a scan about the attempts of invocations.
-pub(crate) fn describe_attempts(state: &LeaderState<'_>, question: Question<Invoked, AttemptInfo>) {
-    let now = state.context.now();
-    let known = (question.about.iter())
-        .map(|it| state.attempts.describe(&it.id, it.deferred.as_deref(), now));
+pub(crate) fn describe_attempts(
+    partition: &Partition<'_>,
+    attempts: &Attempts,
+    question: Question<Invoked, AttemptInfo>,
+) {
+    let now = partition.context.now();
+    let known =
+        (question.about.iter()).map(|it| attempts.describe(&it.id, it.deferred.as_deref(), now));
     // A scan that has been cancelled needs no answer.
     let _ = question.answer.send(Ok(known.collect()));
 }

@@ -8,6 +8,8 @@ use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Response, WAIT_MAX};
 use abide_types::InvocationId;
 
+use crate::leader::deadlines::{Deadline, Deadlines};
+
 /// The waiting clients, by invocation. They are not durable: clients repeat their requests to the next leader.
 pub(crate) struct Waiters {
     waiting: HashMap<InvocationId, Vec<(u64, Responder)>>,
@@ -28,7 +30,13 @@ impl Waiters {
     }
 
     /// Answers the client when the invocation ends or [`WAIT_MAX`] has passed.
-    pub(crate) fn wait(&mut self, id: InvocationId, responder: Responder) {
+    pub(crate) fn wait(
+        &mut self,
+        id: InvocationId,
+        responder: Responder,
+        deadlines: &mut Deadlines,
+    ) {
+        deadlines.touch(Deadline::Waiters);
         if self.by_age.len() >= self.waiters_max {
             responder.answer(Response::Overloaded);
             return;

@@ -18,8 +18,8 @@ use abide_types::{Lsn, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::snapshots::author;
-use super::storage::Storage;
 use super::tickets::{Ticket, Tickets};
+use crate::leader::partition::Partition;
 use crate::snapshots::{SnapshotError, cluster_id};
 
 /// The longest time that a backup can hold the partition.
@@ -82,16 +82,16 @@ impl Backup {
     }
 
     /// Reports when all appended records are applied, and ends a hold whose lease has expired.
-    pub(super) fn update(&mut self, now: Instant, storage: &Storage<'_, '_>) {
+    pub(super) fn update(&mut self, now: Instant, partition: &Partition<'_>) {
         let Some(hold) = &mut self.0 else {
             return;
         };
         if hold.until <= now {
-            tracing::warn!(partition = %storage.partition, "the hold of a backup has expired");
+            tracing::warn!(partition = %partition.id, "the hold of a backup has expired");
             self.end("its lease has expired");
-        } else if storage.proposals.is_applied() {
+        } else if partition.proposals.is_applied() {
             for responder in hold.waiting.drain(..) {
-                answer(responder, Answer::Held(storage.epoch.0));
+                answer(responder, Answer::Held(partition.epoch.0));
             }
         }
     }
@@ -118,37 +118,38 @@ impl Backup {
         &mut self,
         id: u64,
         url: String,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         tasks: &mut BackgroundTasks,
         tickets: &mut Tickets,
     ) -> Answer {
-        self.update(abide_clock::now(), storage);
-        let epoch = storage.epoch.0;
-        let hold = (self.0.as_mut()).filter(|hold| hold.id == id && storage.proposals.is_applied());
+        self.update(abide_clock::now(), partition);
+        let epoch = partition.epoch.0;
+        let hold =
+            (self.0.as_mut()).filter(|hold| hold.id == id && partition.proposals.is_applied());
         let Some(hold) = hold else {
             return Answer::Refused("the partition is no longer held for this backup".to_owned());
         };
         if let Some((ticket, Lsn(lsn))) = hold.cut {
             return Answer::Begun(Begun { ticket, lsn, epoch });
         }
-        let (context, partition) = (Arc::clone(storage.context), storage.partition);
+        let (context, partition_id) = (Arc::clone(partition.context), partition.id);
         let Some(cluster) = cluster_id(&context.view()) else {
             return Answer::Refused("the node does not know its cluster".to_owned());
         };
         let ticket = context.snapshots.ticket();
-        let (lsn, exporting) = match context.snapshots.begin_export(storage.store, ticket) {
+        let (lsn, exporting) = match context.snapshots.begin_export(partition.store, ticket) {
             Ok(begun) => begun,
             Err(error) => return Answer::Refused(error_chain(&error)),
         };
         hold.cut = Some((ticket, lsn));
         tickets.set(ticket, Ticket::Running);
-        let author = author(storage);
+        let author = author(partition);
         tasks.spawn(async move {
             let stored = async {
                 let (export, _staged) = exporting.done().await?;
                 let _permit = context.snapshots.transfer_permit().await;
                 (context.snapshots)
-                    .back_up(&url, &cluster, partition, &export, author)
+                    .back_up(&url, &cluster, partition_id, &export, author)
                     .await
             };
             Outcome::BackupStored(ticket, stored.await)
@@ -162,17 +163,17 @@ impl Backup {
 pub(super) fn on_stored(
     ticket: u64,
     stored: Result<(SnapshotRef, u64), SnapshotError>,
-    storage: &Storage<'_, '_>,
+    partition: &Partition<'_>,
     tickets: &mut Tickets,
 ) {
     let outcome = match stored {
         Ok((snapshot, sent)) => {
-            tracing::info!(partition = %storage.partition, lsn = snapshot.lsn, sent, "partition backed up");
+            tracing::info!(partition = %partition.id, lsn = snapshot.lsn, sent, "partition backed up");
             Ticket::Done(snapshot)
         }
         Err(error) => {
             let reason = error_chain(&error);
-            tracing::warn!(partition = %storage.partition, reason, "cannot back up the partition");
+            tracing::warn!(partition = %partition.id, reason, "cannot back up the partition");
             Ticket::Failed(reason)
         }
     };

@@ -17,16 +17,16 @@ use abide_types::{Lsn, NodeId};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::backup::{self, Backup, answer};
+use super::expiring::Expiring;
 use super::retention::Retention;
 use super::snapshots::SnapshotSchedule;
 use super::state_expiry;
-use super::storage::Storage;
 use super::sweep::Sweep;
 use super::tickets::Tickets;
 use super::trim::Trimming;
 use crate::context::Context;
+use crate::leader::partition::Partition;
 use crate::leader::proposals::{Callback, Proposals};
-use crate::leader::state::LeaderState;
 use crate::limits::ProcessorOptions;
 use crate::status::SnapshotHealth;
 
@@ -74,21 +74,23 @@ impl<'a> Maintenance<'a> {
     pub(crate) fn purge(
         &mut self,
         now: Instant,
-        state: &mut LeaderState<'_>,
+        partition: &mut Partition<'_>,
+        expiring: &mut Expiring,
     ) -> Result<(), StoreError> {
-        let time = state.context.expiry();
-        let pause_max = (state.expiring.is_worth_a_search(time)).then_some(Duration::ZERO);
+        let time = partition.context.expiry();
+        let pause_max = (expiring.is_worth_a_search(time)).then_some(Duration::ZERO);
         if !self.retention.sweep.is_due(now, pause_max) {
             return Ok(());
         }
-        if !self.may_delete(Table::Invocation, state) {
+        if !self.may_delete(Table::Invocation, partition) {
             self.retention.sweep.postpone(now);
             return Ok(());
         }
-        let expiring = &mut state.expiring;
-        if let Some(purge) = self.retention.step(expiring, state.store, time, now)? {
+        if let Some(purge) = self.retention.step(expiring, partition.store, time, now)? {
             probe::reached(Probe::RetentionPurged);
-            state.proposals.propose(Kind::Purge(purge), Callback::None);
+            partition
+                .proposals
+                .propose(Kind::Purge(purge), Callback::None);
         }
         Ok(())
     }
@@ -102,32 +104,32 @@ impl<'a> Maintenance<'a> {
     pub(crate) fn expire_state(
         &mut self,
         now: Instant,
-        state: &mut LeaderState<'_>,
+        partition: &mut Partition<'_>,
     ) -> Result<(), StoreError> {
-        let schema = state.context.schema.borrow().clone();
+        let schema = partition.context.schema.borrow().clone();
         if !(self.state_expiry).is_due(now, state_expiry::pause_max(&schema)) {
             // The settings can change while it waits for its turn.
             self.next_to_delete.take_if(|table| *table == Table::State);
             return Ok(());
         }
-        if !self.may_delete(Table::State, state) {
+        if !self.may_delete(Table::State, partition) {
             self.state_expiry.postpone(now);
             return Ok(());
         }
-        let time = state.context.expiry();
+        let time = partition.context.expiry();
         let sweep = &mut self.state_expiry;
-        if let Some(expire) = state_expiry::step(sweep, state.store, &schema, time, now)? {
+        if let Some(expire) = state_expiry::step(sweep, partition.store, &schema, time, now)? {
             let command = Kind::ExpireState(expire);
-            state.proposals.propose(command, Callback::None);
+            partition.proposals.propose(command, Callback::None);
         }
         Ok(())
     }
 
     /// Whether the sweep of a table may propose a command. The sweeps take turns when there is no room for both.
-    fn may_delete(&mut self, table: Table, state: &LeaderState<'_>) -> bool {
+    fn may_delete(&mut self, table: Table, partition: &Partition<'_>) -> bool {
         let is_its_turn = *self.next_to_delete.get_or_insert(table) == table;
         let may_delete =
-            is_its_turn && has_room_to_delete(&state.proposals, &state.context.options);
+            is_its_turn && has_room_to_delete(&partition.proposals, &partition.context.options);
         if may_delete {
             self.next_to_delete = None;
         }
@@ -143,15 +145,15 @@ impl<'a> Maintenance<'a> {
     pub(crate) fn archive(
         &mut self,
         now: Instant,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         sequencer: &mut Sequencer,
     ) -> Result<(), StoreError> {
-        self.next_check = now + storage.context.snapshots.options.check_interval;
+        self.next_check = now + partition.context.snapshots.options.check_interval;
         let tasks = &mut self.tasks;
-        self.snapshots.run(now, storage, tasks, &mut self.tickets);
+        self.snapshots.run(now, partition, tasks, &mut self.tickets);
         let snapshot_lsn = self.snapshots.snapshot_lsn();
         self.trimming
-            .run(now, snapshot_lsn, storage, sequencer, tasks)
+            .run(now, snapshot_lsn, partition, sequencer, tasks)
     }
 
     /// When the hold of a backup expires.
@@ -160,20 +162,20 @@ impl<'a> Maintenance<'a> {
     }
 
     /// Reports a hold that has taken effect, and ends one that has expired.
-    pub(crate) fn update_hold(&mut self, now: Instant, storage: &Storage<'_, '_>) {
-        self.backup.update(now, storage);
+    pub(crate) fn update_hold(&mut self, now: Instant, partition: &Partition<'_>) {
+        self.backup.update(now, partition);
     }
 
     /// Checks that the log was not trimmed too far, and that a backup does not wait without a reason.
-    pub(crate) fn check_invariants(&self, state: &LeaderState<'_>) {
+    pub(crate) fn check_invariants(&self, partition: &Partition<'_>) {
         let (durable, options) = (
-            state.store.durable_applied(),
-            &state.context.snapshots.options,
+            partition.store.durable_applied(),
+            &partition.context.snapshots.options,
         );
         self.trimming
             .check_invariants(self.snapshot_lsn(), durable, options);
         assert!(
-            !(self.backup.is_awaited() && state.proposals.is_applied()),
+            !(self.backup.is_awaited() && partition.proposals.is_applied()),
             "a hold is reported when all records are applied"
         );
     }
@@ -213,26 +215,26 @@ impl<'a> Maintenance<'a> {
     pub(crate) fn on_outcome(
         &mut self,
         outcome: Outcome,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         sequencer: &mut Sequencer,
     ) {
         match outcome {
             Outcome::ChainTrimmed => {}
-            Outcome::SnapshotsRead(pointer) => self.snapshots.on_read(pointer, storage),
+            Outcome::SnapshotsRead(pointer) => self.snapshots.on_read(pointer, partition),
             Outcome::SnapshotStored(ticket, saved) => {
-                if (self.snapshots).on_stored(ticket, saved, storage, &mut self.tickets) {
-                    self.trim_to_snapshot(storage, sequencer);
+                if (self.snapshots).on_stored(ticket, saved, partition, &mut self.tickets) {
+                    self.trim_to_snapshot(partition, sequencer);
                 }
             }
             Outcome::BackupStored(ticket, stored) => {
-                backup::on_stored(ticket, stored, storage, &mut self.tickets);
+                backup::on_stored(ticket, stored, partition, &mut self.tickets);
             }
         }
     }
 
-    fn trim_to_snapshot(&mut self, storage: &mut Storage<'_, '_>, sequencer: &mut Sequencer) {
+    fn trim_to_snapshot(&mut self, partition: &mut Partition<'_>, sequencer: &mut Sequencer) {
         let snapshot_lsn = self.snapshots.snapshot_lsn();
-        (self.trimming).trim_to_snapshot(snapshot_lsn, storage, sequencer, &mut self.tasks);
+        (self.trimming).trim_to_snapshot(snapshot_lsn, partition, sequencer, &mut self.tasks);
     }
 
     /// Handles a request about snapshots, backups or trimming.
@@ -240,16 +242,16 @@ impl<'a> Maintenance<'a> {
         &mut self,
         request: ArchiveRequest,
         responder: Responder,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         sequencer: &mut Sequencer,
     ) {
         let (tasks, tickets) = (&mut self.tasks, &mut self.tickets);
         let reply = match request.kind {
             Some(Ask::Take(take)) => {
                 let (reply, trim) =
-                    (self.snapshots).take_on_request(&take, storage, tasks, tickets);
+                    (self.snapshots).take_on_request(&take, partition, tasks, tickets);
                 if trim {
-                    self.trim_to_snapshot(storage, sequencer);
+                    self.trim_to_snapshot(partition, sequencer);
                 }
                 match reply {
                     Some(reply) => reply,
@@ -260,7 +262,7 @@ impl<'a> Maintenance<'a> {
                 let lease = Duration::from_millis(hold.lease_ms.into());
                 return self.backup.hold(hold.id, lease, responder);
             }
-            Some(Ask::Cut(cut)) => self.backup.cut(cut.id, cut.url, storage, tasks, tickets),
+            Some(Ask::Cut(cut)) => self.backup.cut(cut.id, cut.url, partition, tasks, tickets),
             Some(Ask::Release(id)) => {
                 self.backup.release(id);
                 Answer::Released(Empty {})
@@ -268,9 +270,9 @@ impl<'a> Maintenance<'a> {
             Some(Ask::Ticket(ticket)) => tickets.describe(ticket),
             Some(Ask::Trim(trim)) => {
                 let snapshot_lsn = self.snapshots.snapshot_lsn();
-                (self.trimming).trim_on_request(&trim, snapshot_lsn, storage, sequencer, tasks)
+                (self.trimming).trim_on_request(&trim, snapshot_lsn, partition, sequencer, tasks)
             }
-            Some(Ask::Describe(_)) => self.snapshots.describe(storage),
+            Some(Ask::Describe(_)) => self.snapshots.describe(partition),
             None => Answer::Refused("unknown request".to_owned()),
         };
         answer(responder, reply);

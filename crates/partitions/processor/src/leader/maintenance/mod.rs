@@ -11,7 +11,6 @@ pub(super) mod expiring;
 mod retention;
 mod snapshots;
 mod state_expiry;
-pub(super) mod storage;
 mod sweep;
 mod tickets;
 mod trim;

@@ -14,11 +14,11 @@ use abide_snapshots::{Pointer, RepositoryError, Saved, SnapshotRef};
 use abide_types::{Epoch, Lsn, Timestamp, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
-use super::storage::Storage;
 use super::tickets::{Ticket, Tickets, to_json};
 use crate::chain_store::superseded;
 use crate::context::CLOCK_SKEW_MAX;
 use crate::context::Context;
+use crate::leader::partition::Partition;
 use crate::snapshots::{SnapshotAuthor, SnapshotError, read_pointer};
 use crate::status::SnapshotHealth;
 
@@ -81,21 +81,21 @@ impl SnapshotSchedule {
     pub(super) fn run(
         &mut self,
         now: Instant,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         tasks: &mut BackgroundTasks,
         tickets: &mut Tickets,
     ) {
-        let (context, partition) = (storage.context, storage.partition);
-        let snapshots = (context.snapshots).snapshots_of(&context.view(), partition);
+        let context = partition.context;
+        let snapshots = (context.snapshots).snapshots_of(&context.view(), partition.id);
         let Some(snapshots) = snapshots else {
             return;
         };
-        let due = self.is_due(now, storage);
+        let due = self.is_due(now, partition);
         match due {
             true => _ = self.due_since.get_or_insert(now),
             false => self.due_since = None,
         }
-        (context.metrics).snapshot_overdue(partition, self.overdue(now));
+        (context.metrics).snapshot_overdue(partition.id, self.overdue(now));
         if self.retained.is_none() {
             if !self.reading && self.not_before <= now {
                 self.reading = true;
@@ -105,15 +105,15 @@ impl SnapshotSchedule {
         }
         if let Some(newest) = self.newest() {
             let age = context.now().since(Timestamp(newest.created_at));
-            context.metrics.snapshot_age(partition, age);
+            context.metrics.snapshot_age(partition.id, age);
         }
         if due && self.taking.is_none() && self.not_before <= now {
-            self.take(storage, tasks, tickets);
+            self.take(partition, tasks, tickets);
         }
     }
 
-    fn is_due(&self, now: Instant, storage: &Storage<'_, '_>) -> bool {
-        let options = &storage.context.snapshots.options;
+    fn is_due(&self, now: Instant, partition: &Partition<'_>) -> bool {
+        let options = &partition.context.snapshots.options;
         if self.retained.is_none() {
             // While the repository cannot be read, assume that a snapshot is due.
             let scheduled = options.interval.is_some() || options.records.is_some();
@@ -121,9 +121,9 @@ impl SnapshotSchedule {
         }
         let newest = self.newest();
         let contained = newest.map_or(0, |newest| newest.lsn);
-        let new_records = storage.store.applied().0.saturating_sub(contained);
+        let new_records = partition.store.applied().0.saturating_sub(contained);
         let age = match newest {
-            Some(newest) => assumed_age(Timestamp(newest.created_at), storage.context.now()),
+            Some(newest) => assumed_age(Timestamp(newest.created_at), partition.context.now()),
             None => now.saturating_duration_since(self.led_since),
         };
         let by_time = options.interval.map(|interval| interval <= age);
@@ -139,20 +139,20 @@ impl SnapshotSchedule {
     /// are taking one.
     fn take(
         &mut self,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         tasks: &mut BackgroundTasks,
         tickets: &mut Tickets,
     ) -> Option<(u64, Lsn)> {
-        let context = Arc::clone(storage.context);
-        let snapshots = (context.snapshots).snapshots_of(&context.view(), storage.partition)?;
+        let context = Arc::clone(partition.context);
+        let snapshots = (context.snapshots).snapshots_of(&context.view(), partition.id)?;
         let permit = context.snapshots.try_transfer_permit()?;
         let ticket = context.snapshots.ticket();
-        let (lsn, exporting) = match context.snapshots.begin_export(storage.store, ticket) {
+        let (lsn, exporting) = match context.snapshots.begin_export(partition.store, ticket) {
             Ok(begun) => begun,
             // The store's own maintenance decides whether this stops the partition: a full disk can get room again.
             Err(error) => {
                 self.on_failure(
-                    storage,
+                    partition,
                     &SnapshotError::Store(error),
                     "cannot start a snapshot",
                 );
@@ -161,7 +161,7 @@ impl SnapshotSchedule {
         };
         self.taking = Some(ticket);
         tickets.set(ticket, Ticket::Running);
-        let author = author(storage);
+        let author = author(partition);
         tasks.spawn(async move {
             let saved = async {
                 let (export, _staged) = exporting.done().await?;
@@ -181,24 +181,24 @@ impl SnapshotSchedule {
     pub(super) fn take_on_request(
         &mut self,
         request: &TakeSnapshot,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         tasks: &mut BackgroundTasks,
         tickets: &mut Tickets,
     ) -> (Option<Answer>, bool) {
         let refuse = |reason: String| (Some(Answer::Refused(reason)), false);
-        if storage.context.snapshots.url().is_none() {
+        if partition.context.snapshots.url().is_none() {
             return refuse("`worker.snapshots.destination` is not configured".to_owned());
         }
-        let applied = storage.store.applied();
+        let applied = partition.store.applied();
         if applied.0 < request.min_lsn {
             return refuse(format!("only records up to {applied} are applied"));
         }
-        let epoch = storage.epoch.0;
+        let epoch = partition.epoch.0;
         if 0 < request.min_lsn
             && let Some(newest) = self.newest()
             && request.min_lsn <= newest.lsn
         {
-            let (lsn, ticket) = (newest.lsn, storage.context.snapshots.ticket());
+            let (lsn, ticket) = (newest.lsn, partition.context.snapshots.ticket());
             tickets.set(ticket, Ticket::Done(newest.clone()));
             return (
                 Some(Answer::Begun(Begun { ticket, lsn, epoch })),
@@ -208,7 +208,7 @@ impl SnapshotSchedule {
         // A running snapshot may lack the client's last changes.
         let begun = match self.taking {
             Some(_) => None,
-            None => self.take(storage, tasks, tickets),
+            None => self.take(partition, tasks, tickets),
         };
         let answer = begun.map(|(ticket, Lsn(lsn))| {
             self.trim_after |= request.trim;
@@ -220,17 +220,17 @@ impl SnapshotSchedule {
     pub(super) fn on_read(
         &mut self,
         pointer: Result<Option<Pointer>, SnapshotError>,
-        storage: &Storage<'_, '_>,
+        partition: &Partition<'_>,
     ) {
         self.reading = false;
         match pointer {
             Ok(pointer) => {
-                let applied = storage.store.applied().0;
+                let applied = partition.store.applied().0;
                 let epoch = Epoch(pointer.as_ref().map_or(0, |pointer| pointer.epoch));
-                let chain = storage
+                let chain = partition
                     .context
                     .chains
-                    .subscribe(storage.partition)
+                    .subscribe(partition.id)
                     .borrow()
                     .clone();
                 let mut retained = pointer.map_or_else(Vec::new, |pointer| pointer.retained);
@@ -240,7 +240,7 @@ impl SnapshotSchedule {
                 // A recovery can also have replaced them, and then no replica restores the snapshot.
                 retained.retain(|it| superseded(&chain, epoch, Lsn(it.lsn)).is_none());
                 if retained.len() < before {
-                    tracing::error!(partition = %storage.partition, applied, "ignoring snapshots with records that this log does not have");
+                    tracing::error!(partition = %partition.id, applied, "ignoring snapshots with records that this log does not have");
                 }
                 self.retained = Some(retained);
                 self.problem = None;
@@ -250,7 +250,7 @@ impl SnapshotSchedule {
                 self.retained.get_or_insert_default();
                 self.problem = Some(error_chain(&error));
             }
-            Err(error) => self.on_failure(storage, &error, "cannot read the snapshot repository"),
+            Err(error) => self.on_failure(partition, &error, "cannot read the snapshot repository"),
         }
     }
 
@@ -259,7 +259,7 @@ impl SnapshotSchedule {
         &mut self,
         ticket: u64,
         saved: Result<Saved, SnapshotError>,
-        storage: &Storage<'_, '_>,
+        partition: &Partition<'_>,
         tickets: &mut Tickets,
     ) -> bool {
         self.taking = None;
@@ -270,9 +270,9 @@ impl SnapshotSchedule {
                 probe::reached(Probe::SnapshotUploaded);
                 metrics::counter!("abide_partition_snapshot_sent_bytes_total")
                     .increment(saved.sent_bytes);
-                tracing::info!(partition = %storage.partition, lsn = saved.snapshot.lsn, bytes = saved.snapshot.bytes,
+                tracing::info!(partition = %partition.id, lsn = saved.snapshot.lsn, bytes = saved.snapshot.bytes,
                     sent = saved.sent_bytes, "snapshot stored");
-                let retained_max = storage.context.snapshots.options.num_retained.max(1);
+                let retained_max = partition.context.snapshots.options.num_retained.max(1);
                 let retained = self.retained.get_or_insert_default();
                 retained.retain(|older| saved.snapshot_lsn.0 <= older.lsn);
                 retained.push(saved.snapshot.clone());
@@ -287,17 +287,17 @@ impl SnapshotSchedule {
             }
             Err(error) => {
                 tickets.set(ticket, Ticket::Failed(error_chain(&error)));
-                self.on_failure(storage, &error, "cannot take a snapshot");
+                self.on_failure(partition, &error, "cannot take a snapshot");
                 false
             }
         }
     }
 
-    fn on_failure(&mut self, storage: &Storage<'_, '_>, error: &SnapshotError, what: &'static str) {
+    fn on_failure(&mut self, partition: &Partition<'_>, error: &SnapshotError, what: &'static str) {
         let reason = error_chain(error);
-        tracing::warn!(partition = %storage.partition, reason, "{what}");
+        tracing::warn!(partition = %partition.id, reason, "{what}");
         metrics::counter!("abide_partition_snapshot_failures_total").increment(1);
-        self.not_before = abide_clock::now() + storage.context.options.snapshot_retry_after;
+        self.not_before = abide_clock::now() + partition.context.options.snapshot_retry_after;
         self.problem = Some(reason);
     }
 
@@ -317,9 +317,9 @@ impl SnapshotSchedule {
         })
     }
 
-    pub(super) fn describe(&self, storage: &Storage<'_, '_>) -> Answer {
+    pub(super) fn describe(&self, partition: &Partition<'_>) -> Answer {
         Answer::Status(ArchiveStatus {
-            destination: storage
+            destination: partition
                 .context
                 .snapshots
                 .url()
@@ -341,11 +341,11 @@ fn assumed_age(created_at: Timestamp, now: Timestamp) -> Duration {
 }
 
 /// This leader, as the author of a snapshot.
-pub(super) fn author(storage: &Storage<'_, '_>) -> SnapshotAuthor {
+pub(super) fn author(partition: &Partition<'_>) -> SnapshotAuthor {
     SnapshotAuthor {
-        epoch: storage.epoch,
-        node: storage.context.node.node.0,
-        partitions: storage.context.partitions,
+        epoch: partition.epoch,
+        node: partition.context.node.node.0,
+        partitions: partition.context.partitions,
     }
 }
 

@@ -13,7 +13,7 @@ use abide_state_machine::proto::{Purge, command::Kind};
 use abide_types::{Lsn, NodeId, error_chain};
 
 use super::background::{BackgroundTasks, Outcome};
-use super::storage::Storage;
+use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::log_trim::{self, Bounds, Delay, DurabilityMode, Follower, abandoned_end};
 use crate::snapshots::ArchiveOptions;
@@ -67,21 +67,21 @@ impl Trimming {
         &mut self,
         now: Instant,
         snapshot_lsn: Option<Lsn>,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) -> Result<(), StoreError> {
-        let options = &storage.context.snapshots.options;
+        let options = &partition.context.snapshots.options;
         let mode = options.durability;
         let abandoned = match mode {
             DurabilityMode::None => None,
-            _ => abandoned_end(&storage.context.view(), storage.partition),
+            _ => abandoned_end(&partition.context.view(), partition.id),
         };
-        if abandoned.is_some_and(|end| storage.store.durable_applied().next() < end) {
-            store_writes::flush(storage.store)?;
+        if abandoned.is_some_and(|end| partition.store.durable_applied().next() < end) {
+            store_writes::flush(partition.store)?;
         }
-        let (followers, before) = (self.followers(now, storage), self.first);
-        let own = storage.store.durable_applied();
+        let (followers, before) = (self.followers(now, partition), self.first);
+        let own = partition.store.durable_applied();
         let point = log_trim::point(mode, snapshot_lsn, own, &followers)
             .map(|point| self.delay.pass(mode, options.trim_delay, now, point));
         let everywhere = log_trim::point(DurabilityMode::ReplicaSetOnly, None, own, &followers);
@@ -93,17 +93,17 @@ impl Trimming {
             // the chain has the segment this is repeated, in case the chain could not be shortened.
             let first = point.map_or(end, |point| end.max(point.next()));
             self.first = first.min(sequencer.committed()).max(self.first);
-            self.trim(storage, sequencer, tasks);
+            self.trim(partition, sequencer, tasks);
         } else if let Some(point) = point {
-            let is_large = options.trim_bytes_min <= self.bytes_until(point, storage);
+            let is_large = options.trim_bytes_min <= self.bytes_until(point, partition);
             let records_min = if is_large {
                 1
             } else {
                 options.trim_records_min
             };
             // The next record of a quiet partition can be far away.
-            if self.trim_to(point, records_min, storage, sequencer, tasks) && is_large {
-                tell_log_servers(storage);
+            if self.trim_to(point, records_min, partition, sequencer, tasks) && is_large {
+                tell_log_servers(partition);
             }
         }
         if before < self.first {
@@ -113,10 +113,14 @@ impl Trimming {
     }
 
     /// The approximate size of the records that a trim up to the record `last` would delete.
-    fn bytes_until(&self, last: Lsn, storage: &Storage<'_, '_>) -> u64 {
+    fn bytes_until(&self, last: Lsn, partition: &Partition<'_>) -> u64 {
         let records = self.first..last.next();
-        let local = storage.context.log.local().filter(|_| !records.is_empty());
-        local.map_or(0, |local| local.stored_bytes(storage.partition, records))
+        let local = partition
+            .context
+            .log
+            .local()
+            .filter(|_| !records.is_empty());
+        local.map_or(0, |local| local.stored_bytes(partition.id, records))
     }
 
     /// Checks that the effects of the records which this leader has trimmed are stored elsewhere.
@@ -153,23 +157,23 @@ impl Trimming {
     pub(super) fn trim_to_snapshot(
         &mut self,
         snapshot_lsn: Option<Lsn>,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) {
         // The store may not have noticed yet that the export has made its rows durable.
-        if Some(storage.store.durable_applied()) < snapshot_lsn
-            && let Err(error) = store_writes::flush(storage.store)
+        if Some(partition.store.durable_applied()) < snapshot_lsn
+            && let Err(error) = store_writes::flush(partition.store)
         {
-            tracing::warn!(partition = %storage.partition, error = error_chain(&error), "cannot flush the store before trimming");
+            tracing::warn!(partition = %partition.id, error = error_chain(&error), "cannot flush the store before trimming");
         }
-        let followers = self.followers(abide_clock::now(), storage);
-        let own = storage.store.durable_applied();
+        let followers = self.followers(abide_clock::now(), partition);
+        let own = partition.store.durable_applied();
         let point = log_trim::point(DurabilityMode::Balanced, snapshot_lsn, own, &followers);
         if let Some(point) = point
-            && self.trim_to(point, 1, storage, sequencer, tasks)
+            && self.trim_to(point, 1, partition, sequencer, tasks)
         {
-            tell_log_servers(storage);
+            tell_log_servers(partition);
         }
     }
 
@@ -178,17 +182,17 @@ impl Trimming {
         &mut self,
         request: &TrimLog,
         snapshot_lsn: Option<Lsn>,
-        storage: &mut Storage<'_, '_>,
+        partition: &mut Partition<'_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) -> Answer {
-        let disks = self.disks(abide_clock::now(), storage);
+        let disks = self.disks(abide_clock::now(), partition);
         let followers: Vec<Follower> = disks.iter().map(|(_, follower)| *follower).collect();
         let bounds = Bounds::of(
             snapshot_lsn,
-            storage.store.durable_applied(),
+            partition.store.durable_applied(),
             &followers,
-            storage.store.applied(),
+            partition.store.applied(),
             sequencer.committed(),
         );
         let last = bounds.settle(Lsn(request.to), request.force);
@@ -197,18 +201,18 @@ impl Trimming {
             && !request.dry_run
         {
             // Without the records, at least this disk must have their effects.
-            if storage.store.durable_applied() < last
-                && let Err(error) = store_writes::flush(storage.store)
+            if partition.store.durable_applied() < last
+                && let Err(error) = store_writes::flush(partition.store)
             {
                 return Answer::Refused(error_chain(&error));
             }
-            if self.trim_to(last, 1, storage, sequencer, tasks) {
-                tracing::warn!(partition = %storage.partition, first = %self.first, force = request.force, "an operator trimmed the log");
-                tell_log_servers(storage);
+            if self.trim_to(last, 1, partition, sequencer, tasks) {
+                tracing::warn!(partition = %partition.id, first = %self.first, force = request.force, "an operator trimmed the log");
+                tell_log_servers(partition);
             }
             done = true;
         }
-        Answer::Trim(self.describe(bounds, &disks, snapshot_lsn, done, storage))
+        Answer::Trim(self.describe(bounds, &disks, snapshot_lsn, done, partition))
     }
 
     fn describe(
@@ -217,11 +221,11 @@ impl Trimming {
         disks: &[(NodeId, Follower)],
         snapshot_lsn: Option<Lsn>,
         done: bool,
-        storage: &Storage<'_, '_>,
+        partition: &Partition<'_>,
     ) -> TrimState {
         let own = ReplicaDisk {
-            node: storage.context.node.node.0,
-            durable: storage.store.durable_applied().0,
+            node: partition.context.node.node.0,
+            durable: partition.store.durable_applied().0,
             in_reach: true,
         };
         let others = disks.iter().map(|(node, follower)| ReplicaDisk {
@@ -230,8 +234,8 @@ impl Trimming {
             in_reach: follower.in_reach,
         });
         // Former leaders may have trimmed more than the chain shows.
-        let local = storage.context.log.local();
-        let stored = local.map_or(Lsn::ZERO, |local| local.tail(storage.partition).trimmed);
+        let local = partition.context.log.local();
+        let stored = local.map_or(Lsn::ZERO, |local| local.tail(partition.id).trimmed);
         TrimState {
             first: self.first.max(stored).0,
             safe: bounds.safe.0,
@@ -242,18 +246,18 @@ impl Trimming {
         }
     }
 
-    fn followers(&self, now: Instant, storage: &Storage<'_, '_>) -> Vec<Follower> {
-        let disks = self.disks(now, storage).into_iter();
+    fn followers(&self, now: Instant, partition: &Partition<'_>) -> Vec<Follower> {
+        let disks = self.disks(now, partition).into_iter();
         disks.map(|(_, follower)| follower).collect()
     }
 
     /// The state of every other replica.
-    fn disks(&self, now: Instant, storage: &Storage<'_, '_>) -> Vec<(NodeId, Follower)> {
-        let own = storage.context.node.node;
-        let peers = storage.context.fabric.peers();
+    fn disks(&self, now: Instant, partition: &Partition<'_>) -> Vec<(NodeId, Follower)> {
+        let own = partition.context.node.node;
+        let peers = partition.context.fabric.peers();
         let peers = peers.borrow();
         let connected = |node: &NodeId| peers.get(node).is_some_and(|peer| peer.connected);
-        let patience = storage.context.options.progress_interval * MISSED_REPORTS_MAX;
+        let patience = partition.context.options.progress_interval * MISSED_REPORTS_MAX;
         let others = self.replicas.iter().filter(|node| **node != own);
         let disks = others.map(|node| {
             // A new replica reports within moments. Until then it counts as reachable.
@@ -273,7 +277,7 @@ impl Trimming {
         &mut self,
         last: Lsn,
         records_min: u64,
-        storage: &Storage<'_, '_>,
+        partition: &Partition<'_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) -> bool {
@@ -282,19 +286,19 @@ impl Trimming {
             return false;
         }
         self.first = first;
-        self.trim(storage, sequencer, tasks);
+        self.trim(partition, sequencer, tasks);
         true
     }
 
     /// Trims everything before `self.first`. The sequencer tells the log servers; the chain is shortened beside.
     fn trim(
         &self,
-        storage: &Storage<'_, '_>,
+        partition: &Partition<'_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) {
         let (context, partition, epoch) =
-            (storage.context.clone(), storage.partition, storage.epoch);
+            (partition.context.clone(), partition.id, partition.epoch);
         let first = self.first;
         sequencer.on_trimmed(first);
         tasks.spawn(async move {
@@ -315,6 +319,6 @@ impl Trimming {
 }
 
 /// Log servers learn the trim point with the next record, so an empty one is proposed.
-fn tell_log_servers(storage: &mut Storage<'_, '_>) {
-    (storage.proposals).propose(Kind::Purge(Purge::default()), Callback::None);
+fn tell_log_servers(partition: &mut Partition<'_>) {
+    (partition.proposals).propose(Kind::Purge(Purge::default()), Callback::None);
 }

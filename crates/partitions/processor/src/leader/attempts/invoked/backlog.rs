@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use super::Attempts;
 use crate::context::CLOCK_SKEW_MAX;
+use crate::leader::deadlines::{Deadline, Deadlines};
 use crate::leader::proposals::{Callback, Proposals};
 use crate::leader::rows::{preload_invocation, read_invocation};
 
@@ -87,8 +88,9 @@ impl Attempts {
         Ok(())
     }
 
-    /// A client has begun or stopped to wait for an invocation.
-    pub(crate) fn note_awaited(&mut self, id: InvocationId) {
+    /// A client has begun or stopped to wait for an invocation that it has not just created.
+    pub(crate) fn note_awaited(&mut self, id: InvocationId, deadlines: &mut Deadlines) {
+        deadlines.touch(Deadline::Attempts);
         self.awaited_changes.push(id);
     }
 

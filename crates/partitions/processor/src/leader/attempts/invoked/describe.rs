@@ -1,19 +1,20 @@
 //! Describes invoked invocations, whether they are in memory or in the backlog.
 
 use abide_clock::Instant;
+use abide_figures::{Subject, Usage};
 use abide_partition_client::scan::AttemptInfo;
 use abide_partition_client::summary::Listed;
 use abide_scheduler::Waiting;
 use abide_state_machine::proto as state;
-use abide_types::{DeploymentId, InvocationId, Timestamp};
+use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 
 use super::Attempts;
-use crate::figures::{Subject, Usage};
 use crate::leader::attempts::running::{Phase, Running};
+use crate::leader::partition::Partition;
 
 /// Where an invocation waits for its first attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Waits {
+enum Waits {
     InScope,
     /// Under another rule.
     ForRule,
@@ -27,6 +28,20 @@ pub(crate) struct Retried<'a> {
 }
 
 impl Attempts {
+    /// Whether an invocation waits for its first attempt in its concurrency scope. Commands say so since `Feature::Waits`.
+    pub(crate) fn waits_in_scope(&self, partition: &Partition<'_>, id: &InvocationId) -> bool {
+        Feature::Waits.is_in(partition.version)
+            && self.waits(id, partition.deferred(id).as_deref()) == Some(Waits::InScope)
+    }
+
+    /// Whether an invocation waits for its first attempt under any rule. Commands say so since `Feature::Rules`.
+    pub(crate) fn waits_to_start(&self, partition: &Partition<'_>, id: &InvocationId) -> bool {
+        match Feature::Rules.is_in(partition.version) {
+            true => self.waits(id, partition.deferred(id).as_deref()).is_some(),
+            false => self.waits_in_scope(partition, id),
+        }
+    }
+
     /// Describes the attempts of an invocation. `deferred` is from its row, and `time` is the time of day.
     pub(crate) fn describe(
         &self,
@@ -82,11 +97,7 @@ impl Attempts {
 
     /// Where an invocation waits that has had no attempt. An invocation that a former leader attempted can look the same
     /// until its journal has an entry. `deferred` is from its row.
-    pub(crate) fn waits(
-        &self,
-        id: &InvocationId,
-        deferred: Option<&state::Deferred>,
-    ) -> Option<Waits> {
+    fn waits(&self, id: &InvocationId, deferred: Option<&state::Deferred>) -> Option<Waits> {
         let waiting = match self.running.get(id) {
             Some(running) => self.scheduler.why(id).filter(|_| running.started == 0),
             None => {

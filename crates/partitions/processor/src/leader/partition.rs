@@ -1,0 +1,65 @@
+//! What each part of the leader borrows: the rows of the partition, the way into its log, and the deadlines.
+
+use std::sync::Arc;
+
+use abide_partition_store::PartitionStore;
+use abide_state_machine::proto::{AnnounceLeader, Deferred, KeeperLeases, command::Kind};
+use abide_types::{Epoch, InvocationId, PartitionId};
+
+use super::deadlines::Deadlines;
+use super::proposals::{Callback, Proposals};
+use super::rows::read_invocation;
+use crate::context::Context;
+
+/// A partition that this node leads for one epoch.
+pub(crate) struct Partition<'a> {
+    pub(crate) context: &'a Arc<Context>,
+    pub(crate) id: PartitionId,
+    pub(crate) epoch: Epoch,
+    pub(crate) store: &'a mut PartitionStore,
+    /// The version of the state machine that this leader has announced; 0 before. Commands must not use later features.
+    pub(crate) version: u32,
+    pub(crate) deadlines: Deadlines,
+    pub(crate) proposals: Proposals<'a>,
+}
+
+impl<'a> Partition<'a> {
+    pub(crate) fn new(
+        context: &'a Arc<Context>,
+        epoch: Epoch,
+        store: &'a mut PartitionStore,
+    ) -> Self {
+        Self {
+            context,
+            id: store.partition(),
+            epoch,
+            store,
+            version: 0,
+            deadlines: Deadlines::new(abide_clock::now()),
+            proposals: Proposals::new(&context.options),
+        }
+    }
+
+    /// Proposes the announcement of this leader and its version. It can repeat that to store other leases.
+    pub(crate) fn announce(&mut self, keeper_leases: Option<KeeperLeases>) {
+        let announcement = AnnounceLeader {
+            epoch: self.epoch.0,
+            node: self.context.node.node.0,
+            generation: self.context.node.generation.0,
+            state_machine_version: self.version,
+            keeper_leases,
+        };
+        (self.proposals).propose(Kind::AnnounceLeader(announcement), Callback::None);
+    }
+
+    /// The number of timers that may fire now.
+    pub(crate) fn timers_allowed(&self) -> usize {
+        let firing = (self.proposals.commands()).filter(|it| matches!(it, Kind::FireTimer(_)));
+        (self.context.options.timers_fired_max).saturating_sub(firing.count())
+    }
+
+    /// The place of an invocation in the backlog. A damaged row has none: it stops the partition when a command uses it.
+    pub(crate) fn deferred(&self, id: &InvocationId) -> Option<Box<Deferred>> {
+        read_invocation(self.store, id).ok()??.deferred
+    }
+}

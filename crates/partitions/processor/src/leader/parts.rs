@@ -1,0 +1,58 @@
+//! The parts of a leader. Only the code that passes events on to them borrows them all.
+
+use super::attempts::grants::Grants;
+use super::attempts::invoked::Attempts;
+use super::attempts::start::Slots;
+use super::clients::status_index::StatusIndex;
+use super::clients::waiters::Waiters;
+use super::maintenance::expiring::Expiring;
+use super::messages::inbound::Inbound;
+use super::messages::outbox::Outbox;
+use super::partition::Partition;
+use super::registry::instances::Registry;
+use super::registry::leases::Leases;
+use super::time::timers::Timers;
+use crate::error::PartitionError;
+
+/// What a leader has in memory. It is loaded from the store when the leader begins.
+pub(crate) struct Parts<'a> {
+    pub(crate) attempts: Attempts,
+    pub(crate) slots: Slots,
+    pub(crate) grants: Grants,
+    pub(crate) timers: Timers,
+    pub(crate) outbox: Outbox<'a>,
+    pub(crate) inbound: Inbound,
+    pub(crate) waiters: Waiters,
+    pub(crate) index: StatusIndex,
+    pub(crate) expiring: Expiring,
+    pub(crate) registry: Registry,
+}
+
+impl<'a> Parts<'a> {
+    /// The parts of a leader that has not applied anything yet.
+    pub(crate) fn new(&Partition { context, epoch, .. }: &Partition<'a>) -> Self {
+        let (options, now) = (&context.options, abide_clock::now());
+        Self {
+            attempts: Attempts::new(options, context.partitions, &context.load, now),
+            slots: Slots::default(),
+            grants: Grants::new(epoch),
+            timers: Timers::default(),
+            outbox: Outbox::new(options),
+            inbound: Inbound::default(),
+            waiters: Waiters::new(options.waiters_max),
+            index: StatusIndex::new(now),
+            expiring: Expiring::default(),
+            registry: Registry::new(epoch),
+        }
+    }
+
+    /// Loads what the former leader left: timers, messages, instances, and the invocations that it was running.
+    pub(crate) fn load(&mut self, partition: &Partition<'_>) -> Result<(), PartitionError> {
+        let (context, store) = (partition.context, &*partition.store);
+        self.timers = Timers::load(store, context.options.timers_in_memory_max)?;
+        self.outbox.load(store)?;
+        self.registry.leases = Leases::load(store, abide_clock::now())?;
+        (self.inbound).ask_for_messages(context.partitions, partition.id);
+        Ok(self.attempts.load(store, context.now())?)
+    }
+}

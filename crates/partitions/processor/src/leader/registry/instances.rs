@@ -1,0 +1,93 @@
+//! Handles the requests of instances, and of the nodes that follow them.
+
+use abide_partition_client::Responder;
+use abide_partition_client::protocol::Response;
+use abide_rpc::proto::partition as wire;
+use abide_rpc::proto::partition::instance_request::Kind as InstanceRequestKind;
+use abide_state_machine::proto::{self as state, command::Kind};
+use abide_types::{Epoch, Feature, Timestamp};
+use prost::Message as _;
+
+use super::instance_changes::InstanceChanges;
+use super::leases::Leases;
+use crate::event::Question;
+use crate::leader::deadlines::Deadline;
+use crate::leader::partition::Partition;
+use crate::leader::proposals::Callback;
+
+/// What a leader knows about instances beyond their rows.
+pub(crate) struct Registry {
+    pub(crate) leases: Leases,
+    pub(crate) changes: InstanceChanges,
+}
+
+impl Registry {
+    pub(crate) fn new(epoch: Epoch) -> Self {
+        Self {
+            leases: Leases::default(),
+            changes: InstanceChanges::new(epoch),
+        }
+    }
+
+    /// Registers or removes an instance, records its heartbeat, which is not in the log, or returns changes.
+    pub(crate) fn on_request(
+        &mut self,
+        partition: &mut Partition<'_>,
+        request: wire::InstanceRequest,
+        responder: Responder,
+    ) {
+        let (service, id) = (&request.service, &request.id);
+        let command = match request.kind {
+            _ if !Feature::Instances.is_in(partition.version) => {
+                let reason = "a node of the cluster does not support instances of services yet";
+                return responder.answer(Response::Stopped(reason.to_owned()));
+            }
+            Some(InstanceRequestKind::Renew(_)) => {
+                return responder.answer(
+                    match self.leases.renew(service, id, abide_clock::now()) {
+                        true => Response::Done,
+                        false => Response::NotFound,
+                    },
+                );
+            }
+            Some(InstanceRequestKind::Follow(known)) => {
+                let now = abide_clock::now();
+                partition.deadlines.touch(Deadline::InstanceFollowers);
+                return self.changes.follow(request.service, &known, responder, now);
+            }
+            Some(InstanceRequestKind::Register(instance)) => {
+                let instance = state::Instance::decode(instance);
+                instance.ok().map(|instance| state::ChangeInstances {
+                    service: service.clone(),
+                    register: Some(instance),
+                    remove: Vec::new(),
+                })
+            }
+            Some(InstanceRequestKind::Remove(_)) => self.leases.removal(service, id),
+            None => None,
+        };
+        match command {
+            Some(command) => (partition.proposals).propose(
+                Kind::ChangeInstances(Box::new(command)),
+                Callback::Reply(responder),
+            ),
+            None => responder.answer(Response::NotFound),
+        }
+    }
+
+    /// Tells a scan when instances sent their last heartbeat. `wall` is the time of day.
+    pub(crate) fn describe_heartbeats(
+        &self,
+        wall: Timestamp,
+        question: Question<(String, String), Timestamp>,
+    ) {
+        let now = abide_clock::now();
+        let known = question.about.iter().map(|(service, id)| {
+            let silence = self.leases.silence(service, id, now)?;
+            let silence = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
+            Some(Timestamp(wall.0.saturating_sub(silence)))
+        });
+        // A scan that has been cancelled needs no answer.
+        let _ = question.answer.send(Ok(known.collect()));
+    }
+}
