@@ -37,6 +37,7 @@ export type ClusterEvent = {
     node: string | null;
     partition: number | null;
     subjects: Array<string>;
+    values: Record<string, string>;
 };
 export type ClusterEvents = {
     events: Array<ClusterEvent>;
@@ -84,6 +85,7 @@ export type ClusterProblem = {
     message: string;
     severity: "critical" | "warning" | "notice";
     subjects: Array<string>;
+    values: Record<string, string>;
 };
 export type ClusterReplication = {
     replicas: number;

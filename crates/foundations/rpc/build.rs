@@ -13,6 +13,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(&files, ["proto"])?;
     tonic_prost_build::configure()
         .bytes(".")
+        .btree_map("Problem.values")
         .include_file("protos.rs")
         .compile_fds(descriptors)?;
     Ok(())

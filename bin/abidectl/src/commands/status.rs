@@ -159,6 +159,7 @@ mod tests {
             subjects: vec!["N3".to_owned()],
             message: message.to_owned(),
             advice: advice.to_owned(),
+            ..Problem::default()
         };
         ClusterStatus {
             judged: true,

@@ -21,6 +21,7 @@ mod routes;
 mod server;
 mod watches;
 
+pub use self::routes::cluster_stats::ClusterStats;
 pub use context::AdminOptions;
 pub use ports::{
     ClusterEvent, ClusterEventKind, FilterChange, FilterState, MetricsText, NodeChange,

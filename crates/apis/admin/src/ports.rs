@@ -2,6 +2,7 @@
 //!
 //! The traits keep the query engine and the node's state out of this crate's dependencies.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -93,6 +94,8 @@ pub struct ClusterEvent {
     pub code: Option<String>,
     /// The nodes and partitions that the problem affects.
     pub subjects: Vec<String>,
+    /// The parts of the problem's message that a translation needs.
+    pub values: BTreeMap<String, String>,
     /// The event in words.
     pub message: String,
 }

@@ -2,7 +2,7 @@
 //!
 //! Kept in memory only. `background` records the events, and the admin API shows them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use abide_admin::{ClusterEvent, ClusterEventKind};
@@ -19,6 +19,7 @@ pub struct ClusterHistory {
 }
 
 impl ClusterHistory {
+    /// Records that a partition has another leader.
     pub fn leader_changed(&self, partition: PartitionId, from: Option<NodeId>, to: NodeId) {
         let message = match from {
             Some(from) if from != to => {
@@ -59,6 +60,7 @@ impl ClusterHistory {
         self.record(ClusterEvent {
             code: Some(problem.code.clone()),
             subjects: problem.subjects.clone(),
+            values: problem.values.clone(),
             ..event(kind, problem.message.clone())
         });
     }
@@ -97,6 +99,7 @@ fn event(kind: ClusterEventKind, message: String) -> ClusterEvent {
         from: None,
         code: None,
         subjects: Vec::new(),
+        values: BTreeMap::new(),
         message,
     }
 }

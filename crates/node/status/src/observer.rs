@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_admin::{ClusterEvent, FilterChange, FilterState, Observer};
+use abide_admin::{ClusterEvent, ClusterStats, FilterChange, FilterState, Observer};
 use abide_ingress_http::{NodeStatus, Refreshed, Stats};
 use abide_rpc::proto::cluster::LogFilterChange;
 use async_trait::async_trait;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::{cluster, ready, stats};
+use super::{cluster, ready};
 use crate::document_refresh::DocumentRefresh;
 use crate::state::NodeState;
 
@@ -27,6 +27,7 @@ pub struct AdminObserver {
 }
 
 impl AdminObserver {
+    /// Observes a node, whose schema it can refresh.
     pub fn new(state: Arc<NodeState>, schema: Arc<DocumentRefresh>) -> Self {
         Self {
             state,
@@ -48,7 +49,7 @@ impl Observer for AdminObserver {
             return Ok(document.clone());
         }
         let cluster = cluster::current(&self.state, member, with_load).await;
-        let document = stats::document(&cluster);
+        let document = json!(ClusterStats::of(&cluster));
         *last = Some((Instant::now(), document.clone()));
         Ok(document)
     }

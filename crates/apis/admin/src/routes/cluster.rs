@@ -1,5 +1,6 @@
 //! The status and the history of the cluster, and the log filter of this node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -140,6 +141,8 @@ struct EventBody {
     code: Option<String>,
     /// The nodes and partitions that the problem affects.
     subjects: Vec<String>,
+    /// The values of the problem, as in the status of the cluster.
+    values: BTreeMap<String, String>,
     message: String,
 }
 
@@ -166,6 +169,7 @@ async fn events(
         from: event.from.map(|node| node.to_string()),
         code: event.code,
         subjects: event.subjects,
+        values: event.values,
         message: event.message,
     };
     let body = EventsBody {

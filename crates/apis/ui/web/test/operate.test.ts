@@ -157,15 +157,20 @@ test("problems name nodes instead of their ids", () => {
 });
 
 test("every problem of the server has a Chinese text", () => {
-    const folder = `${process.cwd()}/../../../node/src/status/problems/`;
+    const folder = `${process.cwd()}/../../../node/status/src/problems/`;
     const sources = readdirSync(folder).map((name) => readFileSync(folder + name, "utf8"));
     const codes = sources.flatMap((source) => [...source.matchAll(/Severity::\w+,\s+"([a-z-]+)"/g)]);
     assert.ok(codes.length > 15);
     language.value = "zh";
     for (const [, code = ""] of codes) {
-        const { title } = describeProblem({ code, subjects: ["N1", "partition 2"], message: "in English" }, []);
+        const values = { partitions: "2", nodes: "N1", offset_ms: "-3000" };
+        const { title } = describeProblem({ code, subjects: ["N1"], values, message: "English: text" }, []);
         assert.match(title, /\p{Script=Han}/u, code);
+        assert.doesNotMatch(title, /English|text|undefined|NaN/, code);
     }
+    const values = { partitions: "2,5", cause: "s3: denied" };
+    const overdue = describeProblem({ code: "snapshots-overdue", subjects: [], values, message: "" }, []);
+    assert.equal(overdue.title, "分区 2、5没有按时生成快照：s3: denied");
     language.value = "en";
 });
 
@@ -187,6 +192,7 @@ test("the failed node comes before what follows from its failure", () => {
         severity,
         code,
         subjects: [],
+        values: {},
         message: "",
         advice: "",
     });

@@ -9,8 +9,10 @@ use super::report::{Report, Severity, duration};
 const SLACK_MS: u64 = 10 * 60 * 1000;
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
-    let mut add = |severity, code: &str, message, advice: &str| {
-        report.add(severity, code, vec!["cluster".to_owned()], message, advice);
+    let mut add = |severity, code: &str, message, advice: &str, cause: &str| {
+        report
+            .add(severity, code, vec!["cluster".to_owned()], message, advice)
+            .with("cause", cause);
     };
     if cluster.paused {
         let message = "the cluster was restored with `--paused`, and calls no service".to_owned();
@@ -19,6 +21,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             "cluster-paused",
             message,
             "run `abidectl backup resume`",
+            "",
         );
     }
     if let Some(restored) = cluster.restored.as_ref().filter(|it| it.lacks_schedule) {
@@ -27,16 +30,16 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             "run `abidectl backup schedule --every 1h --to {}`, or `abidectl backup schedule --off` if this cluster needs none",
             shell_word(&restored.url)
         );
-        add(Severity::Notice, "backups-off", message, &advice);
+        add(Severity::Notice, "backups-off", message, &advice, "");
     }
     if let Some(backups) = &cluster.backups {
-        check_schedule(backups, |code, message, advice| {
-            add(Severity::Warning, code, message, advice)
+        check_schedule(backups, |code, message, advice, cause| {
+            add(Severity::Warning, code, message, advice, cause)
         });
     }
 }
 
-fn check_schedule(backups: &BackupSchedule, mut warn: impl FnMut(&str, String, &str)) {
+fn check_schedule(backups: &BackupSchedule, mut warn: impl FnMut(&str, String, &str, &str)) {
     if let Some(damaged) = backups.damaged.first() {
         let (id, problem) = (&damaged.id, &damaged.problem);
         let message = match backups.damaged_count {
@@ -47,7 +50,7 @@ fn check_schedule(backups: &BackupSchedule, mut warn: impl FnMut(&str, String, &
             "put an intact copy of the file back, or run `abidectl backup delete {id} --at {}`",
             shell_word(&backups.url)
         );
-        warn("backup-damaged", message, &advice);
+        warn("backup-damaged", message, &advice, problem);
     }
     let last = match backups.last_id.as_str() {
         "" => "no backup has succeeded yet".to_owned(),
@@ -62,13 +65,14 @@ fn check_schedule(backups: &BackupSchedule, mut warn: impl FnMut(&str, String, &
             "check that all nodes reach {} and that it has room; the cluster tries again",
             backups.url
         );
-        warn("backup-failed", message, &advice);
+        warn("backup-failed", message, &advice, &backups.failure);
     } else if backups.every_ms.saturating_mul(2).saturating_add(SLACK_MS) < backups.age_ms {
         let advice = "check that the metadata leader runs the current version, and read its log";
         warn(
             "backup-overdue",
             format!("a scheduled backup is overdue: {last}"),
             advice,
+            "",
         );
     }
 }

@@ -9,6 +9,7 @@ use abide_rpc::proto::cluster::ClusterStatus;
 
 use super::report::{
     Report, Severity, duration, is_reachable, list_partitions, name_of, node_name, node_subject,
+    subjects,
 };
 
 /// How long a copy may lack a committed record. A node needs some time to catch up after a restart.
@@ -66,14 +67,19 @@ pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
             .filter(|copy| copy.end < leader.tail);
         slow.extend(lacking.map(|copy| name_of(cluster, copy.node)));
     }
-    let slow = Vec::from_iter(slow).join(", ");
-    report.add_partitions(
-        Severity::Critical,
-        "partitions-not-committing",
-        &Vec::from_iter(partitions),
-        |partitions| {
-            format!("the log servers of {slow} do not store records, requests wait: {partitions}")
-        },
-        "check the disks of these nodes, and their connections to the leaders",
-    );
+    if partitions.is_empty() {
+        return;
+    }
+    let (partitions, slow) = (Vec::from_iter(partitions), Vec::from_iter(slow).join(", "));
+    let listed = list_partitions(&partitions);
+    report
+        .add(
+            Severity::Critical,
+            "partitions-not-committing",
+            subjects(&partitions),
+            format!("the log servers of {slow} do not store records, requests wait: {listed}"),
+            "check the disks of these nodes, and their connections to the leaders",
+        )
+        .partitions(&partitions)
+        .with("nodes", &slow);
 }

@@ -45,13 +45,15 @@ fn check_reachability(node: &NodeEntry, report: &mut Report) {
             None => format!("{} is dead", node_name(node)),
         };
         let advice = restart_or_remove(node, report);
-        report.add(
-            Severity::Warning,
-            "node-dead",
-            vec![node_subject(node.node)],
-            message,
-            advice,
-        );
+        report
+            .add(
+                Severity::Warning,
+                "node-dead",
+                vec![node_subject(node.node)],
+                message,
+                advice,
+            )
+            .with("cause", node.failure.as_ref().map_or("", |it| &it.reason));
     } else if node.status.is_none() {
         report.add(
             Severity::Warning,
@@ -119,7 +121,8 @@ fn check_failure(node: &NodeEntry, report: &mut Report) {
                 failure.reason
             ),
             "check the disk if the message names a directory; otherwise report this as a bug with the node's log",
-        );
+        )
+        .with("cause", &failure.reason);
     }
 }
 

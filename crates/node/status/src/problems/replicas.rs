@@ -11,13 +11,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         let (mut behind, mut rebuilding, mut failing) = (Vec::new(), Vec::new(), Vec::new());
         for replica in replicas {
             match replica.state.as_str() {
-                "stopped" => report.add(
-                    Severity::Critical,
-                    "replica-stopped",
-                    vec![node_subject(node.node), format!("partition {}", replica.partition)],
-                    format!("partition {} stopped on {}: {}", replica.partition, node_name(node), replica.problem),
-                    "report this as a bug and keep the node's data directory and log; the other replicas continue to serve the partition",
-                ),
+                "stopped" => report_stop(node, replica, report),
                 "rebuilding" if !replica.restore_failure.is_empty() => failing.push(replica),
                 "rebuilding" => rebuilding.push(replica.partition),
                 "catching-up" => behind.push(replica.partition),
@@ -50,6 +44,19 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     }
 }
 
+fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {
+    let (partition, cause) = (replica.partition, &replica.problem);
+    report.add(
+        Severity::Critical,
+        "replica-stopped",
+        vec![node_subject(node.node), format!("partition {partition}")],
+        format!("partition {partition} stopped on {}: {cause}", node_name(node)),
+        "report this as a bug and keep the node's data directory and log; the other replicas continue to serve the partition",
+    )
+    .partitions(&[partition])
+    .with("cause", cause);
+}
+
 fn report_failed_restores(
     cluster: &ClusterStatus,
     node: &NodeEntry,
@@ -74,11 +81,13 @@ fn report_failed_restores(
             shell_word(&restored.url)
         );
     }
-    report.add(
-        Severity::Critical,
-        "restore-failed",
-        vec![node_subject(node.node)],
-        message,
-        advice,
-    );
+    report
+        .add(
+            Severity::Critical,
+            "restore-failed",
+            vec![node_subject(node.node)],
+            message,
+            advice,
+        )
+        .with("cause", &first.restore_failure);
 }

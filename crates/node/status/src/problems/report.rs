@@ -1,5 +1,7 @@
 //! Collects problems, and words that several checks share.
 
+use std::collections::BTreeMap;
+
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry, Problem, ReplicaStatus};
 
 /// The number of partitions that a message lists. Longer lists become a count.
@@ -41,15 +43,16 @@ impl Report {
         subjects: Vec<String>,
         message: String,
         advice: impl Into<String>,
-    ) {
+    ) -> Values<'_> {
         let problem = Problem {
             severity: severity.name().to_owned(),
             code: code.to_owned(),
             subjects,
             message,
             advice: advice.into(),
+            values: BTreeMap::new(),
         };
-        self.0.push((severity, problem));
+        Values(&mut self.0.push_mut((severity, problem)).1.values)
     }
 
     /// Adds a problem of `partitions`, if there are any.
@@ -63,7 +66,8 @@ impl Report {
     ) {
         if !partitions.is_empty() {
             let message = message(&list_partitions(partitions));
-            self.add(severity, code, subjects(partitions), message, advice);
+            self.add(severity, code, subjects(partitions), message, advice)
+                .partitions(partitions);
         }
     }
 
@@ -76,6 +80,24 @@ impl Report {
     pub(super) fn into_problems(mut self) -> Vec<Problem> {
         self.0.sort_by_key(|(severity, _)| *severity);
         self.0.into_iter().map(|(_, problem)| problem).collect()
+    }
+}
+
+/// The parts of a problem's message that a translation needs.
+pub(super) struct Values<'a>(&'a mut BTreeMap<String, String>);
+
+impl Values<'_> {
+    /// Adds a value, unless it is empty.
+    pub(super) fn with(self, name: &str, value: &str) -> Self {
+        if !value.is_empty() {
+            self.0.insert(name.to_owned(), value.to_owned());
+        }
+        self
+    }
+
+    pub(super) fn partitions(self, partitions: &[u32]) -> Self {
+        let numbers: Vec<String> = partitions.iter().map(u32::to_string).collect();
+        self.with("partitions", &numbers.join(","))
     }
 }
 

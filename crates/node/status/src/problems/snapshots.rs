@@ -50,5 +50,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             reason.unwrap_or_default()
         ),
         "check the object store at `worker.snapshots.destination`. `abidectl snapshots list` shows the problem of each partition; `abidectl snapshots create` tries again now",
-    );
+    )
+    .partitions(&late)
+    .with("cause", reasons.first().unwrap_or(&""));
 }

@@ -101,13 +101,15 @@ fn report_clock(node: &NodeEntry, clock: &ClockStatus, report: &mut Report) {
         "clock-jumped" => "correct the clock if it is wrong; otherwise wait",
         _ => "synchronize the clocks of all machines with NTP",
     };
-    report.add(
-        severity,
-        code,
-        vec![node_subject(node.node)],
-        message,
-        advice,
-    );
+    report
+        .add(
+            severity,
+            code,
+            vec![node_subject(node.node)],
+            message,
+            advice,
+        )
+        .with("offset_ms", &clock.offset_ms.to_string());
 }
 
 fn check_outages(cluster: &ClusterStatus, report: &mut Report) {
@@ -145,6 +147,8 @@ fn check_outages(cluster: &ClusterStatus, report: &mut Report) {
         };
         let nodes = nodes.iter().map(|node| node_subject(node.node));
         let subjects = nodes.chain([id.to_owned()]).collect();
-        report.add(Severity::Warning, code, subjects, message, advice);
+        report
+            .add(Severity::Warning, code, subjects, message, advice)
+            .with("cause", reason);
     }
 }

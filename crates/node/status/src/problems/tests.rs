@@ -87,6 +87,11 @@ fn found(cluster: &ClusterStatus) -> Vec<String> {
     let problems = find::all(cluster);
     for problem in &problems {
         assert!(!problem.advice.is_empty(), "{problem:?}");
+        let subjects = problem.subjects.iter();
+        let partitions = Vec::from_iter(subjects.filter_map(|it| it.strip_prefix("partition ")));
+        let value = |name| problem.values.get(name).map_or("", String::as_str);
+        assert_eq!(value("partitions"), partitions.join(","));
+        assert!(problem.message.ends_with(value("cause")), "{problem:?}");
     }
     problems
         .iter()

@@ -2,9 +2,8 @@
 
 use abide_types::NodeId;
 
-use crate::ports::{ClusterEvent, ClusterEventKind, FilterChange, FilterState, Observer};
-
 use super::*;
+use crate::ports::{ClusterEvent, ClusterEventKind, FilterChange, FilterState, Observer};
 
 struct FakeObserver {
     has_status: bool,
@@ -31,6 +30,7 @@ impl Observer for FakeObserver {
             from: None,
             code: None,
             subjects: Vec::new(),
+            values: Default::default(),
             message: "N2 leads partition 3".to_owned(),
         };
         if after < 7 { vec![event] } else { Vec::new() }
@@ -100,7 +100,7 @@ async fn events_continue_after_the_last_response() {
         api.get(path).await,
         "ID",
         expect![[r#"
-        200 {"events":[{"at":"1970-01-01T00:00:00.005000000Z","kind":"leader-changed","partition":3,"node":"N2","from":null,"code":null,"subjects":[],"message":"N2 leads partition 3"}],"next":"7"}
+        200 {"events":[{"at":"1970-01-01T00:00:00.005000000Z","kind":"leader-changed","partition":3,"node":"N2","from":null,"code":null,"subjects":[],"values":{},"message":"N2 leads partition 3"}],"next":"7"}
     "#]],
     );
     let rest = api.get(&format!("{path}?after=7")).await;

@@ -42,7 +42,7 @@ export interface Happening {
     partitions: number[];
     /** Milliseconds from the failure to the last new leader. */
     recovery: number | null;
-    problem: { code: string; subjects: string[]; message: string };
+    problem: { code: string; subjects: string[]; values: Record<string, string>; message: string };
 }
 
 /** Changes of leaders this close to each other have one cause. */
@@ -82,7 +82,7 @@ export function toHappenings(events: readonly ClusterEvent[]): Happening[] {
         from,
         partitions: event.partition === null ? [] : [event.partition],
         recovery: null,
-        problem: { code: event.code ?? "", subjects: event.subjects ?? [], message: event.message },
+        problem: { code: event.code ?? "", subjects: event.subjects ?? [], values: event.values ?? {}, message: event.message },
     });
     const isMove = (event: ClusterEvent) => event.kind === "leader-changed";
     const found = events.filter((event) => !isMove(event)).map(toHappening);

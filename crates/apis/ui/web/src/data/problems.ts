@@ -26,11 +26,11 @@ export function sortProblems(problems: readonly Problem[]): Problem[] {
 
 /** `advice` is missing in the history of the cluster. */
 export function describeProblem(
-    problem: Pick<Problem, "code" | "subjects" | "message"> & { advice?: string },
+    problem: Pick<Problem, "code" | "subjects" | "values" | "message"> & { advice?: string },
     members: readonly Member[],
 ): { title: string; advice: string } {
-    const { code, message, advice = "" } = problem;
+    const { code, values = {}, message, advice = "" } = problem;
     const subjects = problem.subjects.map((subject) => withNames(subject, members));
-    const [title, translatedAdvice] = messages.value.problems(code, subjects, message) ?? [message, advice];
+    const [title, translatedAdvice] = messages.value.problems(code, subjects, values) ?? [message, advice];
     return { title: withNames(title, members), advice: withNames(translatedAdvice, members) };
 }

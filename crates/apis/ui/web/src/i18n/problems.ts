@@ -2,12 +2,14 @@ import type { Messages } from "./en";
 
 const number = (count: number) => count.toLocaleString("zh-CN");
 
-/** The problems of a cluster in Chinese. The server sends the English texts. */
-export const zhProblems: Messages["problems"] = (code, subjects, message) => {
+/** The problems of a cluster in Chinese. The server sends their codes and values, and the English texts. */
+export const zhProblems: Messages["problems"] = (code, subjects, values) => {
     const names = subjects.join("、");
-    const listed = subjects.map((subject) => subject.replace("partition ", ""));
+    const listed = values.partitions?.split(",") ?? [];
     const partitions = listed.length > 8 ? `${number(listed.length)} 个分区` : `分区 ${listed.join("、")}`;
-    const cause = message.includes(": ") ? `：${message.slice(message.indexOf(": ") + 2)}` : "";
+    const cause = values.cause ? `：${values.cause}` : "";
+    const seconds = Number(values.offset_ms) / 1000;
+    const offset = `${seconds > 0 ? "快" : "慢"} ${number(Math.abs(seconds))} 秒`;
     const remove = `重新启动该节点；如果无法恢复且其余节点仍构成多数，请运行 \`abidectl nodes remove ${names} --force\``;
     const texts: Record<string, [string, string]> = {
         "node-dead": [`${names} 已失联${cause}`, remove],
@@ -24,15 +26,15 @@ export const zhProblems: Messages["problems"] = (code, subjects, message) => {
             "请检查防火墙、路由和 MTU：每个节点都必须能连接其他节点的节点端口",
         ],
         "clock-wrong": [
-            `${names} 的时钟与其他节点不一致，该节点改用它们的时间（${message}）`,
+            `${names} 的时钟与其他节点不一致，该节点改用它们的时间（${offset}）`,
             "请用 NTP 同步所有机器的时钟",
         ],
         "clock-disputed": [
-            `${names} 的时钟与另一节点不一致，且无多数可判定；数据暂不过期（${message}）`,
+            `${names} 的时钟与另一节点不一致，且无多数可判定；数据暂不过期（${offset}）`,
             "请用 NTP 同步所有机器的时钟",
         ],
         "clock-jumped": [
-            `${names} 的时钟发生跳变，结果和状态暂按较早的时间过期（${message}）`,
+            `${names} 的时钟发生跳变，结果和状态暂按较早的时间过期（${offset}）`,
             "如果时钟有误，请校正；否则请稍候",
         ],
         "too-many-clients": [
@@ -53,7 +55,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, message) => {
             "请停止误建的集群并移走其数据，或更正 `metadata-client.addresses`",
         ],
         "partitions-not-committing": [
-            `${partitions}的记录无法提交，请求正在等待（${message}）`,
+            `${partitions}的记录无法提交，请求正在等待（${values.nodes} 的日志服务器未存储记录）`,
             "请检查这些节点的磁盘以及它们与领导者之间的网络",
         ],
         "node-unreachable": [`${names} 没有响应`, "请检查进程是否在运行，以及节点端口之间的网络是否连通"],
@@ -102,7 +104,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, message) => {
         ],
         "partitions-not-placed": [`${partitions}尚未分配到任何节点`, "请启动一个角色包含 worker 和 log-server 的节点"],
         "replica-stopped": [
-            `${subjects[0]} 上分区 ${listed[1]} 的副本已停止${cause}`,
+            `${subjects[0]} 上${partitions} 的副本已停止${cause}`,
             "请保留该节点的数据目录和日志，并提交缺陷报告；其他副本会继续提供服务",
         ],
         "replicas-rebuilding": [
