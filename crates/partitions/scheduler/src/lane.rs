@@ -72,6 +72,8 @@ pub(crate) struct Lane {
     /// Those that can start.
     pub(crate) head: BTreeMap<Age, InvocationId>,
     pub(crate) position: Position,
+    /// The number of a ticket from its last turn.
+    pub(crate) served: u64,
     /// All its invocations in memory, also those that run.
     pub(crate) members: usize,
     pub(crate) backing_off: usize,
@@ -112,6 +114,7 @@ impl Lane {
             party,
             head: BTreeMap::new(),
             position: Position::Aside,
+            served: 0,
             members: 0,
             backing_off: 0,
             deferring: 0,

@@ -82,11 +82,17 @@ impl Scheduler {
             .values()
             .next()
             .expect("a lane in turn has a head");
+        debug_assert!(
+            self.lacks_slots || !self.turns.has_earlier(turn, lane.served),
+            "a lane delays each other party by one turn"
+        );
         let is_retry = lane.description.retries;
         match is_retry {
             true => self.handlers[lane.handler].take_retry(&self.limits, now),
             false => self.rules.enter(&lane.levels, now),
         }
+        let served = self.tickets.number();
+        self.lanes.change(turn.lane, |lane| lane.served = served);
         self.turns.served(turn, &mut self.tickets);
         self.leave_turn(turn.lane, Position::Aside);
         if is_retry {

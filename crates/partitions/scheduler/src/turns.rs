@@ -100,6 +100,14 @@ impl Turns {
         lanes.flatten().copied()
     }
 
+    /// Whether a party with the same rank as `turn` has been waiting since before the ticket with this number.
+    pub(crate) fn has_earlier(&self, turn: Turn, number: u64) -> bool {
+        let rank = |place: Place| (place.precedence, place.head_start);
+        (self.order.iter()).any(|&(place, party)| {
+            party != turn.party && place.number < number && rank(place) == rank(turn.place)
+        })
+    }
+
     pub(crate) fn insert(&mut self, turn: Turn) {
         let new = || (turn.place, BTreeSet::new());
         let (place, lanes) = self.parties.entry(turn.party).or_insert_with(new);

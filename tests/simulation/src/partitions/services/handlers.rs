@@ -17,6 +17,8 @@ pub(crate) const UNDONE: &str = "undone";
 const SIDE_EFFECT: Token = 1 << 31;
 /// The same for its random numbers, which all attempts must share.
 const RANDOM: Token = 1 << 30;
+/// Marks the input of a child of `Scoped`.
+const CHILD: Token = 1 << 29;
 
 /// Runs the handler `service/handler`.
 pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, Stop> {
@@ -32,7 +34,8 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Vote/run" => count_vote(context, token).await,
         "Vote/cast" => cast_vote(context, token).await,
         "Receipt/run" | "Session/touch" => swap(context, token).await,
-        "Scoped/run" | "Limited/run" => context.run(token, 0).await.map(|()| encode(token)),
+        "Scoped/run" => run_scoped(context, token).await,
+        "Limited/run" => context.run(token, 0).await.map(|()| encode(token)),
         // A client leaves the note when the handler may succeed.
         "Flaky/run" if context.ledger.note(token).is_some() => Ok(encode(token)),
         "Flaky/run" | "Doomed/run" | "Patient/run" => Err(Stop::Retry),
@@ -49,6 +52,27 @@ async fn append(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     }
     context.set("items", [items.clone(), encode(token)].concat().into())?;
     Ok(encode((items.len() / size_of::<Token>()) as u32))
+}
+
+/// Runs a side effect. Where the protocol tells the scope, most calls then await a child that needs a place in it.
+async fn run_scoped(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    if token & CHILD == 0 {
+        context.run(token, 0).await?;
+        if let Some(scope) = context
+            .input
+            .scope
+            .clone()
+            .filter(|_| !token.is_multiple_of(4))
+        {
+            let child = Target {
+                scope: Some(scope),
+                ..target("Scoped", "run")
+            };
+            let result = context.call(child, encode(token | CHILD)).await?;
+            expect(context, token | CHILD, &result);
+        }
+    }
+    Ok(encode(token))
 }
 
 /// Runs the steps of a program and returns its token.
