@@ -1,5 +1,5 @@
 //! Allows scripts of other websites to call the ingress. See `docs/interfaces/ingress-http.md`,
-//! "Cross-origin requests".
+//! "Cross-origin requests". The layer of `tower-http` would miss the refusals of the listener, which no service sees.
 
 use abide_input::origin::OriginPattern;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Connects to deployments through an HTTP proxy.
 //!
 //! Always uses a tunnel (`CONNECT`), because proxies forward neither HTTP/2 without TLS nor
-//! bidirectional streams.
+//! bidirectional streams. The tunnel of `hyper-util` hides the proxy's status, and its matcher does not apply `*` to addresses.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
