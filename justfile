@@ -35,7 +35,7 @@ demo:
 cluster *ARGUMENTS:
     ./cluster.sh {{ ARGUMENTS }}
 
-# Serve the web UI with reload: `just ui --target http://localhost:9070` or `just ui --mock`.
+# Serve the web UI with reload: `just ui` with sample data, or `just ui --target http://localhost:9070`.
 ui *ARGUMENTS:
     npm --prefix crates/apis/ui/web install && npm --prefix crates/apis/ui/web run dev -- {{ ARGUMENTS }}
 

@@ -1,11 +1,7 @@
 // Bundles the UI into one HTML document.
 //
-//   node build.mjs                      write ../dist
-//   node build.mjs --check              fail if ../dist differs from the sources
-//   node build.mjs --serve [--port P] [--target URL | --mock [SCENARIO]]
-//
-// The development server rebuilds and reloads on every change. It passes API requests to the node at
-// --target, or answers them itself with --mock.
+//   node build.mjs            write ../dist
+//   node build.mjs --check    fail if ../dist differs from the sources
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
@@ -16,10 +12,6 @@ const dist = `${here}../dist`;
 const maxCompressed = 150_000;
 
 async function main(options) {
-    if (options.includes("--serve")) {
-        const { serve } = await import("./dev/server.mjs");
-        return serve(options);
-    }
     const { html, policy } = await bundle();
     const files = { "index.html": html, "content-security-policy.txt": `${policy}\n` };
     const compressed = gzipSync(html).length;

@@ -17,6 +17,11 @@ fn users_find_and_repair_invocations_in_a_browser() {
     run_scenarios("test/cluster/scenarios.mjs");
 }
 
+#[test]
+fn all_pages_show_a_sample_in_a_browser() {
+    run_scenarios("test/cluster/pages.mjs");
+}
+
 fn run_scenarios(file: &str) {
     let browser = chromium().expect("Chromium is missing; run `scripts/bootstrap browser`");
     let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/apis/ui/web");
@@ -24,7 +29,7 @@ fn run_scenarios(file: &str) {
         web.join("node_modules").exists(),
         "the packages of the web UI are missing; run `scripts/bootstrap browser` first"
     );
-    // Not in a process group of its own: if this test is stopped, its nodes and its browser are, too.
+    // Not in a process group of its own: if this test is stopped, its browser is, too, and the nodes follow.
     let status = Command::new(node())
         .args(["--test-reporter=spec", file])
         .current_dir(web)

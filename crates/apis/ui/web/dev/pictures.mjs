@@ -92,13 +92,13 @@ async function register(services) {
     return cluster.admin("POST", "deployments", { uri: `http://127.0.0.1:${server.address().port}` });
 }
 
-const cluster = await Cluster.start(3, { partitions: 24, name: "shop" });
+const cluster = await Cluster.start(3, { partitions: 24, env: { ABIDE_CLUSTER_NAME: "shop" } });
 const browser = await launch();
-const server = await serve(["--port", "0", "--target", `http://127.0.0.1:${cluster.nodes[0].admin}`]);
+const server = await serve({ target: cluster.urlOf(cluster.nodes[0].admin) });
 const context = await browser.newContext({ reducedMotion: "reduce" });
 await context.addInitScript(() => localStorage.setItem("abide.theme", `"light"`));
 const page = await context.newPage();
-const open = (view) => page.goto(`http://127.0.0.1:${server.address().port}/ui/${view}`);
+const open = (view) => page.goto(`${server.origin}/ui/${view}`);
 const row = (text) => page.locator(".tbody .tr", { hasText: text }).first().locator("a.cover");
 
 async function take(name, width, height) {
@@ -162,7 +162,7 @@ async function takeFailover() {
         for (; Date.now() < end; await sleep(100)) await cluster.send("Mail/send", "news").catch(() => {});
     })();
     await sleep(5000);
-    await cluster.kill(cluster.nodes[1]);
+    await cluster.run("kill", "node2");
     await open("cluster");
     await page.getByText("node2 is dead").first().waitFor({ timeout: minute });
     // The charts need some values.
@@ -179,5 +179,5 @@ if (process.argv[2] !== "cluster") {
 }
 await takeFailover();
 await browser.close();
-await cluster.stop({ failed: false });
+await cluster.stop();
 process.exit();

@@ -1,16 +1,8 @@
-// The development server: sources with reload, and an API from a running node or from the mock.
+// The development server: the sources with reload, and the API of a node.
 import { watch } from "node:fs";
 import http from "node:http";
 import { fileURLToPath } from "node:url";
 import { bundle } from "./bundle.mjs";
-import { createMock } from "./mock.mjs";
-
-function option(options, name, otherwise) {
-    const at = options.indexOf(name);
-    if (at < 0) return otherwise;
-    const value = options[at + 1];
-    return value && !value.startsWith("--") ? value : true;
-}
 
 /** Passes a request on to a node and streams its response back. */
 function proxy(target, request, response) {
@@ -34,13 +26,8 @@ async function permitIngress(policy, target) {
     return policy.replace("connect-src 'self'", `$& ${new URL(version.ingress_endpoint).origin}`);
 }
 
-export async function serve(options) {
-    const port = Number(option(options, "--port", 5173));
-    const target = option(options, "--target", "http://localhost:9070");
-    const scenario = option(options, "--mock", null);
-    // As a proxy would that serves the node below a path.
-    const prefix = option(options, "--prefix", "");
-    const mock = scenario && createMock(scenario === true ? "typical" : scenario, prefix);
+/** `target` is the admin address of a node. With `prefix`, it is served below that path, as by a proxy. */
+export async function serve({ target, port = 0, prefix = "" }) {
     let built = bundle({ dev: true });
     const tabs = new Set();
     const watcher = watch(fileURLToPath(new URL("../src", import.meta.url)), { recursive: true }, () => {
@@ -65,21 +52,19 @@ export async function serve(options) {
                 const { html, policy } = await built;
                 response.writeHead(200, {
                     "content-type": "text/html; charset=utf-8",
-                    "content-security-policy": mock ? policy : await permitIngress(policy, target).catch(() => policy),
+                    "content-security-policy": await permitIngress(policy, target).catch(() => policy),
                     "cache-control": "no-store",
                 });
                 response.end(html);
             } catch (error) {
                 response.writeHead(500, { "content-type": "text/plain" }).end(error.message);
             }
-        } else if (mock) {
-            mock(request, response);
         } else {
             proxy(target, request, response);
         }
     });
     server.on("close", () => watcher.close());
-    await new Promise((resolve) => server.listen(port, "127.0.0.1", resolve));
-    console.log(`http://localhost:${server.address().port}${prefix}/ui/ (${mock ? "mock" : target})`);
-    return server;
+    await new Promise((resolve) => server.listen(Number(port), "127.0.0.1", resolve));
+    const close = () => server.close().closeAllConnections();
+    return { origin: `http://127.0.0.1:${server.address().port}${prefix}`, close };
 }

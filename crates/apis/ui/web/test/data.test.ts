@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { JournalBuilder } from "../dev/data.mjs";
+import { JournalBuilder } from "./journal-builder";
 import { type Part, extend, merge } from "../src/data/invocation-list";
 import { type Invocation, type Summary, shownStatus, splitFailure } from "../src/data/invocations";
 import { bytesIn, partsOf, toSteps } from "../src/data/journal";
@@ -13,10 +13,10 @@ const describe = (journal: { entries: []; events: [] }) =>
 
 test("a command and its result become one step", () => {
     const journal = new JournalBuilder(0)
-        .input("1")
+        .input()
         .run("reserve", 100)
         .sleep(50)
-        .run("charge", 10, "no", "Failure")
+        .run("charge", 10, "Failure")
         .openRun("ship");
     assert.deepEqual(describe(journal), [
         "Input  0-0",
@@ -28,15 +28,12 @@ test("a command and its result become one step", () => {
 });
 
 test("a sleep beyond the range of dates has a time that can be shown", () => {
-    const [, sleep] = toSteps(new JournalBuilder(0).input("1").sleep(2 ** 64, false));
+    const [, sleep] = toSteps(new JournalBuilder(0).input().sleep(2 ** 64, false));
     assert.equal(new Date(sleep?.wakeUp ?? NaN).toISOString(), "9999-12-31T00:00:00.000Z");
 });
 
 test("a call knows its callee, also from the entry after it", () => {
-    const journal = new JournalBuilder(0)
-        .input("1")
-        .call("a/b", "inv_1x", 100, "1", "2")
-        .call("c/d", undefined, null, "1");
+    const journal = new JournalBuilder(0).input().call("a/b", "inv_1x", 100).call("c/d");
     const [, first, second] = toSteps(journal);
     assert.deepEqual([first?.name, first?.callee, first?.end], ["a/b", "inv_1x", 108]);
     assert.deepEqual([second?.callee, second?.calleeIndex, second?.end], [null, 5, null]);
@@ -45,7 +42,7 @@ test("a call knows its callee, also from the entry after it", () => {
 });
 
 test("a failure belongs to the step in which it happened", () => {
-    const journal = new JournalBuilder(0).input("1").run("a", 10).openRun("b").fail("refused");
+    const journal = new JournalBuilder(0).input().run("a", 10).openRun("b").fail("refused");
     assert.deepEqual(
         toSteps(journal).map((step) => step.failures.map((failure) => failure.message)),
         [[], [], ["refused"]],
@@ -79,7 +76,7 @@ test("payloads are found in entries of every kind", () => {
 });
 
 test("a pending awakeable is the last row", () => {
-    const journal = { ...new JournalBuilder(0).input("1").run("ask", 100), more: false };
+    const journal = { ...new JournalBuilder(0).input().run("ask", 100), more: false };
     const invocation = { id: "inv_1", status: "suspended" } as Invocation;
     const last = toRows({ invocation, journal, awakeables: ["sign_1"] }, new Map()).at(-1);
     assert.ok(last?.kind === "step");

@@ -18,20 +18,15 @@ export async function settled(page) {
     await page.waitForFunction(() => !document.querySelector("[aria-busy=true]"));
 }
 
-/**
- * Opens an address in a new profile of the browser. The test fails on script errors, dialogs, violations of the
- * policy, and requests to other origins than those in `origins`. `expected` matches errors that belong to the test.
- */
-export async function visit(t, browser, url, options = {}) {
-    const { width = 1280, height = 800, theme = "light", language = "en", expected = /^$/, timeout = 5000 } = options;
-    const origins = options.origins ?? [new URL(url).origin];
+/** A profile of the browser without history. */
+export async function newProfile(browser, { width = 1280, height = 800, theme = "light", language = "en", token }) {
     const context = await browser.newContext({
         viewport: { width, height },
         reducedMotion: "reduce",
         // Certificates of the cluster's own authority.
         ignoreHTTPSErrors: true,
         // What the browser asks for.
-        httpCredentials: options.token && { username: "any", password: options.token },
+        httpCredentials: token && { username: "any", password: token },
     });
     await context.addInitScript(
         ([theme, language]) => {
@@ -41,6 +36,15 @@ export async function visit(t, browser, url, options = {}) {
         },
         [theme, language],
     );
+    return context;
+}
+
+/**
+ * Opens an address in a new profile of the browser. The test fails on script errors, dialogs, violations of the
+ * policy, and requests to other origins than those in `origins`. `expected` matches errors that belong to the test.
+ */
+export async function visit(t, browser, url, { origins, timeout, expected = /^$/, ...profile }) {
+    const context = await newProfile(browser, profile);
     const page = await context.newPage();
     page.setDefaultTimeout(timeout);
     const complaints = [];
@@ -136,6 +140,8 @@ export async function chooseLanguage(page, name) {
 export async function checkView(page) {
     const setTheme = (theme) =>
         page.evaluate((theme) => document.documentElement.setAttribute("data-theme", theme), theme);
+    // A notice keeps its language until it disappears.
+    await page.locator(".toast.green").last().waitFor({ state: "detached" });
     await checkAccess(page);
     // The themes differ only in their colours.
     await setTheme("dark");

@@ -156,7 +156,7 @@ async function compareThroughput(cluster, pages) {
     note(`throughput while ${people} people watch`, `${(median(ratios) * 100).toFixed(1)} % (median)`);
 }
 
-const cluster = await Cluster.start(3, { program: `${programs}/abide-server`, partitions: 24 });
+const cluster = await Cluster.start(3, { programs, partitions: 24 });
 const browser = await launch();
 try {
     const origin = `http://127.0.0.1:${cluster.nodes[0].admin}`;

@@ -1,9 +1,9 @@
-// A cluster of `abide-server` processes on this machine. ABIDE_TEST_SERVER names the program if it is not the one that
-// `cargo build` makes.
+// A cluster that `cluster.sh` runs in a temporary folder, and requests to it. ABIDE_TEST_SERVER names the server if it is
+// not the one that `cargo build` makes. `abidectl` has to be beside it.
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, symlinkSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { createServer } from "node:net";
@@ -12,6 +12,7 @@ import { dirname, join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 
 /** Generous, because tests share few cores. */
 export const deadline = 60_000;
@@ -30,9 +31,8 @@ export async function eventually(what, attempt) {
     }
 }
 
-const current =
-    process.env.ABIDE_TEST_SERVER ??
-    fileURLToPath(new URL("../../../../../../target/debug/abide-server", import.meta.url));
+const root = fileURLToPath(new URL("../../../../../../", import.meta.url));
+export const built = dirname(process.env.ABIDE_TEST_SERVER ?? `${root}target/debug/abide-server`);
 
 const listen = (port) =>
     new Promise((resolve) => {
@@ -54,136 +54,82 @@ async function claimPorts() {
     }
 }
 
-const protection = ({ name }) => `[tls]
-mode = "required"
-certificate-file = "certificates/${name}.pem"
-key-file = "certificates/${name}.key"
-authority-file = "certificates/ca.pem"
-[access]
-mode = "required"
-`;
-
 export class Cluster {
     /** Starts `count` nodes and waits until they serve. Secure ones need TLS and tokens. */
-    static async start(count, { program = current, partitions = 6, name = "ui", isSecure = false } = {}) {
-        const cluster = new Cluster();
-        cluster.program = program;
-        cluster.isSecure = isSecure;
-        cluster.partitions = partitions;
-        cluster.name = name;
-        cluster.folder = mkdtempSync(join(tmpdir(), "abide-ui-"));
-        cluster.freePort = await claimPorts();
+    static async start(count, { programs = built, partitions = 6, isSecure = false, env = {} } = {}) {
+        const cluster = Object.assign(new Cluster(), { programs, isSecure });
+        const first = await claimPorts();
         cluster.nodes = Array.from({ length: count }, (_, index) => ({
             name: `node${index + 1}`,
-            ingress: cluster.freePort++,
-            admin: cluster.freePort++,
-            port: cluster.freePort++,
-            process: null,
+            ingress: first + index,
+            admin: first + count + index,
+            port: first + 2 * count + index,
         }));
-        process.once("exit", () => cluster.nodes.forEach((node) => node.process?.kill("SIGKILL")));
-        if (isSecure) {
-            cluster.run("access", "ca", "init", "--cluster-name", name, "--dir", "certificates");
-            for (const node of cluster.nodes)
-                cluster.run("access", "ca", "issue", node.name, "--host", "127.0.0.1", "--dir", "certificates");
-        }
-        for (const node of cluster.nodes) cluster.startNode(node);
-        await Promise.all(cluster.nodes.map((node) => cluster.serves(node)));
-        if (isSecure) cluster.token = cluster.createToken("tests", "admin");
+        cluster.freePort = first + 3 * count;
+        const [{ ingress, admin, port }] = cluster.nodes;
+        // The script keeps its state beside itself.
+        cluster.folder = mkdtempSync(join(tmpdir(), "abide-ui-"));
+        symlinkSync(`${root}cluster.sh`, `${cluster.folder}/cluster.sh`);
+        cluster.options = {
+            cwd: cluster.folder,
+            env: {
+                ...process.env,
+                ABIDE_BIN: programs,
+                ABIDE_ADMIN_BASE_PORT: admin,
+                ABIDE_DEFAULT_NUM_PARTITIONS: partitions,
+                ABIDE_ADMIN__QUERY_ENGINE__TIMEOUT: "5s",
+                ABIDE_ADMIN__QUERY_ENGINE__CONCURRENT_QUERIES_LIMIT: 16,
+                ...env,
+            },
+        };
+        // The nodes outlive this process. Its end of the pipe closes however it ends, and they are removed then.
+        const clean = `read -r _; ./cluster.sh clean --yes; rm -r "$PWD"`;
+        const stdio = ["pipe", "ignore", "ignore"];
+        cluster.cleaner = spawn("sh", ["-c", clean], { ...cluster.options, stdio, detached: true });
+        cluster.cleaner.unref();
+        await cluster.run("start", ...(isSecure ? ["--secure"] : []), count, ingress, port);
+        if (isSecure) cluster.token = cluster.read("admin-token").trim();
         return cluster;
     }
 
-    /** Runs `abidectl` and returns what it prints. */
-    run(...options) {
-        const program = process.env.ABIDE_TEST_CTL ?? join(dirname(this.program), "abidectl");
-        return execFileSync(program, options, { cwd: this.folder, encoding: "utf8" });
-    }
+    /** Runs a command of `cluster.sh`, such as `kill node2`. `start` brings back the nodes that were killed. */
+    run = (...words) => promisify(execFile)("./cluster.sh", words, this.options);
 
-    createToken(name, grant) {
-        const address = `http://127.0.0.1:${this.nodes[0].port}`;
-        const connection = ["--certificates", "certificates", "--address", address];
-        return this.run(...connection, "access", "token", "create", name, "--grant", grant).trim();
+    read = (file) => readFileSync(`${this.folder}/.cluster/${file}`, "utf8");
+
+    async createToken(name, grant) {
+        const connection = [
+            "--certificates",
+            ".cluster/certificates",
+            "--address",
+            `http://127.0.0.1:${this.nodes[0].port}`,
+        ];
+        const words = [...connection, "access", "token", "create", name, "--grant", grant];
+        return (await promisify(execFile)(`${this.programs}/abidectl`, words, { cwd: this.folder })).stdout.trim();
     }
 
     urlOf = (port) => `${this.isSecure ? "https" : "http"}://127.0.0.1:${port}`;
 
     /** Like `fetch`, which cannot trust the authority of a secure cluster. */
-    async fetch(url, { method = "GET", headers = {}, body, timeout = deadline } = {}) {
+    async fetch(url, { method = "GET", headers = {}, body } = {}) {
         const authorization = this.token && { authorization: `Bearer ${this.token}` };
-        const ca = this.isSecure ? readFileSync(join(this.folder, "certificates/ca.pem")) : undefined;
+        const ca = this.isSecure ? this.read("certificates/ca.pem") : undefined;
         const request = (this.isSecure ? https : http).request(url, {
             method,
             ca,
             headers: { ...headers, ...authorization },
             // Nodes are killed, and their connections cannot be used again.
             agent: false,
-            signal: AbortSignal.timeout(timeout),
+            signal: AbortSignal.timeout(deadline),
         });
         request.end(body);
         const [answer] = await once(request, "response");
         return { ok: answer.statusCode < 300, status: answer.statusCode, text: await text(answer) };
     }
 
-    /** Starts a node on its existing data. Does not wait until it serves. */
-    startNode(node) {
-        const [first] = this.nodes;
-        const config = join(this.folder, `${node.name}.toml`);
-        const addresses = this.nodes.map(({ port }) => `"http://127.0.0.1:${port}"`);
-        mkdirSync(join(this.folder, "data"), { recursive: true });
-        writeFileSync(
-            config,
-            `node-name = "${node.name}"
-cluster-name = "${this.name}"
-base-dir = "${this.folder}/data"
-auto-provision = ${node === first}
-default-replication = ${this.nodes.length > 2 ? 2 : 1}
-default-num-partitions = ${this.partitions}
-bind-ip = "127.0.0.1"
-bind-port = ${node.port}
-advertised-address = "http://127.0.0.1:${node.port}"
-[ingress]
-bind-ip = "127.0.0.1"
-bind-port = ${node.ingress}
-[admin]
-bind-ip = "127.0.0.1"
-bind-port = ${node.admin}
-[admin.query-engine]
-timeout = "5s"
-concurrent-queries-limit = 16
-[metadata-client]
-addresses = [${addresses}]
-${this.isSecure ? protection(node) : ""}`,
-        );
-        const log = openSync(join(this.folder, `${node.name}.log`), "a");
-        // Not detached: whoever ends the group of this process ends the nodes, too.
-        node.process = spawn(this.program, ["--config-file", config], {
-            cwd: this.folder,
-            env: { ...process.env, DO_NOT_TRACK: "1" },
-            stdio: ["ignore", log, log],
-        });
-    }
-
-    serves(node) {
-        return eventually(`${node.name} serves`, async () => {
-            assert.equal(node.process.exitCode, null, `${node.name} exited`);
-            const answer = await this.fetch(`${this.urlOf(node.ingress)}/restate/health`, { timeout: 2000 });
-            return answer.ok;
-        });
-    }
-
-    /** `kill -9`. Resolves when the process is gone. */
-    async kill(node) {
-        const { process } = node;
-        const exited = new Promise((resolve) => process.once("exit", resolve));
-        process.kill("SIGKILL");
-        await exited;
-    }
-
-    pause = (node) => node.process.kill("SIGSTOP");
-    resume = (node) => node.process.kill("SIGCONT");
-
     /** A request to the admin API of a node. Returns the JSON of a successful answer. */
-    async admin(method, path, body, node = this.nodes[0]) {
-        const { ok, status, text } = await this.fetch(`${this.urlOf(node.admin)}/${path}`, {
+    async admin(method, path, body) {
+        const { ok, status, text } = await this.fetch(`${this.urlOf(this.nodes[0].admin)}/${path}`, {
             method,
             headers: { "content-type": "application/json", accept: "application/json" },
             body: body === undefined ? undefined : JSON.stringify(body),
@@ -197,9 +143,10 @@ ${this.isSecure ? protection(node) : ""}`,
     }
 
     /** Starts a handler without waiting for its result, now or after a delay. Returns the id of the invocation. */
-    async send(target, input, { headers = {}, delay } = {}) {
+    async send(target, input, { headers = {}, delay, scope } = {}) {
         const search = delay ? `?delay=${delay}` : "";
-        const url = `${this.urlOf(this.nodes[0].ingress)}/${target}/send${search}`;
+        const path = scope ? `restate/scope/${scope}/send/${target}` : `${target}/send`;
+        const url = `${this.urlOf(this.nodes[0].ingress)}/${path}${search}`;
         const { ok, status, text } = await this.fetch(url, {
             method: "POST",
             headers: { "content-type": "application/json", ...headers },
@@ -217,6 +164,19 @@ ${this.isSecure ? protection(node) : ""}`,
         });
     }
 
+    /** Registers an instance, and repeats that as its heartbeat until the returned function is called. */
+    async keepRegistered(instance) {
+        const register = () =>
+            this.fetch(`${this.urlOf(this.nodes.at(-1).ingress)}/api/v1/registry/instances`, {
+                method: "POST",
+                headers: { "content-type": "application/json" },
+                body: JSON.stringify({ ip: "127.0.0.1", ...instance }),
+            });
+        await eventually("the registry accepts the instance", async () => (await register()).ok);
+        const timer = setInterval(() => register().catch(() => {}), 5000).unref();
+        return () => clearInterval(timer);
+    }
+
     /** The node that leads the partition of an invocation. */
     async leaderOf(id) {
         const [{ partition_id: partition }] = await this.query(
@@ -229,17 +189,14 @@ ${this.isSecure ? protection(node) : ""}`,
     }
 
     /** Stops the nodes and removes their data. Prints the end of their logs if a test failed. */
-    async stop({ failed }) {
-        for (const { name, process } of this.nodes) {
-            const log = readFileSync(join(this.folder, `${name}.log`), "utf8");
+    async stop({ failed = false } = {}) {
+        const logs = this.nodes.map(({ name }) => [name, this.read(`logs/${name}.log`)]);
+        this.cleaner.ref();
+        this.cleaner.stdin.end();
+        await once(this.cleaner, "exit");
+        for (const [name, log] of logs) {
             if (failed) console.error(`--- last lines of ${name}\n${log.split("\n").slice(-40).join("\n")}`);
             assert.doesNotMatch(log, /panicked at/, `${name} panicked`);
-            if (process.exitCode === null && process.signalCode === null) {
-                const exited = new Promise((resolve) => process.once("exit", resolve));
-                process.kill("SIGKILL");
-                await exited;
-            }
         }
-        rmSync(this.folder, { recursive: true, force: true });
     }
 }

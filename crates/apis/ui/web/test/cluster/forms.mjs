@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { checkView } from "../visit.mjs";
+import { gate } from "./shop.mjs";
 import { button, cluster, confirm, go, open, row, scenario } from "./site.mjs";
 
 scenario("an invocation starts from the list, and its page shows input and result at once", async (t) => {
@@ -18,6 +19,64 @@ scenario("an invocation starts from the list, and its page shows input and resul
         .locator(".facts > div", { hasText: "Journal" })
         .getByText(/\d+ bytes/)
         .waitFor();
+});
+
+scenario("a handler is called with a form, and its answer has a link to the invocation", async (t) => {
+    const page = await open(t, "services/checkout?handler=quote");
+    await page.getByLabel("order", { exact: true }).fill("order-7");
+    await button(page, "Add item").click();
+    await page.getByLabel("1", { exact: true }).fill("A-1031");
+    await button(page, "JSON").click();
+    const input = page.getByRole("textbox", { name: "Input" });
+    assert.deepEqual(JSON.parse(await input.inputValue()), { order: "order-7", items: ["A-1031"] });
+    await button(page, "Form").click();
+    await button(page, "Call handler").click();
+    const answer = page.getByRole("region", { name: "Response" });
+    await answer.getByText(`"total": 12`).waitFor();
+    await answer.getByText("Succeeded").waitFor();
+    await answer.getByRole("link", { name: "Open invocation" }).click();
+    await page.locator("h1", { hasText: "checkout/quote" }).waitFor();
+});
+
+scenario("an answer can be an error", async (t) => {
+    gate("order-32 ship").resolve("shipped");
+    const page = await open(t, "services/checkout?handler=refuse", { expected: /422/ });
+    await page.getByRole("textbox", { name: "Input" }).fill("{");
+    await button(page, "Call handler").click();
+    await page.getByText("not valid JSON").waitFor();
+    await page.getByRole("textbox", { name: "Input" }).fill(`"order-32"`);
+    await button(page, "Call handler").click();
+    await page.getByRole("alert").getByText("not sold here").waitFor();
+});
+
+scenario("settings are changed, and a refusal is shown", async (t) => {
+    const page = await open(t, "services/payments", { expected: /422/ });
+    await page.getByLabel("Abort timeout").fill("soon");
+    await button(page, "Save changes").click();
+    await page.getByText("invalid duration 'soon'").waitFor();
+    await page.getByLabel("Abort timeout").fill("5m");
+    await button(page, "Save changes").click();
+    await page.getByText("Settings saved").waitFor();
+    await page.reload();
+    assert.equal(await page.getByLabel("Abort timeout").inputValue(), "5m");
+});
+
+scenario("a rule is added, rejected in words, and deleted", async (t) => {
+    const page = await open(t, "limits", { expected: /409/ });
+    const add = async () => {
+        await button(page, "Add rule").first().click();
+        await page.getByRole("dialog").getByLabel("Pattern").fill("acme/exports");
+        await page.getByRole("dialog").getByLabel("Concurrency").fill("5");
+        await confirm(page, "Save");
+    };
+    await add();
+    await row(page, "acme/exports").waitFor();
+    await add();
+    await page.getByRole("dialog").getByText("A rule for acme/exports exists already").waitFor();
+    await page.keyboard.press("Escape");
+    await button(page, "Delete: acme/exports").click();
+    await confirm(page, "Delete");
+    await row(page, "acme/exports").waitFor({ state: "detached" });
 });
 
 scenario("a schedule is created, but not from invalid fields or over another one", async (t) => {

@@ -1,11 +1,7 @@
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import { element, hostile } from "./shop.mjs";
-import { button, cluster, go, open, scenario, status, step } from "./site.mjs";
-
-/** Whether a text became part of the document. `visit` fails the test on dialogs, requests and policy violations. */
-const checkInert = async (page) =>
-    assert.equal(await page.locator("main img, main script, a[href^='javascript' i]").count(), 0);
+import { button, checkInert, cluster, go, open, row, scenario, status, step, why } from "./site.mjs";
 
 scenario("hostile payloads, keys, steps, errors and state are shown as text", async (t) => {
     const key = encodeURIComponent(hostile);
@@ -20,11 +16,17 @@ scenario("hostile payloads, keys, steps, errors and state are shown as text", as
         await page.locator(".step-details .payload", { hasText: "dangerouslySetInnerHTML" }).first().waitFor();
         await checkInert(page);
     }
-    await page.goto(page.url().replace(/invocations.*/, `state/attack/${key}?entry=${key}`));
+    await go(page, "state/attack");
+    await row(page, hostile).click();
+    await page.locator("h1", { hasText: hostile }).waitFor();
+    await row(page, "element").click();
+    await page.locator(".payload", { hasText: "dangerouslySetInnerHTML" }).waitFor();
+    await checkInert(page);
+    await go(page, `state/attack/${key}?entry=${key}`);
     await page.getByRole("region", { name: "Value" }).getByText("alert(2)").waitFor();
     await checkInert(page);
-    await page.goto(page.url().replace(/state.*/, "invocations?service=attack"));
-    await page.locator(".tbody .tr", { hasText: hostile }).first().waitFor();
+    await go(page, "invocations?service=attack");
+    await row(page, hostile).waitFor();
     await checkInert(page);
 });
 
@@ -50,7 +52,7 @@ scenario("keys with a line break, a change of direction or 60,000 characters are
             await go(page, view);
             await check(page.locator("main"));
         }
-        await check(page.getByRole("region", { name: "Why is it waiting?" }));
+        await check(why(page));
         await button(page, "Cancel").click();
         await check(page.getByRole("dialog"));
         await go(page, `state/${path}`);
@@ -100,7 +102,7 @@ scenario("names, documentation and address of a hostile endpoint are shown as te
     await button(page, "Register").click();
     await page.locator("h1", { hasText: "onerror" }).waitFor();
     assert.equal(await page.locator("a[href*='onerror']").count(), 0);
-    await page.goto(page.url().replace(/deployments.*/, "services/harmless?handler=run"));
+    await go(page, "services/harmless?handler=run");
     await page.getByText(hostile).first().waitFor();
     await checkInert(page);
     const { deployments } = await cluster.admin("GET", "deployments");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { eventually } from "./cluster.mjs";
-import { Shop, defects, gate } from "./shop.mjs";
-import { act, button, cluster, open, row, scenario, shop, status, step } from "./site.mjs";
+import { defects, gate } from "./shop.mjs";
+import { act, button, cluster, confirm, open, row, scenario, serve, shop, status, step, why } from "./site.mjs";
 
 scenario("the steps of a running invocation appear, and its open bar grows", async (t) => {
     const id = await cluster.send("checkout/place", "order-1");
@@ -44,7 +44,11 @@ scenario("called invocations open inside the timeline, and the way back returns 
     const left = async (text) => (await step(page, text).locator(".bar").first().boundingBox()).x;
     assert.ok((await left("authorize")) <= (await left("capture")));
     assert.ok((await left("capture")) <= (await left("inventory/A-1031/take")));
+    await step(page, "payments/charge").locator("button.toggle").click();
+    await step(page, "capture").waitFor({ state: "detached" });
+    await step(page, "payments/charge").locator("button.toggle").click();
     await step(page, "payments/charge").locator(".select").click();
+    await page.locator(".step-details").getByText("receipt").waitFor();
     await button(page, "Open invocation").click();
     await page.locator("h1", { hasText: "payments/charge" }).waitFor();
     await page.getByRole("link", { name: "checkout/order" }).waitFor();
@@ -56,7 +60,13 @@ scenario("an invocation is paused, resumed, cancelled and killed, and a refusal 
     const id = await cluster.send("checkout/wait");
     const page = await open(t, `invocations/${id}`, { expected: /40[49]/ });
     await step(page, "Sleep").waitFor();
+    await button(page, "More actions").click();
+    await page.getByRole("menuitem", { name: "Kill" }).click();
+    await page.getByText("cannot clean up").waitFor();
+    await page.keyboard.press("Escape");
+    await page.getByRole("dialog").waitFor({ state: "detached" });
     await act(page, "Pause");
+    await page.locator(".toast", { hasText: "Pause requested" }).waitFor();
     await status(page, "Paused").waitFor();
     await act(page, "Resume");
     await page.getByText(/Sleeping, wakes up/).waitFor();
@@ -108,10 +118,13 @@ scenario("a call that waits for a busy key names the invocation that holds it", 
     await cluster.reaches(holder, "suspended");
     const id = await cluster.send("inventory/B-2207/take", 1);
     const page = await open(t, `invocations/${id}`);
-    const why = page.getByRole("region", { name: "Why is it waiting?" });
-    await why.getByText(/needs exclusive access to key B-2207, which is held by/).waitFor();
-    await why.getByText(/inventory\/B-2207\/recount sleeps and wakes up/).waitFor();
-    await why.getByRole("link", { name: "inventory/B-2207/recount" }).first().click();
+    await why(page)
+        .getByText(/needs exclusive access to key B-2207, which is held by/)
+        .waitFor();
+    await why(page)
+        .getByText(/inventory\/B-2207\/recount sleeps and wakes up/)
+        .waitFor();
+    await why(page).getByRole("link", { name: "inventory/B-2207/recount" }).first().click();
     await page.waitForURL((url) => url.pathname.includes(holder));
     await act(page, "Kill");
     await status(page, "Killed").waitFor();
@@ -130,12 +143,7 @@ scenario("paused invocations continue on a new deployment, and those that cannot
         invocation_ids: ids,
     });
     assert.deepEqual(failed, []);
-    const newer = await Shop.start();
-    const { id: deployment } = await cluster.admin("POST", "deployments", { uri: newer.uri });
-    t.after(async () => {
-        await cluster.admin("DELETE", `deployments/${deployment}?force=true`);
-        await newer.close();
-    });
+    const { id: deployment } = await cluster.admin("POST", "deployments", { uri: (await serve(t)).uri });
 
     const page = await open(t, "invocations?status=paused");
     const list = page.getByRole("table", { name: "Invocations" });
@@ -150,7 +158,7 @@ scenario("paused invocations continue on a new deployment, and those that cannot
     const gone = ids.slice(0, 2);
     for (const id of gone) await cluster.admin("PATCH", `invocations/${id}/kill`);
     await page.getByLabel("Continue on the latest deployment").check();
-    await page.getByRole("dialog").getByRole("button", { name: "Resume" }).click();
+    await confirm(page, "Resume");
     await page.getByText("Done for 198 invocations").waitFor();
     const refused = page.getByRole("dialog", { name: "2 invocations could not be changed" });
     for (const id of gone) await refused.getByText(id.slice(-8)).waitFor();
@@ -173,12 +181,7 @@ scenario("failures since a deployment continue together on the next one", async 
     const ids = await Promise.all(Array.from({ length: 3 }, () => cluster.send("checkout/invoice")));
     for (const id of ids) await cluster.reaches(id, "backing-off");
     defects.invoice = false;
-    const newer = await Shop.start();
-    const { id: deployment } = await cluster.admin("POST", "deployments", { uri: newer.uri });
-    t.after(async () => {
-        await cluster.admin("DELETE", `deployments/${deployment}?force=true`);
-        await newer.close();
-    });
+    const { id: deployment } = await cluster.admin("POST", "deployments", { uri: (await serve(t)).uri });
 
     const page = await open(t, "overview");
     await page.locator(".incident", { hasText: "no tax rate for 2027" }).getByText("3 retrying").waitFor();
@@ -190,11 +193,23 @@ scenario("failures since a deployment continue together on the next one", async 
     await page.getByText("3 selected").waitFor();
     await button(page, "Resume").click();
     await page.getByLabel("Continue on the latest deployment").check();
-    await page.getByRole("dialog").getByRole("button", { name: "Resume" }).click();
+    await confirm(page, "Resume");
     await page.getByText("Done for 3 invocations").waitFor();
     for (const id of ids) await cluster.reaches(id, "completed");
     const moved = await cluster.query(
         `select id from sys_invocation where target = 'checkout/invoice' and pinned_deployment_id = '${deployment}'`,
     );
     assert.equal(moved.length, 3);
+});
+
+scenario("all invocations of a filter are counted, then killed", async (t) => {
+    for (const key of [1, 2, 3, 4])
+        await cluster.reaches(await cluster.send(`inventory/K-${key}/recount`), "suspended");
+    const page = await open(t, "invocations?status=active&service=inventory");
+    await button(page, "More actions").click();
+    await page.getByRole("menuitem", { name: "Kill all" }).click();
+    await page.getByRole("dialog", { name: "Kill 4 invocations?" }).getByLabel("Type 4 to confirm").fill("4");
+    await confirm(page, "Kill");
+    await page.getByText("Done for 4 of 4 invocations").waitFor();
+    await page.getByText("No invocation matches these filters").waitFor();
 });

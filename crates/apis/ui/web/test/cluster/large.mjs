@@ -4,7 +4,7 @@ import { createReadStream } from "node:fs";
 import { eventually } from "./cluster.mjs";
 import { ingest } from "./ingest.mjs";
 import { hour } from "./shop.mjs";
-import { button, cluster, open, scenario, step } from "./site.mjs";
+import { button, cluster, go, open, scenario, step } from "./site.mjs";
 
 /** CI has little time. `INVOCATIONS=100000 npm run cluster` is the full size. */
 const invocations = Number(process.env.INVOCATIONS ?? 20_000);
@@ -44,7 +44,7 @@ scenario("large payloads and state values show their beginning and are downloade
 
     const stored = await cluster.send("inventory/D-1/large", 30_000_000);
     await cluster.reaches(stored, "completed");
-    await page.goto(page.url().replace(/invocations.*/, "state/inventory/D-1?entry=image"));
+    await go(page, "state/inventory/D-1?entry=image");
     const value = page.getByRole("region", { name: "Value" });
     await value.getByText("30 MB").waitFor();
     assert.ok((await value.locator("pre").innerText()).length < 70_000);
@@ -91,11 +91,19 @@ const run = async (page, query) => {
 
 scenario("a query shows its first rows, errors in their line, and stops with Esc", async (t) => {
     const page = await open(t, "sql", { expected: /400|500/ });
+    await page.getByText("Queries cannot change anything").waitFor();
+    await button(page, "sys_invocation").waitFor();
     await run(page, "select * from sys_invocation");
     await page.getByText("More rows exist").waitFor();
+    const grid = page.getByRole("table", { name: "Result" });
+    assert.ok((await grid.getByRole("row").count()) < 100);
+    await grid.evaluate((element) => element.scrollTo(0, element.scrollHeight));
+    await grid.getByRole("button", { name: "1,000" }).waitFor();
     await run(page, "select id\nform sys_invocation");
     await page.getByText("Line 2:").waitFor();
     assert.equal(await page.locator(".editor pre").textContent(), "select id\nform sys_invocation\n");
+    await button(page, "Show").click();
+    assert.equal(await page.evaluate(() => getSelection().toString()), "sys_invocation");
     await run(page, "select 1\nfrom nothing");
     await page.getByText("Line 2:").waitFor();
     await page.getByText("'restate.public.nothing' not found").waitFor();
@@ -109,11 +117,15 @@ scenario("a query shows its first rows, errors in their line, and stops with Esc
     await page.getByText("the query timed out after 5s").waitFor();
     // More queries than run at a time, so that each has to free its place.
     for (let number = 0; number < 20; number++) {
-        await run(page, endless);
+        const [request] = await Promise.all([page.waitForRequest("**/query"), run(page, endless)]);
         await page.getByText("Running for").waitFor();
-        await page.keyboard.press("Escape");
+        await Promise.all([
+            page.waitForEvent("requestfailed", (ended) => ended === request),
+            page.keyboard.press("Escape"),
+        ]);
+        assert.match(request.failure().errorText, /ABORTED/);
         await button(page, "Run").waitFor();
     }
     await run(page, "select 42 as answer");
-    await page.getByRole("table", { name: "Result" }).getByText("42").waitFor();
+    await grid.getByText("42").waitFor();
 });

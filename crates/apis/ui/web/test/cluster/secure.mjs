@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { checkView, settled } from "../visit.mjs";
 import { Cluster } from "./cluster.mjs";
-import { open, row, scenario, shop } from "./site.mjs";
+import { button, go, open, row, scenario, shop } from "./site.mjs";
 
 /** The token does not cover these pages. */
 const hidden = ["cluster", "limits", "kafka"];
@@ -10,38 +10,52 @@ const hidden = ["cluster", "limits", "kafka"];
 const expected = /40[0134]/;
 
 scenario("a token that covers one service shows this service on all pages", async (t) => {
-    const secure = await Cluster.start(1, { name: "secure", isSecure: true });
-    t.after(() => secure.stop({ failed: false }));
+    const secure = await Cluster.start(1, { isSecure: true });
+    t.after(() => secure.stop());
     await secure.admin("POST", "deployments", { uri: shop.uri });
     const order = await secure.send("checkout/order", "order-1");
     await secure.reaches(order, "completed");
     const stock = await secure.send("inventory/C-3315/take", 1);
     await secure.reaches(stock, "completed");
 
-    const token = secure.createToken("support", "viewer on inventory");
+    const token = await secure.createToken("support", "viewer on inventory");
     const page = await open(t, "overview", { origin: secure.urlOf(secure.nodes[0].admin), token, expected });
     await page.getByText("Your token covers a part of the cluster").waitFor();
-    const go = async (path) => {
-        await page.goto(page.url().replace(/\/ui\/.*/, `/ui/${path}`));
-        await settled(page);
-    };
-    await go("services");
+    await go(page, "services");
     await row(page, "inventory").waitFor();
     assert.equal(await row(page, "checkout").count(), 0);
-    await go("invocations");
+    await go(page, "invocations");
     await row(page, "inventory/C-3315/take").waitFor();
     assert.equal(await row(page, "checkout").count(), 0);
-    await go(`invocations/${stock}`);
+    await go(page, `invocations/${stock}`);
     await page.getByRole("heading", { name: "take" }).waitFor();
-    await go("state/inventory/C-3315?entry=stock");
+    await go(page, "state/inventory/C-3315?entry=stock");
     await page.getByText("stock").first().waitFor();
 
+    await go(page, "instances/nobody");
+    await page.getByText('needs the grant "viewer on nobody"').waitFor();
     for (const path of hidden) {
-        await page.goto(page.url().replace(/\/ui\/.*/, `/ui/${path}`));
+        await go(page, path);
         await page.getByText("the token 'support' needs the grant 'viewer'").first().waitFor();
     }
     for (const path of ["overview", "services/inventory", "deployments", "schedules", "sql"]) {
-        await go(path);
+        await go(page, path);
+        await settled(page);
         await t.test(path, () => checkView(page));
     }
+
+    const origins = ["admin", "ingress"].map((port) => secure.urlOf(secure.nodes[0][port]));
+    const admin = await open(t, "cluster", { origin: origins[0], origins, token: secure.token, expected });
+    await t.test("a cluster of one node says what replication would give", () =>
+        admin.getByText("With three nodes, every record is on two disks").waitFor(),
+    );
+    await t.test("a token is asked for if the ingress requires one", async () => {
+        await go(admin, "services/payments?handler=charge");
+        await admin.getByRole("textbox", { name: "Input" }).fill(`"order-2"`);
+        await button(admin, "Call handler").click();
+        await admin.getByText("requires a valid token").waitFor();
+        await admin.getByLabel("Token for the ingress").fill(secure.token);
+        await button(admin, "Call handler").click();
+        await admin.getByRole("region", { name: "Response" }).getByText("receipt").waitFor();
+    });
 });

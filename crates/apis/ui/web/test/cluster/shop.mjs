@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { createServer } from "node:http2";
 import { createRequire } from "node:module";
+import { setTimeout as sleep } from "node:timers/promises";
 
 const services = new URL("../../../../../../tests/cluster/services/typescript/package.json", import.meta.url);
-const { TerminalError, createEndpointHandler, handlers, object, service, workflow } =
+const { RestatePromise, TerminalError, createEndpointHandler, handlers, object, serde, service, workflow } =
     createRequire(services)("@restatedev/restate-sdk");
 
 export const hour = 3_600_000;
@@ -24,6 +25,16 @@ export const element = { type: "img", props: { dangerouslySetInnerHTML: { __html
 
 /** What a test can repair. */
 export const defects = { invoice: true };
+
+const cart = serde.json.schema({
+    type: "object",
+    required: ["order", "items"],
+    properties: {
+        order: { type: "string" },
+        items: { type: "array", items: { type: "string" } },
+        express: { type: "boolean" },
+    },
+});
 
 const checkout = {
     name: "checkout",
@@ -45,6 +56,14 @@ const checkout = {
             await ctx.objectClient({ name: "inventory" }, "A-1031").take(1);
             return order;
         },
+        quote: handlers.handler({ input: cart, description: "Prices a cart." }, async (_, { items }) => ({
+            total: 12 * items.length,
+        })),
+        /** Of its parallel steps, only one determines how long it takes. */
+        report: async (ctx) => {
+            const sums = ["country", "product"].map((group) => ctx.run(`sum by ${group}`, () => sleep(100)));
+            await RestatePromise.all([...sums, ctx.run("draw charts", () => sleep(2000))]);
+        },
         refuse: async (ctx, order) => {
             const receipt = await ctx.run("charge card", () => `receipt of ${order} ${Math.random()}`);
             await ctx.run("ship", () => gate(`${order} ship`).promise);
@@ -62,6 +81,9 @@ const payments = {
             await ctx.run("capture", () => order);
             return { receipt: order };
         },
+        refund: handlers.handler({ retryPolicy: { initialInterval: hour, maxInterval: hour } }, async (ctx) =>
+            ctx.run("refund card", () => Promise.reject(new Error("the bank does not respond"))),
+        ),
     },
 };
 
@@ -74,6 +96,8 @@ const inventory = {
             return stock;
         },
         recount: handlers.object.exclusive({ inactivityTimeout: 0 }, async (ctx) => ctx.sleep(hour)),
+        /** Holds its key for a call that keeps failing. */
+        return: async (ctx) => ctx.serviceClient({ name: "payments" }).refund(),
         /** Sets the stock once the test allows it. */
         correct: async (ctx, stock) => {
             await ctx.run("count", () => gate(`correct ${ctx.key}`).promise);
@@ -93,6 +117,7 @@ const attack = {
         run: async (ctx, input) => {
             await ctx.run(hostile, () => input);
             ctx.set(hostile, hostile);
+            ctx.set("element", input);
             throw new TerminalError(hostile);
         },
         echo: async (ctx, bytes) => bytes.length,
@@ -104,9 +129,10 @@ export function parcels(version) {
     // A failed attempt is not repeated while the test runs.
     const options = { inactivityTimeout: 0, retryPolicy: { initialInterval: hour, maxInterval: hour } };
     const run = handlers.workflow.workflow(options, async (ctx, wait) => {
-        if (version === "incompatible") await ctx.run("weigh", () => 2);
+        if (version === "incompatible") await ctx.run(hostile, () => 2);
         await ctx.run("pack", () => "packed");
         if (version === "broken") throw new Error("no carrier for this parcel");
+        if (wait === "rejection") throw new TerminalError("address rejected");
         if (wait === "sleep") await ctx.sleep(hour);
         return wait === "approval" ? await ctx.awakeable().promise : "sent";
     });
@@ -126,6 +152,12 @@ export function billing(version) {
     };
     return service({ name: "billing", handlers: { bill, remind } });
 }
+
+/** A version of the shop with another handler, and without one. */
+export const nextShop = [
+    service({ ...payments, handlers: { charge: payments.handlers.charge, cancel: async () => {} } }),
+    service({ name: "invoices", handlers: { print: async () => {} } }),
+];
 
 /** An endpoint with the shop, or with other services. It can go down and come back at the same address. */
 export class Shop {

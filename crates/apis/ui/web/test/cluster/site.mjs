@@ -1,25 +1,18 @@
 // One cluster, one shop and one browser for all scenarios. A scenario leaves all nodes running.
-import { after, before, test } from "node:test";
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
 import { launch, visit } from "../visit.mjs";
 import { Cluster, deadline, eventually } from "./cluster.mjs";
 import { Shop } from "./shop.mjs";
 
-export let cluster;
-export let shop;
-let browser;
-let failed = true;
+export const [cluster, shop, browser] = await Promise.all([Cluster.start(3), Shop.start(), launch()]);
 let passed = 0;
 let started = 0;
 
-before(async () => {
-    [cluster, shop, browser] = await Promise.all([Cluster.start(3), Shop.start(), launch()]);
-});
-
 after(async () => {
-    failed = passed < started;
-    await browser?.close();
-    await shop?.close();
-    await cluster?.stop({ failed });
+    await browser.close();
+    await shop.close();
+    await cluster.stop({ failed: passed < started });
 });
 
 /** A test whose failure makes the nodes print their logs. */
@@ -52,6 +45,33 @@ export const status = (page, text) => page.locator(".status-line .badge", { hasT
 
 export const go = (page, view) => page.goto(page.url().replace(/\/ui\/.*/, `/ui/${view}`));
 export const confirm = (page, name) => button(page.getByRole("dialog"), name).click();
+
+export const why = (page) => page.getByRole("region", { name: "Why is it waiting?" });
+
+/** Whether a text became part of the document. `visit` fails the test on dialogs, requests and policy violations. */
+export const checkInert = async (page) =>
+    assert.equal(await page.locator("main img, main script, a[href^='javascript' i]").count(), 0);
+
+/** Like a click on a link, which does not load the document again. */
+export const follow = (page, view) =>
+    page.evaluate(async (view) => {
+        history.pushState(null, "", location.pathname.replace(/\/ui\/.*/, "/ui/") + view);
+        dispatchEvent(new PopStateEvent("popstate"));
+        await new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)));
+    }, view);
+
+/** Lets `change` modify successful answers, for a state that a cluster does not reach in the time of a test. */
+export const amend = (page, url, change) =>
+    page.route(url, async (route) => {
+        // The server accepts changes only from the page itself.
+        if (route.request().method() !== "GET" && !route.request().url().endsWith("/query")) return route.fallback();
+        // The page may close at any time.
+        const response = await route.fetch().catch(() => null);
+        if (!response) return route.abort();
+        const json = response.status() === 200 ? await response.json().catch(() => undefined) : undefined;
+        if (json) change(json);
+        await route.fulfill({ response, json }).catch(() => {});
+    });
 
 /** Starts an endpoint, and removes its deployment after the test. */
 export async function serve(t, services) {

@@ -31,6 +31,21 @@ scenario("an entry that a handler changes in the meantime is not overwritten", a
     assert.equal(await stockOf("C-3315"), "7");
 });
 
+scenario("a change waits for the invocation that holds the key", async (t) => {
+    await cluster.reaches(await cluster.send("inventory/C-3316/correct", 5), "running");
+    for (const count of [1, 2, 3]) await cluster.send("inventory/C-3316/take", count);
+    const page = await open(t, "state/inventory/C-3316", { expected: /404/ });
+    await page.getByRole("region", { name: "Access to the key" }).getByText("3 waiting").waitFor();
+    await button(page, "Add entry").click();
+    await page.getByLabel("Name", { exact: true }).fill("note");
+    await page.getByLabel("Value").fill(`"checked"`);
+    await button(page, "Save").click();
+    await page.getByText("An invocation holds the key").waitFor();
+    gate("correct C-3316").resolve("counted");
+    await page.getByText("Saved note").waitFor();
+    await page.getByRole("region", { name: "Value" }).getByText(`"checked"`).waitFor();
+});
+
 scenario("the list of keys counts all entries of a large object", async (t) => {
     for (const [key, length] of [
         ["large", 10_004],

@@ -1,65 +1,9 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { createServer, request as send } from "node:http";
-import { dirname, join } from "node:path";
-import { checkView, chooseLanguage, settled } from "../visit.mjs";
-import { Cluster } from "./cluster.mjs";
-import { button, cluster, open, row, scenario, shop, status, step } from "./site.mjs";
-
-async function views() {
-    const id = await cluster.send("checkout/order", "order-6");
-    const waiting = await cluster.send("checkout/wait");
-    await cluster.reaches(id, "completed");
-    const { deployments } = await cluster.admin("GET", "deployments");
-    const { id: deployment } = deployments.find(({ uri }) => uri.startsWith(shop.uri));
-    return [
-        "overview",
-        "invocations",
-        `invocations/${id}?step=1`,
-        `invocations/${waiting}`,
-        "invocations/unknown",
-        "services",
-        "services/checkout?handler=place",
-        "state/inventory",
-        "state/inventory/C-3315?entry=stock",
-        "deployments?register=1",
-        `deployments/${deployment}`,
-        "instances",
-        "cluster?partition=0",
-        "limits",
-        "kafka",
-        "sql",
-    ];
-}
-
-/** The server rejects the ID `unknown`. */
-const expected = /400/;
-
-const go = async (page, view) => {
-    await page.goto(page.url().replace(/\/ui\/.*/, `/ui/${view}`));
-    await settled(page);
-};
-
-/** Like a click on a link, which does not load the document again. */
-async function follow(page, view) {
-    await page.evaluate(async (url) => {
-        history.pushState(null, "", url);
-        dispatchEvent(new PopStateEvent("popstate"));
-        await new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)));
-    }, `/ui/${view}`);
-    await settled(page);
-}
-
-scenario("every page is accessible in both themes, fits on a phone, and is translated", async (t) => {
-    const page = await open(t, "overview", { expected });
-    for (const view of await views()) {
-        await follow(page, view);
-        await t.test(view, () => checkView(page));
-    }
-    await chooseLanguage(page, "中文");
-    await page.reload();
-    await page.getByRole("link", { name: "概览" }).waitFor();
-});
+import { join } from "node:path";
+import { Cluster, built } from "./cluster.mjs";
+import { button, cluster, go, open, row, scenario, status, step } from "./site.mjs";
 
 scenario("the keyboard is enough", async (t) => {
     const id = await cluster.send("checkout/order", "order-9");
@@ -76,6 +20,20 @@ scenario("the keyboard is enough", async (t) => {
     await page.getByRole("dialog", { name: "Shortcuts" }).waitFor();
     await press("Escape");
     await dialog.waitFor({ state: "detached" });
+
+    await press("2");
+    await page.locator("h1", { hasText: "Invocations" }).waitFor();
+    await row(page, "checkout/order").locator("a.cover").focus();
+    await press("Enter");
+    await step(page, "Input").locator(".select").focus();
+    await press("ArrowDown");
+    await press("Enter");
+    await page.locator(".step-details").waitFor();
+    await press("/");
+    await page.keyboard.type("payments/x");
+    await press("ArrowDown");
+    await press("Enter");
+    await page.waitForURL(/invocations\?service=payments&key=x$/);
 
     await find(id);
     await step(page, "inventory").locator(".select").focus();
@@ -144,17 +102,20 @@ scenario("links open the same view on other nodes and behind a balancer", async 
         await row(page, "checkout/wait").waitFor();
         await go(page, `invocations/${id}?step=1`);
         await page.locator(".step-details").getByText("receipt").waitFor();
-        await go(page, `sql#sql=${encodeURIComponent("select 'ü' -- &")}`);
-        assert.equal(await page.getByRole("textbox", { name: "Query" }).inputValue(), "select 'ü' -- &");
+        const query = "select 'ü & #' -- 100%\nfrom state";
+        await go(page, `sql#sql=${encodeURIComponent(query)}`);
+        assert.equal(await page.getByRole("textbox", { name: "Query" }).inputValue(), query);
+        await page.getByRole("textbox", { name: "Query" }).fill("select 2");
+        await page.waitForURL(/\/ui\/sql#sql=select%202$/);
     }
 });
 
 scenario("reloading always gives a whole page while a balancer mixes versions", async (t) => {
     // The UI of a release, whose document differs. It needs no data of the cluster.
-    const program = join(dirname(cluster.program), "../released/d2c59c9/abide-server");
-    assert.ok(existsSync(program), `${program} is missing; run scripts/released-programs d2c59c9`);
-    const older = await Cluster.start(1, { program });
-    t.after(() => older.stop({ failed: false }));
+    const programs = join(built, "../released/d2c59c9");
+    assert.ok(existsSync(programs), `${programs} is missing; run scripts/released-programs d2c59c9`);
+    const older = await Cluster.start(1, { programs });
+    t.after(() => older.stop());
     const page = await open(t, "services", { origin: await balance(t, [...cluster.nodes, ...older.nodes]) });
     for (let time = 0; time < 50; time++) {
         await page.reload({ waitUntil: "commit" });
