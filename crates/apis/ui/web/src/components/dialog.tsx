@@ -4,7 +4,9 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { messages } from "../i18n";
 import { Button } from "./basics";
+import { Checkbox, Input } from "./fields";
 import { Icon } from "./icon";
+import { describeError } from "./loaded";
 
 interface DialogProps {
     title: string;
@@ -81,16 +83,7 @@ export function confirm(asked: Question): Promise<boolean> {
 /** A choice within a question. */
 export function Option({ label, value }: { label: string; value: { value: boolean } }) {
     return (
-        <label class="row option">
-            <input
-                type="checkbox"
-                checked={value.value}
-                onChange={(event) => {
-                    value.value = event.currentTarget.checked;
-                }}
-            />
-            {label}
-        </label>
+        <Checkbox look="option" label={label} checked={value.value} onChange={(checked) => (value.value = checked)} />
     );
 }
 
@@ -121,12 +114,7 @@ function Confirmation({ asked }: { asked: Question & { answer: (yes: boolean) =>
             {asked.typed && (
                 <label class="label">
                     {t.typeToConfirm(asked.typed)}
-                    <input
-                        class="field"
-                        autofocus
-                        value={typed}
-                        onInput={(event) => setTyped(event.currentTarget.value)}
-                    />
+                    <Input autofocus value={typed} onValue={setTyped} />
                 </label>
             )}
         </Dialog>
@@ -148,6 +136,19 @@ export function toast(text: ComponentChildren, tone: Toast["tone"] = "green") {
     const id = lastToast;
     toasts.value = [...toasts.value.slice(-2), { id, text, tone }];
     if (tone === "green") setTimeout(() => dismiss(id), 5000);
+}
+
+export const toastError = (error: unknown) => toast(describeError(error as Error), "red");
+
+/** Whether an action is in progress, and a function that runs one and reports its error. */
+export function useAttempt() {
+    const [busy, setBusy] = useState(false);
+    const attempt = async (action: () => Promise<void>) => {
+        setBusy(true);
+        await action().catch(toastError);
+        setBusy(false);
+    };
+    return [busy, attempt] as const;
 }
 
 function dismiss(id: number) {

@@ -1,6 +1,7 @@
 /** Chooses one of the registered handlers. */
 import type { Handler, Service } from "../data/services";
 import { messages } from "../i18n";
+import { Select } from "./fields";
 import { Field } from "./form-dialog";
 
 export interface HandlerChoice {
@@ -30,13 +31,7 @@ export function HandlerSelect({ choices, value, onChange }: HandlerSelectProps) 
     const t = messages.value.kafka;
     return (
         <Field label={t.handler} hint={choices.length === 0 ? t.noHandlers : undefined}>
-            <select class="field" required value={value} onChange={(event) => onChange(event.currentTarget.value)}>
-                {choices.map(({ name }) => (
-                    <option key={name} value={name}>
-                        {name}
-                    </option>
-                ))}
-            </select>
+            <Select required value={value} choices={choices.map(({ name }) => name)} onValue={onChange} />
         </Field>
     );
 }

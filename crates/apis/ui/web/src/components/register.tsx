@@ -9,6 +9,7 @@ import { Link, prefix } from "../lib/router";
 import { quoted } from "../lib/shell";
 import { Badge, Button, Command, Note } from "./basics";
 import { toast } from "./dialog";
+import { Checkbox, Input } from "./fields";
 import { describeError } from "./loaded";
 import "./register.css";
 
@@ -89,6 +90,13 @@ export function RegisterForm({ address = "http://localhost:9080", onRegistered }
         else toast(standby ? t.traffic.onStandby(names) : t.overview.registered(names));
         onRegistered?.(id);
     };
+    /** A changed field discards the preview. */
+    const change =
+        <T,>(set: (value: T) => void) =>
+        (value: T) => {
+            set(value);
+            setFound(null);
+        };
     const submit = async (event: Event) => {
         event.preventDefault();
         setBusy(true);
@@ -103,44 +111,14 @@ export function RegisterForm({ address = "http://localhost:9080", onRegistered }
     return (
         <>
             <form class="register-form" onSubmit={submit}>
-                <input
-                    class="field"
-                    type="url"
-                    required
-                    aria-label={t.overview.uri}
-                    value={uri}
-                    onInput={(event) => {
-                        setUri(event.currentTarget.value);
-                        setFound(null);
-                    }}
-                />
+                <Input type="url" required aria-label={t.overview.uri} value={uri} onValue={change(setUri)} />
                 <Button type="submit" look="primary" busy={busy}>
                     {found ? t.overview.register : t.overview.discover}
                 </Button>
                 {!isFunction(uri) && (
-                    <label class="row">
-                        <input
-                            type="checkbox"
-                            checked={http1}
-                            onChange={(event) => {
-                                setHttp1(event.currentTarget.checked);
-                                setFound(null);
-                            }}
-                        />
-                        {t.registration.http1}
-                    </label>
+                    <Checkbox label={t.registration.http1} checked={http1} onChange={change(setHttp1)} />
                 )}
-                <label class="row">
-                    <input
-                        type="checkbox"
-                        checked={standby}
-                        onChange={(event) => {
-                            setStandby(event.currentTarget.checked);
-                            setFound(null);
-                        }}
-                    />
-                    {t.traffic.standby}
-                </label>
+                <Checkbox label={t.traffic.standby} checked={standby} onChange={change(setStandby)} />
             </form>
             <RegistryHint uri={uri} />
             {error && <Note tone="red">{describeError(error)}</Note>}

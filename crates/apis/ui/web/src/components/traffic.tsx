@@ -15,9 +15,9 @@ import { now } from "../lib/clock";
 import { formatRelative, formatTime, parseTime, translateDuration } from "../lib/format";
 import { Link } from "../lib/router";
 import { Button, Note } from "./basics";
-import { confirm, toast } from "./dialog";
+import { confirm, toast, useAttempt } from "./dialog";
+import { Input } from "./fields";
 import { Field, FormDialog } from "./form-dialog";
-import { describeError } from "./loaded";
 import { type Column, Table } from "./table";
 import "./traffic.css";
 
@@ -40,7 +40,7 @@ export function TrafficButton({
     look?: string;
 }) {
     const t = messages.value.traffic;
-    const [busy, setBusy] = useState(false);
+    const [busy, attempt] = useAttempt();
     const { data: traffic } = useTraffic();
     const onClick = async () => {
         const targets = traffic ? rollbackTargets(share, traffic) : [];
@@ -49,14 +49,10 @@ export function TrafficButton({
                 ? { title: t.promoteTitle(share.address), text: t.promoteText }
                 : { title: t.rollBackTitle(targets), text: t.rollBackText(share.address) };
         if (!(await confirm({ ...question, action: t[action] }))) return;
-        setBusy(true);
-        try {
+        await attempt(async () => {
             await changeTraffic(share.id, { percent: action === "promote" ? 100 : 0 });
             toast(action === "promote" ? t.promoted : t.rolledBack);
-        } catch (error) {
-            toast(describeError(error as Error), "red");
-        }
-        setBusy(false);
+        });
     };
     return (
         <Button icon={action === "promote" ? "deployments" : "restart"} look={look} busy={busy} onClick={onClick}>
@@ -89,19 +85,13 @@ export function RampButton({ share }: { share: Share }) {
                 >
                     <p class="muted">{t.rampText}</p>
                     <Field label={t.steps} hint={t.stepsHint}>
-                        <input class="field" required value={typed} onInput={(e) => setTyped(e.currentTarget.value)} />
+                        <Input required value={typed} onValue={setTyped} />
                     </Field>
                     <Field label={t.every} hint={t.everyHint}>
-                        <input class="field" required value={every} onInput={(e) => setEvery(e.currentTarget.value)} />
+                        <Input required value={every} onValue={setEvery} />
                     </Field>
                     <Field label={t.minimum} hint={t.minimumHint}>
-                        <input
-                            class="field"
-                            type="number"
-                            min={0}
-                            value={minimum}
-                            onInput={(e) => setMinimum(e.currentTarget.value)}
-                        />
+                        <Input type="number" min={0} value={minimum} onValue={setMinimum} />
                     </Field>
                 </FormDialog>
             )}

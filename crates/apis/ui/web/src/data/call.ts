@@ -5,20 +5,17 @@
  * connection does not lose the result.
  */
 import { signal } from "@preact/signals";
+import type * as api from "../../../api";
 import { type Payload, fromBytes } from "../components/payload-data";
 import { ApiError, getJson, route } from "../lib/api";
 import { useResource } from "../lib/resource";
 import { quoted } from "../lib/shell";
 import type { Handler, Service } from "./services";
 
-interface Version {
-    ingress_endpoint?: string;
-}
-
 /** The advertised address of the ingress, without a slash at its end. Null if the server advertises none. */
 export function useIngress() {
     return useResource("ingress", async (signal) => {
-        const { ingress_endpoint: endpoint } = await getJson<Version>(route("version"), { signal });
+        const { ingress_endpoint: endpoint } = await getJson<api.VersionInformation>(route("version"), { signal });
         return endpoint?.replace(/\/+$/, "") ?? null;
     });
 }

@@ -6,28 +6,10 @@ import { getJson, route } from "../lib/api";
 import { knownNodes } from "../lib/preferences";
 import { useResource } from "../lib/resource";
 
-export interface Member {
-    node: string;
-    name: string;
-    generation: number;
-    address: string;
-    ingress_address: string | null;
-    admin_address: string | null;
-    roles: string[];
-    location: string | null;
-    status: "alive" | "suspect" | "dead";
-    state: "active" | "draining" | "removed";
-    phase: string | null;
-    ready: boolean | null;
-    unready_reason: string | null;
-    unreachable_reason: string | null;
-    version: string | null;
-    uptime_ms: number | null;
-    leads: number | null;
-    follows: number | null;
-    disk?: { full: boolean; free_bytes: number } | null;
-    load?: Load | null;
-}
+export type Member = Narrow<
+    Required<api.ClusterMember>,
+    { disk?: { full: boolean; free_bytes: number } | null; load?: Load | null }
+>;
 
 /** Counters since the start of the node, and current values. */
 export interface Load {
@@ -57,15 +39,7 @@ export interface Replica {
     problem: string | null;
 }
 
-export interface Partition {
-    partition: number;
-    leader: string | null;
-    leader_name: string | null;
-    epoch: number;
-    state: string;
-    replicas: Replica[];
-}
-
+export type Partition = Narrow<Required<api.ClusterPartition>, { replicas: Replica[] }>;
 export type Problem = api.ClusterProblem;
 export type ClusterStats = Narrow<api.ClusterStats, { members: Member[]; partitions: Partition[] }>;
 

@@ -1,6 +1,6 @@
 /** Deployments: their registration, their removal, and what still runs on them. */
 import type * as api from "../../../api";
-import { ApiError, getJson, route, rows, send } from "../lib/api";
+import { getJson, nullOn, route, rows, send } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { invalidate, useResource } from "../lib/resource";
 import type { Status } from "./invocations";
@@ -13,14 +13,15 @@ export const isFunction = (address: string) => address.startsWith("arn:");
 /** An address as the server expects it. */
 export const addressOf = (address: string) => (isFunction(address) ? { arn: address } : { uri: address });
 
-type Answer = Omit<Deployment, "uri"> & { uri?: string; arn?: string };
-
-const toDeployment = ({ uri, arn, ...rest }: Answer): Deployment => ({ ...rest, uri: uri ?? arn ?? rest.id });
+const toDeployment = ({ uri, arn, ...rest }: api.DeploymentResponse): Deployment => ({
+    ...rest,
+    uri: uri ?? arn ?? rest.id,
+});
 
 /** All deployments, the newest first. */
 export function useDeployments() {
     const load = async (signal: AbortSignal) => {
-        const { deployments } = await getJson<{ deployments: Answer[] }>(route("deployments"), { signal });
+        const { deployments } = await getJson<api.ListDeploymentsResponse>(route("deployments"), { signal });
         return deployments
             .map(toDeployment)
             .sort((a, b) => (parseTime(b.created_at) ?? 0) - (parseTime(a.created_at) ?? 0));
@@ -30,14 +31,8 @@ export function useDeployments() {
 
 /** A deployment, or null if there is none with this id. */
 export function useDeployment(id: string) {
-    const load = async (signal: AbortSignal) => {
-        try {
-            return toDeployment(await getJson<Answer>(route("deployments", id), { signal }));
-        } catch (error) {
-            if (error instanceof ApiError && (error.status === 404 || error.status === 400)) return null;
-            throw error;
-        }
-    };
+    const load = (signal: AbortSignal) =>
+        getJson<api.DeploymentResponse>(route("deployments", id), { signal }).then(toDeployment, nullOn(400, 404));
     return useResource(`deployment:${id}`, load, { every: 10_000 });
 }
 

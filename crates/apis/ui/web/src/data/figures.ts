@@ -1,7 +1,7 @@
 /** Completions, failures and durations of a service, by handler and deployment. */
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
-import { ApiError, getJson, route } from "../lib/api";
+import { getJson, nullOn, route } from "../lib/api";
 import { useResource } from "../lib/resource";
 import type { Release } from "./traffic";
 
@@ -41,14 +41,7 @@ export function fittingRange({ to, period_ms: period, deployments, releases }: F
 export function useFigures(service: string, last: Range, handler = "") {
     const search = new URLSearchParams({ last, ...(handler && { handler }) });
     const url = `${route("api", "v1", "services", service, "figures")}?${search}`;
-    const load = async (signal: AbortSignal) => {
-        try {
-            return await getJson<Figures>(url, { signal });
-        } catch (error) {
-            if (error instanceof ApiError && error.status === 404) return null;
-            throw error;
-        }
-    };
+    const load = (signal: AbortSignal) => getJson<Figures>(url, { signal }).catch(nullOn(404));
     return useResource(`figures:${url}`, load, { every: 10_000 });
 }
 

@@ -4,7 +4,7 @@
  * Start at [`useHistory`]. A failed node and the leaders that it lost become one [`Happening`].
  */
 import type * as api from "../../../api";
-import { ApiError, getJson, route, rows, sql } from "../lib/api";
+import { getJson, nullOn, route, rows, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { useResource } from "../lib/resource";
 import type { Span } from "../lib/time-scale";
@@ -17,16 +17,12 @@ let next = "0";
 
 /** All events since the server started. Null for a server that does not record them. */
 async function loadEvents(signal: AbortSignal): Promise<ClusterEvent[] | null> {
-    try {
-        const url = `${route("api", "v1", "cluster", "events")}?after=${encodeURIComponent(next)}`;
-        const found = await getJson<{ events: ClusterEvent[]; next: string }>(url, { signal });
-        if (found.events.length > 0) known = [...known, ...found.events].slice(-maxEvents);
-        next = found.next;
-        return known;
-    } catch (error) {
-        if (error instanceof ApiError && (error.status === 404 || error.status === 501)) return null;
-        throw error;
-    }
+    const url = `${route("api", "v1", "cluster", "events")}?after=${encodeURIComponent(next)}`;
+    const found = await getJson<api.ClusterEvents>(url, { signal }).catch(nullOn(404, 501));
+    if (!found) return null;
+    if (found.events.length > 0) known = [...known, ...found.events].slice(-maxEvents);
+    next = found.next;
+    return known;
 }
 
 export function useHistory({ every = 3000 } = {}) {
@@ -82,7 +78,12 @@ export function toHappenings(events: readonly ClusterEvent[]): Happening[] {
         from,
         partitions: event.partition === null ? [] : [event.partition],
         recovery: null,
-        problem: { code: event.code ?? "", subjects: event.subjects ?? [], values: event.values ?? {}, message: event.message },
+        problem: {
+            code: event.code ?? "",
+            subjects: event.subjects ?? [],
+            values: event.values ?? {},
+            message: event.message,
+        },
     });
     const isMove = (event: ClusterEvent) => event.kind === "leader-changed";
     const found = events.filter((event) => !isMove(event)).map(toHappening);

@@ -1,6 +1,6 @@
 /** Stuck and failed invocations, which the server groups by handler and cause. */
 import type * as api from "../../../api";
-import { ApiError, getJson, route } from "../lib/api";
+import { getJson, nullOn, route } from "../lib/api";
 import type { Narrow } from "../lib/narrow";
 import { useResource } from "../lib/resource";
 import type { Deployment } from "./invocations";
@@ -13,13 +13,7 @@ export type Incidents = Narrow<api.Incidents, { incidents: Incident[] }>;
 
 /** From the memory of the server. Null if it is too old to have them. */
 export function useIncidents() {
-    const load = async (signal: AbortSignal) => {
-        try {
-            return await getJson<Incidents>(route("api", "v1", "incidents"), { signal });
-        } catch (error) {
-            if (error instanceof ApiError && error.status === 404) return null;
-            throw error;
-        }
-    };
+    const load = (signal: AbortSignal) =>
+        getJson<Incidents>(route("api", "v1", "incidents"), { signal }).catch(nullOn(404));
     return useResource("incidents", load, { every: (data) => (data === null ? 0 : 3000) });
 }

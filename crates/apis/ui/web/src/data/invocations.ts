@@ -2,7 +2,7 @@
 import { useRef } from "preact/hooks";
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
-import { ApiError, getJson, route, rows, send, sql } from "../lib/api";
+import { getJson, nullOn, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { invalidate, useResource } from "../lib/resource";
 import { useWatch } from "../lib/watch";
@@ -95,15 +95,8 @@ export async function getInvocations(ids: string[], signal?: AbortSignal): Promi
  * `watch` is for the invocation that a page is about: it holds a connection.
  */
 export function useInvocation(id: string, { watch = false } = {}) {
-    const load = async (signal: AbortSignal) => {
-        try {
-            return (await getInvocations([id], signal))[0] ?? null;
-        } catch (error) {
-            // The id is invalid.
-            if (error instanceof ApiError && error.status === 400) return null;
-            throw error;
-        }
-    };
+    // The server rejects an invalid id.
+    const load = (signal: AbortSignal) => getInvocations([id], signal).then(([found]) => found ?? null, nullOn(400));
     const isReported = useRef(false);
     const resource = useResource<Invocation | null>(`invocation:${id}`, load, {
         every: (invocation) => (!invocation || isFinal(invocation) ? 0 : isReported.current ? 10_000 : 1000),
@@ -155,14 +148,9 @@ export async function getSummary(query: SummaryQuery, signal?: AbortSignal): Pro
     for (const [name, value] of Object.entries(query)) {
         if (value) search.set(name, String(value));
     }
-    try {
-        const url = `${route("api", "v1", "invocations", "summary")}?${search}`;
-        const page = await getJson<SummaryPage>(url, { signal });
-        return { ...page, latest: await withResults(page.latest, signal) };
-    } catch (error) {
-        if (error instanceof ApiError && (error.status === 404 || error.status === 501)) return null;
-        throw error;
-    }
+    const url = `${route("api", "v1", "invocations", "summary")}?${search}`;
+    const page = await getJson<SummaryPage>(url, { signal }).catch(nullOn(404, 501));
+    return page && { ...page, latest: await withResults(page.latest, signal) };
 }
 
 type Result = Pick<Summary, "completion_result" | "completion_failure">;
@@ -272,13 +260,13 @@ export async function act(id: string, action: Exclude<Action, "restart">, deploy
 /** Starts a new invocation that keeps the journal up to and including the entry `from`. */
 export async function restart(id: string, from = 0): Promise<string> {
     const response = await patch(id, "restart-as-new", `?from=${from}`);
-    const { new_invocation_id: started } = (await response.json()) as { new_invocation_id: string };
+    const { new_invocation_id: started } = (await response.json()) as api.RestartAsNewInvocationResponse;
     return started;
 }
 
 export interface BatchResult {
     succeeded: number;
-    failed: { invocation_id: string; error: string }[];
+    failed: api.FailedInvocationOperation[];
 }
 
 const maxBatch = 1000;
@@ -288,7 +276,7 @@ export async function actOnAll(ids: string[], action: Action, deployment: Deploy
     const result: BatchResult = { succeeded: 0, failed: [] };
     const operation = action === "restart" ? "restart-as-new" : action;
     for (let at = 0; at < ids.length; at += maxBatch) {
-        const part = await getJson<{ succeeded: unknown[]; failed: BatchResult["failed"] }>(
+        const part = await getJson<api.BatchOperationResult>(
             route("internal", "invocations_batch_operations", operation),
             {
                 method: "POST",

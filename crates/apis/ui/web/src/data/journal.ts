@@ -4,7 +4,7 @@
  * A command and the notification of its result are two entries with a common completion id: their
  * times are the begin and the end of one [`Step`]. Start at [`toSteps`].
  */
-import { ApiError, route, rows, send, sql } from "../lib/api";
+import { nullOn, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { useResource } from "../lib/resource";
 import { type Payload, fromBytes, readHead } from "../components/payload-data";
@@ -251,11 +251,8 @@ export async function loadPayload(
     signal: AbortSignal,
 ): Promise<Payload> {
     const href = route("api", "v1", "invocations", id, "journal", step.index, part);
-    try {
-        return await readHead(await send(href, { signal }), href);
-    } catch (error) {
-        if (!(error instanceof ApiError && (error.status === 404 || error.status === 501))) throw error;
-    }
+    const response = await send(href, { signal }).catch(nullOn(404, 501));
+    if (response) return readHead(response, href);
     const index = part === "output" ? (step.resultIndex ?? step.index) : step.index;
     const [row] = await rows<{ entry_json: string }>(
         sql`select entry_json from sys_journal where id = ${id} and index = ${index} and raw_length < ${maxFallbackBytes}`,

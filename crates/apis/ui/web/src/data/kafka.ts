@@ -13,8 +13,8 @@ export interface Kafka {
 
 async function loadKafka(signal: AbortSignal): Promise<Kafka> {
     const [{ clusters }, { subscriptions }] = await Promise.all([
-        getJson<{ clusters: KafkaCluster[] }>(route("kafka-clusters"), { signal }),
-        getJson<{ subscriptions: Subscription[] }>(route("subscriptions"), { signal }),
+        getJson<api.ListKafkaClustersResponse>(route("kafka-clusters"), { signal }),
+        getJson<api.ListSubscriptionsResponse>(route("subscriptions"), { signal }),
     ]);
     return { clusters, subscriptions };
 }

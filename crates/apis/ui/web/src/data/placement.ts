@@ -1,5 +1,6 @@
 /** Copies of a partition's log, and changes of which nodes hold and lead partitions. */
-import { ApiError, getJson, route, rows, send, sql } from "../lib/api";
+import type * as api from "../../../api";
+import { getJson, nullOn, route, rows, send, sql } from "../lib/api";
 
 export interface LogCopy {
     plain_node_id: string;
@@ -46,17 +47,13 @@ export type NodeChange = "drain" | "activate";
 /** Changes a node, or only returns the effects. Each is one sentence of the server. */
 export async function changeNode(node: string, change: NodeChange, { dryRun = false } = {}): Promise<string[]> {
     const url = `${route("api", "v1", "cluster", "nodes", node, change)}?dry_run=${dryRun}`;
-    return (await getJson<{ effects: string[] }>(url, { method: "POST" })).effects;
+    return (await getJson<api.NodeChangeEffects>(url, { method: "POST" })).effects;
 }
 
 /** The node that leads a partition whenever it can, or null. Older servers do not tell. */
 export async function getPinned(partition: number, signal: AbortSignal): Promise<string | null> {
-    try {
-        return (await getJson<{ node: string | null }>(pinRoute(partition), { signal })).node;
-    } catch (error) {
-        if (error instanceof ApiError && (error.status === 404 || error.status === 501)) return null;
-        throw error;
-    }
+    const pin = await getJson<api.PreferredLeader>(pinRoute(partition), { signal }).catch(nullOn(404, 501));
+    return pin?.node ?? null;
 }
 
 const pinRoute = (partition: number) => route("api", "v1", "cluster", "partitions", partition, "pin");

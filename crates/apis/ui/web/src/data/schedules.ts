@@ -1,6 +1,6 @@
 /** Schedules, which invoke handlers at given times. */
 import type * as api from "../../../api";
-import { ApiError, getJson, route, send } from "../lib/api";
+import { getJson, nullOn, route, send } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
 
 export type RunStatus = Run["status"];
@@ -19,24 +19,17 @@ export const targetOf = ({ service, key, handler }: Schedule) => [service, key, 
 
 export function useSchedules() {
     const load = async (signal: AbortSignal) =>
-        (await getJson<{ schedules: Schedule[] }>(route("schedules"), { signal })).schedules;
+        (await getJson<api.ListSchedulesResponse>(route("schedules"), { signal })).schedules;
     return useResource("schedules", load, { every: 10_000 });
 }
 
 /** Null if the schedule does not exist. */
 export function useSchedule(name: string) {
-    const load = async (signal: AbortSignal): Promise<ScheduleDetails | null> => {
-        try {
-            const [schedule, { times }] = await Promise.all([
-                getJson<Schedule>(route("schedules", name), { signal }),
-                getJson<{ times: string[] }>(route("schedules", name, "times"), { signal }),
-            ]);
-            return { schedule, times };
-        } catch (error) {
-            if (error instanceof ApiError && error.status === 404) return null;
-            throw error;
-        }
-    };
+    const load = (signal: AbortSignal): Promise<ScheduleDetails | null> =>
+        Promise.all([
+            getJson<Schedule>(route("schedules", name), { signal }),
+            getJson<api.ScheduleTimesResponse>(route("schedules", name, "times"), { signal }),
+        ]).then(([schedule, { times }]) => ({ schedule, times }), nullOn(404));
     return useResource(`schedule:${name}`, load, { every: 3000 });
 }
 
@@ -67,7 +60,7 @@ export async function resume(name: string) {
 /** Starts an additional run. Returns the id of its invocation. */
 export async function trigger(name: string): Promise<string> {
     const url = route("schedules", name, "trigger");
-    return (await getJson<{ invocation_id: string }>(url, { method: "POST" })).invocation_id;
+    return (await getJson<api.TriggerScheduleResponse>(url, { method: "POST" })).invocation_id;
 }
 
 export async function remove(name: string) {

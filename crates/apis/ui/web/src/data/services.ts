@@ -1,6 +1,6 @@
 /** Services in their latest revision, and their settings. */
 import type * as api from "../../../api";
-import { ApiError, getJson, route } from "../lib/api";
+import { getJson, nullOn, route } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
 import { countInvocations, getSummary } from "./invocations";
 
@@ -26,7 +26,7 @@ const order = new Intl.Collator("en", { numeric: true });
 
 export function useServices() {
     const load = async (signal: AbortSignal) => {
-        const { services } = await getJson<{ services: Service[] }>(route("services"), { signal });
+        const { services } = await getJson<api.ListServicesResponse>(route("services"), { signal });
         return services.sort((a, b) => order.compare(a.name, b.name));
     };
     return useResource("services", load, { every: 10_000 });
@@ -34,14 +34,7 @@ export function useServices() {
 
 /** A service, or null if there is none with this name. */
 export function useService(name: string) {
-    const load = async (signal: AbortSignal) => {
-        try {
-            return await getJson<Service>(route("services", name), { signal });
-        } catch (error) {
-            if (error instanceof ApiError && error.status === 404) return null;
-            throw error;
-        }
-    };
+    const load = (signal: AbortSignal) => getJson<Service>(route("services", name), { signal }).catch(nullOn(404));
     return useResource(`service:${name}`, load, { every: 10_000 });
 }
 

@@ -7,7 +7,7 @@
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
 import { type Payload, readHead } from "../components/payload-data";
-import { ApiError, getJson, route, rows, send, sql } from "../lib/api";
+import { ApiError, getJson, nullOn, route, rows, send, sql } from "../lib/api";
 import { pause, useResource } from "../lib/resource";
 import { type Invocation, getInvocations } from "./invocations";
 
@@ -178,15 +178,11 @@ export const absent: Stored = { bytes: null, version: "none" };
 
 /** With `HEAD`, the bytes are empty. */
 export async function getValue(place: Place, name: string, method: "GET" | "HEAD" = "GET"): Promise<Stored> {
-    try {
-        const response = await send(valueUrl(place, name), { method, timeout });
-        // A proxy that compresses the response marks the tag as weak.
-        const version = response.headers.get("etag")?.replace(/^W\/|"/g, "") ?? "";
-        return { bytes: new Uint8Array(await response.arrayBuffer()), version };
-    } catch (error) {
-        if (error instanceof ApiError && error.status === 404) return absent;
-        throw error;
-    }
+    const response = await send(valueUrl(place, name), { method, timeout }).catch(nullOn(404));
+    if (!response) return absent;
+    // A proxy that compresses the response marks the tag as weak.
+    const version = response.headers.get("etag")?.replace(/^W\/|"/g, "") ?? "";
+    return { bytes: new Uint8Array(await response.arrayBuffer()), version };
 }
 
 export interface Change {
@@ -228,7 +224,7 @@ export async function change(
 
 /** The version of all entries together. */
 export async function getVersion({ service, key }: Place): Promise<string> {
-    return (await getJson<{ version: string }>(route("api", "v1", "state", service, key), { timeout })).version;
+    return (await getJson<api.StateSummary>(route("api", "v1", "state", service, key), { timeout })).version;
 }
 
 /** Deletes all entries, unless they have another version by then. */

@@ -1,10 +1,8 @@
 /** Which deployments get new invocations: promotions, rollbacks and ramps. Start at [`useTraffic`]. */
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
-import { ApiError, getJson, route } from "../lib/api";
+import { getJson, nullOn, route } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
-
-export type Tally = api.RampTally;
 
 /** The invocations of `Service/handler` on both sides of a ramp. */
 export type RampHandler = api.RampHandler;
@@ -18,13 +16,8 @@ export type Release = Narrow<api.Release, { kind: "registered" | "promoted" | "r
 export type Traffic = Narrow<api.Traffic, { releases: Release[] }>;
 
 /** Null if the server is too old to have it. */
-export async function getTraffic(signal?: AbortSignal): Promise<Traffic | null> {
-    try {
-        return await getJson<Traffic>(route("api", "v1", "traffic"), { signal });
-    } catch (error) {
-        if (error instanceof ApiError && error.status === 404) return null;
-        throw error;
-    }
+export function getTraffic(signal?: AbortSignal): Promise<Traffic | null> {
+    return getJson<Traffic>(route("api", "v1", "traffic"), { signal }).catch(nullOn(404));
 }
 
 export function useTraffic() {

@@ -1,5 +1,6 @@
 /** Opens whatever an id or a name stands for. Pasting an id and pressing Enter is enough. */
 import { useEffect, useRef, useState } from "preact/hooks";
+import { Input } from "../components/fields";
 import { Icon, type IconName } from "../components/icon";
 import { shownStatus } from "../data/invocations";
 import { findNewest } from "../data/search";
@@ -110,10 +111,10 @@ export function FindBox() {
     return (
         <div class="find" role="search">
             <Icon name="search" />
-            <input
+            <Input
                 id="find"
                 ref={input}
-                class="field"
+
                 role="combobox"
                 aria-label={t.label}
                 aria-expanded={choices.length > 0}
@@ -123,8 +124,8 @@ export function FindBox() {
                 spellcheck={false}
                 placeholder={t.placeholder}
                 value={text}
-                onInput={(event) => {
-                    setText(event.currentTarget.value);
+                onValue={(value) => {
+                    setText(value);
                     setAt(0);
                 }}
                 onFocus={() => setOpen(true)}

@@ -297,7 +297,11 @@ export const en = {
         killed: "Killed",
     },
     /** Message and advice of a problem. Null for those that the server describes. */
-    problems: (_code: string, _subjects: string[], _values: Record<string, string>): [title: string, advice: string] | null => null,
+    problems: (
+        _code: string,
+        _subjects: string[],
+        _values: Record<string, string>,
+    ): [title: string, advice: string] | null => null,
     overview: {
         well: "Cluster healthy",
         wellText: (nodes: string, partitions: string) => `${nodes} nodes and ${partitions} partitions are active.`,

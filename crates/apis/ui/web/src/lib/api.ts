@@ -108,6 +108,14 @@ export async function getJson<T>(url: string, options?: RequestOptions): Promise
     return (await response.json()) as T;
 }
 
+/** For `catch`: turns an answer with one of these statuses into null. */
+export const nullOn =
+    (...statuses: number[]) =>
+    (error: unknown): null => {
+        if (error instanceof ApiError && statuses.includes(error.status)) return null;
+        throw error;
+    };
+
 /** Runs a query that was built with [`sql`]. Aborting it ends it in the server. */
 export async function rows<T>(query: string, options?: RequestOptions): Promise<T[]> {
     const { rows, error } = await runQuery<T>(query, options);

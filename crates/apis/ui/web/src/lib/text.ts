@@ -5,6 +5,7 @@
  * contain them, so [`guardTexts`] treats the text of all elements, and no component has to remember it.
  */
 import { Fragment, type VNode, options } from "preact";
+import { useEffect } from "preact/hooks";
 
 /** Controls, marks of direction, and spaces without a width. Joiners remain, because emoji and some scripts need them. */
 const invisible = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\u2060\ufeff]/gu;
@@ -36,8 +37,11 @@ export function toLines(text: string): string {
     return text.replace(invisible, (character) => (character in whitespace ? character : codeOf(character)));
 }
 
-export function setTitle(name: string) {
-    document.title = `${toLine(name)} · Abide`;
+/** Names the tab of the browser, as soon as the name is known. */
+export function useTitle(name: string | undefined) {
+    useEffect(() => {
+        if (name) document.title = `${toLine(name)} · Abide`;
+    }, [name]);
 }
 
 /**

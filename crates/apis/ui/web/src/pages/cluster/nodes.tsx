@@ -1,7 +1,6 @@
 /** The nodes with their state and load, and what an operator can change about them. */
 import { Badge, Button, type Tone } from "../../components/basics";
-import { confirm, toast } from "../../components/dialog";
-import { describeError } from "../../components/loaded";
+import { confirm, toast, toastError } from "../../components/dialog";
 import { type Column, Table } from "../../components/table";
 import { type Member, isSilent } from "../../data/cluster";
 import { withNames } from "../../data/problems";
@@ -123,7 +122,7 @@ function ChangeButton({ member, onChange }: { member: Member; onChange: () => vo
             toast(t.changed[change](member.name));
             onChange();
         } catch (error) {
-            toast(describeError(error as Error), "red");
+            toastError(error);
         }
     };
     return (

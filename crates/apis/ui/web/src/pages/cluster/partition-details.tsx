@@ -1,9 +1,8 @@
 /** One partition: its replicas with their copies of the log, its segments, and the choice of another leader. */
 import { signal } from "@preact/signals";
-import { useState } from "preact/hooks";
 import { Button } from "../../components/basics";
-import { Option, confirm, toast } from "../../components/dialog";
-import { Loaded, describeError } from "../../components/loaded";
+import { Option, confirm, toast, toastError, useAttempt } from "../../components/dialog";
+import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { type Member, type Partition, type Replica, byName } from "../../data/cluster";
 import {
@@ -57,19 +56,14 @@ export function PartitionDetails({ partition, members, onChange }: DetailsProps)
 /** Says which node is preferred as the leader, and ends that. */
 function Pinned({ partition, nameOf }: { partition: number; nameOf: (node: string) => string }) {
     const t = messages.value.operate;
-    const [busy, setBusy] = useState(false);
+    const [busy, attempt] = useAttempt();
     const { data: node, reload } = useResource(`pin:${partition}`, (signal) => getPinned(partition, signal));
     if (!node) return null;
-    const unpin = async () => {
-        setBusy(true);
-        try {
+    const unpin = () =>
+        attempt(async () => {
             await pinLeader(partition, null);
             reload();
-        } catch (error) {
-            toast(describeError(error as Error), "red");
-        }
-        setBusy(false);
-    };
+        });
     return (
         <div class="row wrap pinned">
             {t.pinned(nameOf(node))}
@@ -180,7 +174,7 @@ function MoveButton({ partition, replica, onChange }: MoveProps) {
             toast(t.moveStarted(partition.partition, replica.name));
             onChange();
         } catch (error) {
-            toast(describeError(error as Error), "red");
+            toastError(error);
         }
     };
     return (

@@ -1,11 +1,12 @@
 /** One deployment: its traffic, a check of its code, what still runs on it, and how to retire it. */
 import { useEffect } from "preact/hooks";
-import { Button, CopyButton, Empty, Note, Prose, Time } from "../../components/basics";
+import { Button, CopyButton, Note, Prose, Time } from "../../components/basics";
 import { DeploymentLink } from "../../components/deployment-name";
-import { confirm, toast } from "../../components/dialog";
-import { Loaded, describeError } from "../../components/loaded";
+import { confirm, toast, toastError } from "../../components/dialog";
+import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { Percent, RampButton, Ramps, TrafficButton } from "../../components/traffic";
+import { Unknown } from "../../components/unknown";
 import { type Deployment, remove, useDeployment, useRemaining } from "../../data/deployments";
 import { registeredName } from "../../data/instances";
 import { type Service, useServices } from "../../data/services";
@@ -21,8 +22,8 @@ import {
 import { messages } from "../../i18n";
 import { ApiError } from "../../lib/api";
 import { formatNumber, parseTime } from "../../lib/format";
-import { Link, navigate, to } from "../../lib/router";
-import { setTitle } from "../../lib/text";
+import { navigate, to } from "../../lib/router";
+import { useTitle } from "../../lib/text";
 import { InstancesCard } from "../instances/instances-card";
 import { UseBadge, useOf } from "../deployments/status";
 import { CheckCard } from "./check";
@@ -32,29 +33,11 @@ export function DeploymentPage({ id }: { id: string }) {
     const deployment = useDeployment(id);
     const t = messages.value;
     const uri = deployment.data?.uri;
-    useEffect(() => {
-        if (uri) setTitle(uri);
-    }, [uri]);
+    useTitle(uri);
     return (
         <Loaded resource={deployment} placeholder={<div class="card loading-block" aria-busy="true" />}>
             {(data) =>
-                data ? (
-                    <Details deployment={data} />
-                ) : (
-                    <section class="card">
-                        <Empty
-                            heading="h1"
-                            icon="deployments"
-                            title={t.deployments.unknown}
-                            text={t.deployments.unknownText}
-                        >
-                            <code>{id}</code>
-                            <Link class="button" to={["deployments"]}>
-                                {t.frame.pages.deployments}
-                            </Link>
-                        </Empty>
-                    </section>
-                )
+                data ? <Details deployment={data} /> : <Unknown name={id} list="deployments" texts={t.deployments} />
             }
         </Loaded>
     );
@@ -156,7 +139,7 @@ function Remove({ deployment }: { deployment: Deployment }) {
             toast(t.removed);
             navigate(to(["deployments"]), { replace: true });
         } catch (error) {
-            toast(describeError(error as Error), "red");
+            toastError(error);
         }
     };
     return (

@@ -1,10 +1,9 @@
 /** One name of the registry: its instances, and the deployments that run on them. */
-import { useEffect } from "preact/hooks";
 import { useDeployments } from "../../data/deployments";
 import { addressOfName, registeredName } from "../../data/instances";
 import { messages } from "../../i18n";
 import { Link } from "../../lib/router";
-import { setTitle } from "../../lib/text";
+import { useTitle } from "../../lib/text";
 import { Tabs } from "../deployments/tabs";
 import { InstancesCard } from "./instances-card";
 
@@ -12,9 +11,7 @@ export function NamePage({ name }: { name: string }) {
     const t = messages.value;
     const { data } = useDeployments();
     const deployments = data?.filter(({ uri }) => registeredName(uri) === name);
-    useEffect(() => {
-        setTitle(name);
-    }, [name]);
+    useTitle(name);
     return (
         <>
             <header class="page-header">

@@ -1,10 +1,9 @@
 /** The actions that the server offers for an invocation: the most likely one as a button, the others in a menu. */
 import { useState } from "preact/hooks";
 import { Button } from "../../components/basics";
-import { confirm, toast } from "../../components/dialog";
+import { confirm, toast, toastError, useAttempt } from "../../components/dialog";
 import type { IconName } from "../../components/icon";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
-import { describeError } from "../../components/loaded";
 import { Menu, type MenuItem } from "../../components/menu";
 import { type Action, type Invocation, act, getExport, refreshInvocations, restart } from "../../data/invocations";
 import { type Chain, type Repair, type Link as WaitingLink, wake } from "../../data/waiting";
@@ -88,7 +87,7 @@ function labelOf(action: Repair, link: WaitingLink | undefined): string {
 }
 
 function useRepair(link: WaitingLink | undefined) {
-    const [busy, setBusy] = useState(false);
+    const [busy, attempt] = useAttempt();
     // As it was when the dialog opened.
     const [completing, setCompleting] = useState<WaitingLink | null>(null);
     const perform = async (action: Repair) => {
@@ -98,14 +97,8 @@ function useRepair(link: WaitingLink | undefined) {
             ? askForRepair(action, link)
             : askForAction(action, link));
         if (!change) return;
-        setBusy(true);
-        try {
-            await change();
-        } catch (error) {
-            toast(describeError(error as Error), "red");
-        }
+        await attempt(change);
         if (action !== "purge") refreshInvocations();
-        setBusy(false);
     };
     const dialog = completing && (
         <AwakeableDialog id={completing.id} awakeables={completing.awakeables} onClose={() => setCompleting(null)} />
@@ -145,7 +138,7 @@ async function exportJournal(id: string) {
     try {
         download(await getExport(id), `${id}.json`, "application/json");
     } catch (error) {
-        toast(describeError(error as Error), "red");
+        toastError(error);
     }
 }
 

@@ -3,6 +3,7 @@ import { useSignal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { Chips } from "../../components/basics";
 import { Option, toast } from "../../components/dialog";
+import { Select, TextArea } from "../../components/fields";
 import { Field, FormDialog } from "../../components/form-dialog";
 import { refreshInvocations } from "../../data/invocations";
 import { completeAwakeable } from "../../data/waiting";
@@ -33,11 +34,7 @@ export function AwakeableDialog({ id, awakeables, onClose }: AwakeableDialogProp
     return (
         <FormDialog title={t.actions["complete-awakeable"]} action={t[how]} onClose={onClose} onSubmit={submit}>
             <Field label={t.awakeable}>
-                <select class="field" value={awakeable} onChange={(event) => setAwakeable(event.currentTarget.value)}>
-                    {awakeables.map((choice) => (
-                        <option key={choice}>{choice}</option>
-                    ))}
-                </select>
+                <Select value={awakeable} choices={awakeables} onValue={setAwakeable} />
             </Field>
             <Chips
                 label={t.outcome}
@@ -46,15 +43,7 @@ export function AwakeableDialog({ id, awakeables, onClose }: AwakeableDialogProp
                 onChange={setHow}
             />
             <Field label={resolves ? t.value : t.reason} hint={resolves ? t.valueHint : t.reasonHint}>
-                <textarea
-                    class="field mono"
-                    rows={4}
-                    autofocus
-                    spellcheck={false}
-                    required={!resolves}
-                    value={text}
-                    onInput={(event) => setText(event.currentTarget.value)}
-                />
+                <TextArea rows={4} autofocus required={!resolves} value={text} onValue={setText} />
             </Field>
             {resolves && <Option label={t.raw} value={isRaw} />}
         </FormDialog>

@@ -13,7 +13,7 @@ import { formatBytes, formatDuration, formatNumber, formatRelative, parseTime } 
 import { dropped, recent } from "../../lib/preferences";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
-import { setTitle, shorten } from "../../lib/text";
+import { shorten, useTitle } from "../../lib/text";
 import { Actions } from "./actions";
 import { InputAndResult } from "./input-and-result";
 import { Timeline } from "./timeline";
@@ -28,8 +28,8 @@ export function InvocationPage({ id }: { id: string }) {
     useEffect(() => {
         if (!target) return;
         recent.value = [{ id, target }, ...recent.value.filter((other) => other.id !== id)].slice(0, 8);
-        setTitle(target);
     }, [id, target]);
+    useTitle(target);
     return (
         <Loaded resource={invocation} placeholder={<div class="card loading-block" aria-busy="true" />}>
             {(data) => (data ? <Details invocation={data} /> : <Missing id={id} wasSeen={seen.current === id} />)}

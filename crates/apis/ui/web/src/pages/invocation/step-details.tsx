@@ -1,8 +1,6 @@
 /** What happened in one step: times, payloads, failures, and a restart from here. */
-import { useState } from "preact/hooks";
 import { Button, CopyButton, Time } from "../../components/basics";
-import { confirm, toast } from "../../components/dialog";
-import { describeError } from "../../components/loaded";
+import { confirm, useAttempt } from "../../components/dialog";
 import { PayloadView } from "../../components/payload";
 import { type Invocation, isFinal, restart } from "../../data/invocations";
 import { type Step, calleeOf, loadPayload, partsOf } from "../../data/journal";
@@ -102,28 +100,16 @@ function Failures({ step, failing }: { step: Step; failing: boolean }) {
 
 function StepActions({ owner, step }: { owner: Invocation; step: Step }) {
     const t = messages.value.invocation;
-    const [busy, setBusy] = useState(false);
+    const [busy, attempt] = useAttempt();
     const name = step.name || kindOf(step);
     // A new run keeps every entry before this one.
     const from = Math.max(step.index - 1, 0);
     const refusal = isFinal(owner) || owner.target_service_ty === "workflow" ? null : t.restartNotCompleted;
     const canRestart = useChain(owner.id).data?.links[0]?.actions.includes("restart") ?? false;
     const restartHere = async () => {
-        if (
-            !(await confirm({
-                title: t.ask(t.restartHere, name),
-                text: t.restartHereText(name),
-                action: t.restartHere,
-            }))
-        )
-            return;
-        setBusy(true);
-        try {
-            announceNew(await restart(owner.id, from));
-        } catch (error) {
-            toast(describeError(error as Error), "red");
-        }
-        setBusy(false);
+        const question = { title: t.ask(t.restartHere, name), text: t.restartHereText(name), action: t.restartHere };
+        if (!(await confirm(question))) return;
+        await attempt(async () => announceNew(await restart(owner.id, from)));
     };
     const open = async () => {
         const callee = await calleeOf(owner.id, step);

@@ -7,6 +7,7 @@
 import type { ComponentChildren } from "preact";
 import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Button, Empty } from "../../components/basics";
+import { Checkbox } from "../../components/fields";
 import { Icon, type IconName } from "../../components/icon";
 import { Loaded } from "../../components/loaded";
 import { moveFocus } from "../../components/menu";
@@ -92,10 +93,10 @@ export function Timeline({ invocation, journal, awakeables }: TimelineProps) {
                     </Button>
                 )}
                 {hasOthers && (
-                    <Option label={messages.value.operate.critical} checked={marksPath} onChange={setMarksPath} />
+                    <Checkbox label={messages.value.operate.critical} checked={marksPath} onChange={setMarksPath} />
                 )}
                 {(!fold || scale.segments.some((segment) => segment.folded)) && (
-                    <Option label={t.fold} checked={fold} onChange={setFold} />
+                    <Checkbox label={t.fold} checked={fold} onChange={setFold} />
                 )}
             </header>
             <FailoverList failovers={failovers} />
@@ -169,21 +170,6 @@ function useEnd({ data, reload }: Resource<Journal>): () => void {
         return () => removeEventListener("keydown", onKeyDown);
     }, [more]);
     return () => setWanted(true);
-}
-
-interface OptionProps {
-    label: string;
-    checked: boolean;
-    onChange: (checked: boolean) => void;
-}
-
-function Option({ label, checked, onChange }: OptionProps) {
-    return (
-        <label class="row">
-            <input type="checkbox" checked={checked} onChange={(event) => onChange(event.currentTarget.checked)} />
-            {label}
-        </label>
-    );
 }
 
 /** Whether a row is a step of the invocation itself, in its journal. */

@@ -3,6 +3,7 @@ import { useEffect, useState } from "preact/hooks";
 import { Button, Chips, Empty, Note } from "../../components/basics";
 import { ChangeProgress } from "../../components/bulk-change";
 import { useDeploymentNames } from "../../components/deployment-name";
+import { Input, Select } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
 import { invocationColumns } from "../../components/status";
 import { Table } from "../../components/table";
@@ -87,13 +88,13 @@ function NameFilter({ name }: { name: string }) {
     const [typed, setTyped] = useState(name);
     useEffect(() => setTyped(name), [name]);
     return (
-        <input
-            class="field name"
+        <Input
+            look="name"
             aria-label={t.name}
             placeholder={t.namePlaceholder}
             spellcheck={false}
             value={typed}
-            onInput={(event) => setTyped(event.currentTarget.value)}
+            onValue={setTyped}
             onChange={(event) => setQuery({ q: event.currentTarget.value.trim() })}
         />
     );
@@ -130,28 +131,22 @@ function ServiceFilter({ selection: { service, key } }: { selection: Selection }
     return (
         <>
             {hasKeys && (
-                <input
-                    class="field key"
+                <Input
+                    look="key"
                     aria-label={t.key}
                     placeholder={t.keyPlaceholder}
                     value={typed}
-                    onInput={(event) => setTyped(event.currentTarget.value)}
+                    onValue={setTyped}
                     onChange={(event) => setQuery({ key: event.currentTarget.value })}
                 />
             )}
-            <select
-                class="field"
+            <Select
                 aria-label={t.service}
                 value={service}
-                onChange={(event) => setQuery({ service: event.currentTarget.value, key: null })}
-            >
-                <option value="">{t.allServices}</option>
-                {names.map((name) => (
-                    <option key={name} value={name}>
-                        {name}
-                    </option>
-                ))}
-            </select>
+                any={t.allServices}
+                choices={names}
+                onValue={(service) => setQuery({ service, key: null })}
+            />
         </>
     );
 }

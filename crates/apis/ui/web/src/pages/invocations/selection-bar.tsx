@@ -1,9 +1,8 @@
 /** Actions on the selected invocations, with what failed and why. */
 import { useState } from "preact/hooks";
 import { Button } from "../../components/basics";
-import { Dialog, toast } from "../../components/dialog";
+import { Dialog, toast, toastError } from "../../components/dialog";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
-import { describeError } from "../../components/loaded";
 import { type Action, type BatchResult, type Summary, actOnAll, actionsFor } from "../../data/invocations";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
@@ -37,13 +36,13 @@ export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefus
             onClear();
             onChange();
         } catch (error) {
-            toast(describeError(error as Error), "red");
+            toastError(error);
         }
         setBusy(null);
     };
     const selectAll = async () => {
         setBusy("select");
-        await onSelectAll?.().catch((error: Error) => toast(describeError(error), "red"));
+        await onSelectAll?.().catch(toastError);
         setBusy(null);
     };
     // A workflow runs once for each key.

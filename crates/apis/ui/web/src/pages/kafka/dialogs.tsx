@@ -1,6 +1,7 @@
 /** Forms for a Kafka cluster and a subscription. */
 import { useState } from "preact/hooks";
 import { toast } from "../../components/dialog";
+import { Input, Select, TextArea } from "../../components/fields";
 import { Field, FormDialog } from "../../components/form-dialog";
 import { HandlerSelect, handlerChoices } from "../../components/handler-select";
 import { type KafkaCluster, createKafkaCluster, createSubscription, parseProperties } from "../../data/kafka";
@@ -25,21 +26,10 @@ export function ClusterDialog({ onClose, onChange }: DialogProps) {
     return (
         <FormDialog title={t.addCluster} action={t.create} onClose={onClose} onSubmit={create}>
             <Field label={t.name}>
-                <input
-                    class="field"
-                    required
-                    autofocus
-                    value={name}
-                    onInput={(event) => setName(event.currentTarget.value.trim())}
-                />
+                <Input required autofocus value={name} onValue={(value) => setName(value.trim())} />
             </Field>
             <Field label={t.servers}>
-                <input
-                    class="field mono"
-                    required
-                    value={servers}
-                    onInput={(event) => setServers(event.currentTarget.value.trim())}
-                />
+                <Input look="mono" required value={servers} onValue={(value) => setServers(value.trim())} />
             </Field>
             <Properties text={properties} onChange={setProperties} example={"security.protocol=SASL_SSL"} />
         </FormDialog>
@@ -65,38 +55,14 @@ export function SubscriptionDialog({ clusters, onClose, onChange }: DialogProps 
     return (
         <FormDialog title={t.addSubscription} action={t.create} onClose={onClose} onSubmit={create}>
             <Field label={t.cluster}>
-                <Select value={cluster} choices={clusters.map(({ name }) => name)} onChange={setCluster} />
+                <Select required value={cluster} choices={clusters.map(({ name }) => name)} onValue={setCluster} />
             </Field>
             <Field label={t.topic}>
-                <input
-                    class="field mono"
-                    required
-                    autofocus
-                    value={topic}
-                    onInput={(event) => setTopic(event.currentTarget.value.trim())}
-                />
+                <Input look="mono" required autofocus value={topic} onValue={(value) => setTopic(value.trim())} />
             </Field>
             <HandlerSelect choices={handlers} value={target} onChange={setHandler} />
             <Properties text={options} onChange={setOptions} example="auto.offset.reset=earliest" />
         </FormDialog>
-    );
-}
-
-interface SelectProps {
-    value: string;
-    choices: string[];
-    onChange: (value: string) => void;
-}
-
-function Select({ value, choices, onChange }: SelectProps) {
-    return (
-        <select class="field" required value={value} onChange={(event) => onChange(event.currentTarget.value)}>
-            {choices.map((choice) => (
-                <option key={choice} value={choice}>
-                    {choice}
-                </option>
-            ))}
-        </select>
     );
 }
 
@@ -110,14 +76,7 @@ function Properties({ text, example, onChange }: PropertiesProps) {
     const t = messages.value.kafka;
     return (
         <Field label={t.options} hint={t.optionsHint}>
-            <textarea
-                class="field mono"
-                rows={3}
-                placeholder={example}
-                spellcheck={false}
-                value={text}
-                onInput={(event) => onChange(event.currentTarget.value)}
-            />
+            <TextArea rows={3} placeholder={example} value={text} onValue={onChange} />
         </Field>
     );
 }

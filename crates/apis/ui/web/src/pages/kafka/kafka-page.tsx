@@ -1,8 +1,8 @@
 /** Kafka clusters, and which topics call which handlers. */
 import { useState } from "preact/hooks";
 import { Button, Empty, Time } from "../../components/basics";
-import { confirm, toast } from "../../components/dialog";
-import { Loaded, describeError } from "../../components/loaded";
+import { confirm, toast, toastError } from "../../components/dialog";
+import { Loaded } from "../../components/loaded";
 import { Target } from "../../components/status";
 import { type Column, Table } from "../../components/table";
 import {
@@ -230,7 +230,7 @@ function DeleteButton({ name, text, reason, onDelete, onChange }: DeleteProps) {
             await onDelete();
             toast(t.deleted(name));
         } catch (error) {
-            toast(describeError(error as Error), "red");
+            toastError(error);
         }
         onChange();
     };

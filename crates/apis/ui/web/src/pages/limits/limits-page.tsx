@@ -1,8 +1,8 @@
 /** Rules for concurrency, and which scopes reach their limit. */
 import { useState } from "preact/hooks";
 import { Badge, Button, Empty } from "../../components/basics";
-import { confirm, toast } from "../../components/dialog";
-import { Loaded, describeError } from "../../components/loaded";
+import { confirm, toast, toastError } from "../../components/dialog";
+import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { type Limits, type Rule, type Usage, deleteRule, isPaused, maxScopes, useLimits } from "../../data/limits";
 import { messages } from "../../i18n";
@@ -258,7 +258,7 @@ async function remove(rule: Rule, onChange: () => void) {
         await deleteRule(rule);
         toast(t.deleted(rule.pattern));
     } catch (error) {
-        toast(describeError(error as Error), "red");
+        toastError(error);
     }
     onChange();
 }

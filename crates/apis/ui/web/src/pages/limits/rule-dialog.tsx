@@ -1,6 +1,7 @@
 /** Adds or changes a rule. */
 import { useState } from "preact/hooks";
 import { toast } from "../../components/dialog";
+import { Checkbox, Input } from "../../components/fields";
 import { Field, FormDialog } from "../../components/form-dialog";
 import { type Rule, isPaused, saveRule } from "../../data/limits";
 import { messages } from "../../i18n";
@@ -34,47 +35,26 @@ export function RuleDialog({ rule, onClose, onChange }: RuleDialogProps) {
         <FormDialog title={rule ? t.editTitle(pattern) : t.add} action={t.save} onClose={onClose} onSubmit={save}>
             {!rule && (
                 <Field label={t.pattern} hint={t.patternHint}>
-                    <input
-                        class="field mono"
+                    <Input
+                        look="mono"
                         required
                         autofocus
                         value={pattern}
-                        onInput={(event) => setPattern(event.currentTarget.value.trim())}
+                        onValue={(value) => setPattern(value.trim())}
                     />
                 </Field>
             )}
             <Field label={t.concurrency} hint={t.concurrencyHint}>
-                <input
-                    class="field"
-                    type="number"
-                    min="1"
-                    autofocus={rule !== null}
-                    value={limit}
-                    onInput={(event) => setLimit(event.currentTarget.value)}
-                />
+                <Input type="number" min="1" autofocus={rule !== null} value={limit} onValue={setLimit} />
             </Field>
             <Field label={t.rate} hint={t.rateHint}>
-                <input class="field" value={rate} onInput={(event) => setRate(event.currentTarget.value.trim())} />
+                <Input value={rate} onValue={(value) => setRate(value.trim())} />
             </Field>
             <Field label={t.description}>
-                <input
-                    class="field"
-                    value={description}
-                    onInput={(event) => setDescription(event.currentTarget.value)}
-                />
+                <Input value={description} onValue={setDescription} />
             </Field>
-            <label class="row">
-                <input type="checkbox" checked={paused} onChange={(event) => setPaused(event.currentTarget.checked)} />
-                {t.paused}
-            </label>
-            <label class="row">
-                <input
-                    type="checkbox"
-                    checked={enabled}
-                    onChange={(event) => setEnabled(event.currentTarget.checked)}
-                />
-                {t.enabled}
-            </label>
+            <Checkbox label={t.paused} checked={paused} onChange={setPaused} />
+            <Checkbox label={t.enabled} checked={enabled} onChange={setEnabled} />
         </FormDialog>
     );
 }

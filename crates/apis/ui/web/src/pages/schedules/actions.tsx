@@ -1,9 +1,9 @@
 /** Triggers, pauses, resumes and deletes a schedule. */
 import { useState } from "preact/hooks";
 import { Button } from "../../components/basics";
-import { confirm, toast } from "../../components/dialog";
+import { confirm, toast, useAttempt } from "../../components/dialog";
+import { Input } from "../../components/fields";
 import { Field, FormDialog } from "../../components/form-dialog";
-import { describeError } from "../../components/loaded";
 import { type Schedule, pause, remove, resume, trigger } from "../../data/schedules";
 import { messages } from "../../i18n";
 import { Link, navigate, to } from "../../lib/router";
@@ -11,16 +11,7 @@ import { Link, navigate, to } from "../../lib/router";
 export function Actions({ schedule: { name, paused } }: { schedule: Schedule }) {
     const t = messages.value.schedules;
     const [asksForNote, askForNote] = useState(false);
-    const [busy, setBusy] = useState(false);
-    const attempt = async (action: () => Promise<void>) => {
-        setBusy(true);
-        try {
-            await action();
-        } catch (error) {
-            toast(describeError(error as Error), "red");
-        }
-        setBusy(false);
-    };
+    const [busy, attempt] = useAttempt();
     const start = async () => {
         const id = await trigger(name);
         toast(
@@ -78,7 +69,7 @@ function PauseDialog({ name, onClose }: { name: string; onClose: () => void }) {
         <FormDialog title={t.pauseTitle(name)} action={t.pause} onClose={onClose} onSubmit={submit}>
             <p class="muted">{t.pauseText}</p>
             <Field label={t.note} hint={t.noteHint}>
-                <input class="field" autofocus value={note} onInput={(event) => setNote(event.currentTarget.value)} />
+                <Input autofocus value={note} onValue={setNote} />
             </Field>
         </FormDialog>
     );

@@ -1,13 +1,13 @@
 /** One schedule: its next times, its latest runs, and what can be done with it. */
-import { useEffect } from "preact/hooks";
-import { Badge, CopyButton, Empty, Note, Time } from "../../components/basics";
+import { Badge, CopyButton, Note, Time } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
+import { Unknown } from "../../components/unknown";
 import { type Run, type Schedule, type ScheduleDetails, targetOf, useSchedule } from "../../data/schedules";
 import { messages } from "../../i18n";
 import { formatDateTime, formatInZone, formatNumber, parseTime, translateDuration } from "../../lib/format";
 import { Link } from "../../lib/router";
-import { setTitle } from "../../lib/text";
+import { useTitle } from "../../lib/text";
 import { Actions } from "./actions";
 import { RunBadge, timesOf } from "./texts";
 import "./schedules.css";
@@ -15,27 +15,11 @@ import "./schedules.css";
 export function SchedulePage({ name }: { name: string }) {
     const t = messages.value.schedules;
     const details = useSchedule(name);
-    useEffect(() => {
-        setTitle(name);
-    }, [name]);
+    useTitle(name);
     return (
         <Loaded resource={details} placeholder={<div class="card loading-block" aria-busy="true" />}>
-            {(data) => (data ? <Details {...data} /> : <Unknown name={name} title={t.unknown} />)}
+            {(data) => (data ? <Details {...data} /> : <Unknown name={name} list="schedules" texts={t} />)}
         </Loaded>
-    );
-}
-
-function Unknown({ name, title }: { name: string; title: string }) {
-    const t = messages.value;
-    return (
-        <section class="card">
-            <Empty heading="h1" icon="clock" title={title} text={t.schedules.unknownText}>
-                <code>{name}</code>
-                <Link class="button" to={["schedules"]}>
-                    {t.frame.pages.schedules}
-                </Link>
-            </Empty>
-        </section>
     );
 }
 

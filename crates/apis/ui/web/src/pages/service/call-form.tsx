@@ -1,6 +1,7 @@
 /** Calls a handler from the browser, and shows its answer. */
 import { useState } from "preact/hooks";
 import { Button, Chips, CopyButton, Note, Prose } from "../../components/basics";
+import { Input, TextArea } from "../../components/fields";
 import { describeError } from "../../components/loaded";
 import { PayloadView } from "../../components/payload";
 import { StatusBadge } from "../../components/status";
@@ -24,10 +25,10 @@ import { type Draft, InvalidField, hasForm, parse, print, read, write } from "./
 import { SchemaField } from "./schema-fields";
 
 /** What the user entered: fields, or a text. */
-type Input = { mode: "form"; draft: Draft } | { mode: "text"; text: string };
+type Body = { mode: "form"; draft: Draft } | { mode: "text"; text: string };
 
 /** The body of the request. Fails if a field is not valid. */
-function toBody(handler: Handler, input: Input): string | null {
+function toBody(handler: Handler, input: Body): string | null {
     const type = contentTypeOf(handler);
     if (type === null) return null;
     const schema = handler.input_json_schema;
@@ -57,7 +58,7 @@ const isTokenMissing = (error: Error | null) => error instanceof ApiError && err
 export function CallForm({ service, handler }: { service: Service; handler: Handler }) {
     const t = messages.value.service;
     const schema = handler.input_json_schema;
-    const [input, setInput] = useState<Input>(() =>
+    const [input, setInput] = useState<Body>(() =>
         hasForm(schema) ? { mode: "form", draft: read(schema, schema) } : { mode: "text", text: "" },
     );
     const [options, setOptions] = useState({ key: "", idempotencyKey: "", delay: "" });
@@ -93,11 +94,10 @@ export function CallForm({ service, handler }: { service: Service; handler: Hand
                 {service.ty !== "Service" && (
                     <label class="label">
                         {messages.value.invocations.key}
-                        <input
-                            class="field"
+                        <Input
                             required
                             value={options.key}
-                            onInput={(event) => setOptions({ ...options, key: event.currentTarget.value })}
+                            onValue={(value) => setOptions({ ...options, key: value })}
                         />
                     </label>
                 )}
@@ -111,12 +111,11 @@ export function CallForm({ service, handler }: { service: Service; handler: Hand
                 {(isTokenMissing(error) || callToken.value !== "") && (
                     <label class="label">
                         {t.token}
-                        <input
-                            class="field"
+                        <Input
                             type="password"
                             autocomplete="off"
                             value={callToken.value}
-                            onInput={(event) => (callToken.value = event.currentTarget.value.trim())}
+                            onValue={(value) => (callToken.value = value.trim())}
                         />
                     </label>
                 )}
@@ -135,8 +134,8 @@ export function CallForm({ service, handler }: { service: Service; handler: Hand
 
 interface InputFieldsProps {
     handler: Handler;
-    input: Input;
-    onChange: (input: Input) => void;
+    input: Body;
+    onChange: (input: Body) => void;
     onError: (error: Error | null) => void;
 }
 
@@ -145,7 +144,7 @@ function InputFields({ handler, input, onChange, onError }: InputFieldsProps) {
     const schema = handler.input_json_schema;
     const type = contentTypeOf(handler);
     if (type === null) return <p class="muted">{t.noInput}</p>;
-    const change = (mode: Input["mode"]) => {
+    const change = (mode: Body["mode"]) => {
         if (mode === input.mode) return;
         try {
             const text = toBody(handler, input) ?? "";
@@ -183,12 +182,10 @@ function InputFields({ handler, input, onChange, onError }: InputFieldsProps) {
                     <span>
                         {messages.value.invocation.input} <span class="muted optional">{type}</span>
                     </span>
-                    <textarea
-                        class="field mono"
+                    <TextArea
                         rows={Math.min(Math.max(input.text.split("\n").length, 4), 20)}
-                        spellcheck={false}
                         value={input.text}
-                        onInput={(event) => onChange({ mode: "text", text: event.currentTarget.value })}
+                        onValue={(value) => onChange({ mode: "text", text: value })}
                     />
                 </label>
             )}
@@ -217,20 +214,18 @@ function Options({ handler, options, onChange }: OptionsProps) {
                 {handler.ty !== "Workflow" && (
                     <label class="label">
                         {messages.value.invocation.idempotencyKey}
-                        <input
-                            class="field"
+                        <Input
                             value={options.idempotencyKey}
-                            onInput={(event) => onChange({ ...options, idempotencyKey: event.currentTarget.value })}
+                            onValue={(value) => onChange({ ...options, idempotencyKey: value })}
                         />
                     </label>
                 )}
                 <label class="label">
                     {t.delay}
-                    <input
-                        class="field"
+                    <Input
                         placeholder="10m"
                         value={options.delay}
-                        onInput={(event) => onChange({ ...options, delay: event.currentTarget.value })}
+                        onValue={(value) => onChange({ ...options, delay: value })}
                     />
                 </label>
             </div>

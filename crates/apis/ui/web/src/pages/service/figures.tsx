@@ -1,6 +1,7 @@
 /** Results and latency of a service by handler and deployment, with its releases. */
 import { Chips, Note, Time } from "../../components/basics";
 import { DeploymentName, useDeploymentNames } from "../../components/deployment-name";
+import { Select } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { type Figures, type Range, type Total, fittingRange, ranges, useFigures } from "../../data/figures";
@@ -45,19 +46,13 @@ function RangeCard({ service, range }: { service: Service; range: Range }) {
                             choices={ranges.map((value) => ({ value, label: t.ranges[value] }))}
                             onChange={(last) => setQuery({ last })}
                         />
-                        <select
-                            class="field"
+                        <Select
                             aria-label={t.handler}
                             value={handler}
-                            onChange={(event) => setQuery({ of: event.currentTarget.value })}
-                        >
-                            <option value="">{t.allHandlers}</option>
-                            {handlers.map((name) => (
-                                <option key={name} value={name}>
-                                    {name}
-                                </option>
-                            ))}
-                        </select>
+                            any={t.allHandlers}
+                            choices={handlers}
+                            onValue={(of) => setQuery({ of })}
+                        />
                     </div>
                 </header>
                 <Loaded resource={figures} placeholder={<div class="loading-block" aria-busy="true" />}>

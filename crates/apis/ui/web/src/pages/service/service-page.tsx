@@ -1,15 +1,15 @@
 /** One service: what runs of it, its traffic, its figures, its handlers, and its settings. */
-import { useEffect } from "preact/hooks";
-import { Badge, Empty } from "../../components/basics";
+import { Badge } from "../../components/basics";
 import { DeploymentLink } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
 import { CountFacts } from "../../components/service-counts";
+import { Unknown } from "../../components/unknown";
 import { useFigures } from "../../data/figures";
 import { type Service, useCounts, useService } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatCount, formatNumber } from "../../lib/format";
 import { Link } from "../../lib/router";
-import { setTitle } from "../../lib/text";
+import { useTitle } from "../../lib/text";
 import { FiguresCard } from "./figures";
 import { Handlers } from "./handlers";
 import { SettingsCard } from "./settings";
@@ -19,25 +19,10 @@ import "./service.css";
 export function ServicePage({ service: name }: { service: string }) {
     const service = useService(name);
     const t = messages.value.service;
-    useEffect(() => {
-        setTitle(name);
-    }, [name]);
+    useTitle(name);
     return (
         <Loaded resource={service} placeholder={<div class="card loading-block" aria-busy="true" />}>
-            {(data) =>
-                data ? (
-                    <Details service={data} />
-                ) : (
-                    <section class="card">
-                        <Empty heading="h1" icon="services" title={t.unknown} text={t.unknownText}>
-                            <code>{name}</code>
-                            <Link class="button" to={["services"]}>
-                                {messages.value.frame.pages.services}
-                            </Link>
-                        </Empty>
-                    </section>
-                )
-            }
+            {(data) => (data ? <Details service={data} /> : <Unknown name={name} list="services" texts={t} />)}
         </Loaded>
     );
 }

@@ -2,6 +2,7 @@
 import { useState } from "preact/hooks";
 import { Button, Note } from "../../components/basics";
 import { toast } from "../../components/dialog";
+import { Checkbox, Input } from "../../components/fields";
 import { describeError } from "../../components/loaded";
 import { type RetryPolicy, type Service, type Settings, changeSettings } from "../../data/services";
 import { messages } from "../../i18n";
@@ -61,11 +62,10 @@ export function SettingsCard({ service }: { service: Service }) {
                     {shown.map((name) => (
                         <label key={name} class="label">
                             {t.settingNames[name]}
-                            <input
-                                class="field"
+                            <Input
                                 value={changes[name] ?? service[name] ?? ""}
                                 placeholder={name === "state_retention" ? t.unlimited : "1d"}
-                                onInput={(event) => change(name, event.currentTarget.value)}
+                                onValue={(value) => change(name, value)}
                             />
                             <small>{t.settingTexts[name]}</small>
                         </label>
@@ -73,26 +73,23 @@ export function SettingsCard({ service }: { service: Service }) {
                     {service.ty === "VirtualObject" && (
                         <label class="label">
                             {t.settingNames.state_size_limit}
-                            <input
-                                class="field"
+                            <Input
                                 type="number"
                                 min={0}
                                 value={(changes.state_size_limit ?? service.state_size_limit) || ""}
                                 placeholder={t.unlimited}
-                                onInput={(event) => change("state_size_limit", Number(event.currentTarget.value))}
+                                onValue={(value) => change("state_size_limit", Number(value))}
                             />
                             <small>{t.settingTexts.state_size_limit}</small>
                         </label>
                     )}
                 </div>
-                <label class="row public">
-                    <input
-                        type="checkbox"
-                        checked={changes.public ?? service.public}
-                        onChange={(event) => change("public", event.currentTarget.checked)}
-                    />
-                    {t.public}
-                </label>
+                <Checkbox
+                    look="public"
+                    label={t.public}
+                    checked={changes.public ?? service.public}
+                    onChange={(checked) => change("public", checked)}
+                />
                 <p class="muted">{describeRetries(service.retry_policy)}</p>
                 {error && <Note tone="red">{describeError(error)}</Note>}
                 {isChanged && (

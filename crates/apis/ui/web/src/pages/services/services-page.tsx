@@ -1,5 +1,6 @@
 /** All services with what runs of them. */
 import { useState } from "preact/hooks";
+import { Input } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
 import { FirstService } from "../../components/register";
 import { countColumns } from "../../components/service-counts";
@@ -41,13 +42,12 @@ export function ServicesPage() {
         <section class="card">
             {rows && rows.length > manyServices && (
                 <header>
-                    <input
-                        class="field"
+                    <Input
                         type="search"
                         aria-label={t.sql.filter}
                         placeholder={t.sql.filter}
                         value={filter}
-                        onInput={(event) => setFilter(event.currentTarget.value)}
+                        onValue={setFilter}
                     />
                     <span class="muted push">{formatNumber(matching(rows).length)}</span>
                 </header>

@@ -1,5 +1,6 @@
 /** Examples, and the tables with their columns. A click puts a name into the query. */
 import { useState } from "preact/hooks";
+import { Input } from "../../components/fields";
 import { Icon } from "../../components/icon";
 import { Loaded } from "../../components/loaded";
 import { type TableInfo, loadTables } from "../../data/sql";
@@ -35,13 +36,13 @@ export function Sidebar({ onExample, onInsert }: SidebarProps) {
             <section class="card">
                 <header>
                     <h2>{t.tables}</h2>
-                    <input
-                        class="field push"
+                    <Input
+                        look="push"
                         type="search"
                         aria-label={t.filter}
                         placeholder={t.filter}
                         value={filter}
-                        onInput={(event) => setFilter(event.currentTarget.value)}
+                        onValue={setFilter}
                     />
                 </header>
                 <Loaded resource={tables} placeholder={<p class="tables muted">{messages.value.common.loading}</p>}>

@@ -2,6 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { Button, Note } from "../../components/basics";
 import { toast } from "../../components/dialog";
+import { Input, TextArea } from "../../components/fields";
 import { describeError } from "../../components/loaded";
 import { PayloadView } from "../../components/payload";
 import { compact, fromBytes, interpret } from "../../components/payload-data";
@@ -86,25 +87,17 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
             {given === null && (
                 <label class="label">
                     {t.name}
-                    <input
-                        class="field"
-                        required
-                        autofocus
-                        value={name}
-                        onInput={(event) => setName(event.currentTarget.value)}
-                    />
+                    <Input required autofocus value={name} onValue={setName} />
                 </label>
             )}
             <label class="label">
                 {messages.value.invocation.value}
-                <textarea
-                    class="field mono"
+                <TextArea
                     rows={Math.max(text.split("\n", 23).length + 1, 6)}
-                    spellcheck={false}
                     autofocus={given !== null}
                     disabled={phase.kind === "saving"}
                     value={text}
-                    onInput={(event) => setText(event.currentTarget.value)}
+                    onValue={setText}
                 />
             </label>
             {original.isJson && text !== "" && !valid && <Note tone="amber">{t.notJson}</Note>}

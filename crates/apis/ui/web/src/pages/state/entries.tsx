@@ -1,6 +1,7 @@
 /** One page of the entries of a key, beside the value of the selected one. Both are part of the address. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { Button, Empty, Note, Prose } from "../../components/basics";
+import { Input } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { useServices } from "../../data/services";
@@ -130,13 +131,12 @@ function Search({ place, next }: { place: Place; next: string | null }) {
     );
     return (
         <div class="row entry-search">
-            <input
-                class="field"
+            <Input
                 aria-label={t.searchEntries}
                 placeholder={t.searchEntries}
                 spellcheck={false}
                 value={typed}
-                onInput={(event) => setTyped(event.currentTarget.value)}
+                onValue={setTyped}
             />
             {query.value.has("cursor") && link(null, t.firstPage)}
             {next && link(next, t.nextPage)}

@@ -1,6 +1,7 @@
 /** The keys of a service that have state. */
 import { useEffect, useState } from "preact/hooks";
 import { Button, Command, Empty, Note } from "../../components/basics";
+import { Input } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { type KeySize, findKeys } from "../../data/state";
@@ -54,13 +55,7 @@ export function KeysPage({ service }: { service: string }) {
                     setQuery({ key: typed });
                 }}
             >
-                <input
-                    class="field"
-                    aria-label={t.searchKeys}
-                    placeholder={t.searchKeys}
-                    value={typed}
-                    onInput={(event) => setTyped(event.currentTarget.value)}
-                />
+                <Input aria-label={t.searchKeys} placeholder={t.searchKeys} value={typed} onValue={setTyped} />
                 <Button type="submit">{t.search}</Button>
                 {typed && <Button onClick={() => navigate(to(["state", service, typed]))}>{t.openKey}</Button>}
             </form>

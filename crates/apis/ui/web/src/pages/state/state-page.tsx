@@ -1,8 +1,7 @@
 /** The state of one key: its entries, which invocation holds the key, and which ones wait for it. */
-import { useEffect } from "preact/hooks";
-import { confirm, toast } from "../../components/dialog";
+import { confirm, toast, toastError } from "../../components/dialog";
 import { Icon } from "../../components/icon";
-import { Loaded, describeError } from "../../components/loaded";
+import { Loaded } from "../../components/loaded";
 import { Menu } from "../../components/menu";
 import { StatusBadge, Target } from "../../components/status";
 import type { Invocation } from "../../data/invocations";
@@ -10,7 +9,7 @@ import { type Place, clear, getVersion, stateKey, useEntries, useQueue } from ".
 import { messages } from "../../i18n";
 import { invalidate } from "../../lib/resource";
 import { Link, query } from "../../lib/router";
-import { setTitle, shorten, toLine } from "../../lib/text";
+import { shorten, toLine, useTitle } from "../../lib/text";
 import { Entries } from "./entries";
 import "./state.css";
 
@@ -20,9 +19,7 @@ export function StatePage({ service, object: key }: { service: string; object: s
     const page = useEntries(place, query.value.get("prefix") ?? "", query.value.get("cursor"));
     const reload = () => invalidate(stateKey(place));
     const t = messages.value;
-    useEffect(() => {
-        setTitle(`${service}/${key}`);
-    }, [service, key]);
+    useTitle(`${service}/${key}`);
     return (
         <>
             <header class="page-header">
@@ -71,7 +68,7 @@ function Clear({ place, onChange }: { place: Place; onChange: () => void }) {
             toast(t.clearRequested);
             onChange();
         } catch (error) {
-            toast(describeError(error as Error), "red");
+            toastError(error);
         }
     };
     const items = [{ label: t.clear, icon: "trash" as const, danger: true, onSelect }];

@@ -1,8 +1,7 @@
 /** The value of one entry, to read, edit or delete. */
 import { useEffect, useState } from "preact/hooks";
 import { Button, Prose } from "../../components/basics";
-import { confirm, toast } from "../../components/dialog";
-import { describeError } from "../../components/loaded";
+import { confirm, toast, toastError } from "../../components/dialog";
 import { PayloadView } from "../../components/payload";
 import { type Entry, type Place, type Stored, change, getValue, loadValue, stateKey } from "../../data/state";
 import { messages } from "../../i18n";
@@ -30,7 +29,7 @@ export function Value({ place, entry: { name, size, version }, onChange }: Value
         try {
             await action();
         } catch (error) {
-            if (!leaving.signal.aborted) toast(describeError(error as Error), "red");
+            if (!leaving.signal.aborted) toastError(error);
         }
         setBusy(false);
     };
