@@ -37,6 +37,7 @@ Environment:
   ABIDE_INGRESS_BASE_PORT, ABIDE_ADMIN_BASE_PORT, ABIDE_NODE_BASE_PORT, ABIDE_SERVICES_PORT
                            ports [default: the last ones, or 8080, 9070, 9090, 9080]
                            Only the arguments of start change the ingress and node ports of a cluster that exists.
+  ABIDE_RELAY_BASE_PORT    nodes connect to each other at these ports, which a relay forwards to the node ports
 USAGE
 }
 
@@ -116,6 +117,7 @@ released_binaries() {
 ingress_port() { echo $((ingress_base_port + $1 - 1)); }
 admin_port() { echo $((admin_base_port + $1 - 1)); }
 node_port() { echo $((node_base_port + $1 - 1)); }
+advertised_port() { echo $((${ABIDE_RELAY_BASE_PORT:-$node_base_port} + $1 - 1)); }
 web_ui() { echo "$(scheme)://127.0.0.1:$(admin_port "$1")/ui/"; }
 
 # `start --secure` creates the certificates. Later starts use them.
@@ -249,7 +251,7 @@ launch() {
         cd "$state"
         # The server would read the variables of this script as its own options.
         unset ABIDE_PROFILE ABIDE_BIN ABIDE_BINARIES ABIDE_START_SECONDS ABIDE_ADMIN_URL ABIDE_INGRESS_URL
-        unset ABIDE_INGRESS_BASE_PORT ABIDE_ADMIN_BASE_PORT ABIDE_NODE_BASE_PORT ABIDE_SERVICES_PORT
+        unset ABIDE_INGRESS_BASE_PORT ABIDE_ADMIN_BASE_PORT ABIDE_NODE_BASE_PORT ABIDE_RELAY_BASE_PORT ABIDE_SERVICES_PORT
         # macOS has no setsid.
         detach='setsid'
         command -v setsid >/dev/null || detach='nohup'
@@ -309,7 +311,7 @@ others_have_joined() {
 write_config() {
     local i=$1 j addresses="" replication=1
     for ((j = 1; j <= nodes; j++)); do
-        addresses+="${addresses:+, }\"http://127.0.0.1:$(node_port "$j")\""
+        addresses+="${addresses:+, }\"http://127.0.0.1:$(advertised_port "$j")\""
     done
     ((nodes < 3)) || replication=2
     cat >"$state/config/node$i.toml" <<CONFIG
@@ -325,7 +327,7 @@ default-replication = $replication
 
 bind-ip = "127.0.0.1"
 bind-port = $(node_port "$i")
-advertised-address = "http://127.0.0.1:$(node_port "$i")"
+advertised-address = "http://127.0.0.1:$(advertised_port "$i")"
 
 [ingress]
 bind-ip = "127.0.0.1"
