@@ -114,7 +114,6 @@ export function FindBox() {
             <Input
                 id="find"
                 ref={input}
-
                 role="combobox"
                 aria-label={t.label}
                 aria-expanded={choices.length > 0}
