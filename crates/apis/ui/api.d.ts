@@ -28,6 +28,11 @@ export type ChangeTrafficRequest = {
     percent?: number | null;
     steps?: Array<number> | null;
 };
+export type ClusterDisk = {
+    free_bytes: number | null;
+    free_bytes_min: number;
+    full: boolean;
+};
 export type ClusterEvent = {
     at: string;
     code: string | null;
@@ -47,36 +52,57 @@ export type ClusterHealthResponse = {
     cluster_name: string;
     metadata_cluster_health: MetadataHealth;
 };
+export type ClusterLoad = {
+    append_p50_us: number;
+    append_p99_us: number;
+    attempts_failed: number;
+    attempts_running: number;
+    attempts_started: number;
+    cpu_ms: number;
+    ingress_requests: number;
+    invocations_completed: number;
+    invocations_invoked: number;
+    log_records: number;
+    resident_bytes: number;
+    uptime_ms: number;
+};
 export type ClusterMember = {
     address: string;
-    admin_address?: string | null;
-    disk?: Record<string, unknown> | null;
-    follows?: number | null;
+    admin_address: string | null;
+    disk: ClusterDisk | null;
+    follows: number | null;
     generation: number;
-    ingress_address?: string | null;
-    leads?: number | null;
-    load?: Record<string, unknown> | null;
-    location?: string | null;
-    metadata_server?: Record<string, unknown> | null;
+    ingress_address: string | null;
+    leads: number | null;
+    load: ClusterLoad | null;
+    location: string | null;
+    metadata_server: ClusterMetadataServer | null;
     name: string;
     node: string;
-    panics?: number | null;
-    phase?: string | null;
-    ready?: boolean | null;
+    panics: number | null;
+    phase: string | null;
+    ready: boolean | null;
     roles: Array<string>;
     state: "active" | "draining" | "removed";
     status: "alive" | "suspect" | "dead";
-    unreachable_reason?: string | null;
-    unready_reason?: string | null;
-    uptime_ms?: number | null;
-    version?: string | null;
+    unreachable_reason: string | null;
+    unready_reason: string | null;
+    uptime_ms: number | null;
+    version: string | null;
+};
+export type ClusterMetadataServer = {
+    applied: number;
+    last_log: number;
+    state: string;
+    term: number;
+    voters: Array<string>;
 };
 export type ClusterPartition = {
     epoch: number;
-    leader?: string | null;
-    leader_name?: string | null;
+    leader: string | null;
+    leader_name: string | null;
     partition: number;
-    replicas: Array<Record<string, unknown>>;
+    replicas: Array<ClusterReplica>;
     state: string;
 };
 export type ClusterProblem = {
@@ -86,6 +112,16 @@ export type ClusterProblem = {
     severity: "critical" | "warning" | "notice";
     subjects: Array<string>;
     values: Record<string, string>;
+};
+export type ClusterReplica = {
+    applied: number | null;
+    durable: number | null;
+    lag: number | null;
+    name: string | null;
+    node: string;
+    problem: string | null;
+    role: string | null;
+    state: string;
 };
 export type ClusterReplication = {
     replicas: number;

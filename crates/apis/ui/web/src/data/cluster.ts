@@ -1,47 +1,19 @@
 /** The cluster as its nodes report it. */
 import { effect } from "@preact/signals";
 import type * as api from "../../../api";
-import type { Narrow } from "../lib/narrow";
 import { getJson, route } from "../lib/api";
 import { knownNodes } from "../lib/preferences";
 import { useResource } from "../lib/resource";
 
-export type Member = Narrow<
-    Required<api.ClusterMember>,
-    { disk?: { full: boolean; free_bytes: number } | null; load?: Load | null }
->;
-
-/** Counters since the start of the node, and current values. */
-export interface Load {
-    invocations_completed: number;
-    attempts_running: number;
-    attempts_failed: number;
-    ingress_requests: number;
-    log_records: number;
-    append_p99_us: number;
-    resident_bytes: number;
-    cpu_ms: number;
-    uptime_ms: number;
-}
+export type ClusterStats = api.ClusterStats;
+export type Member = api.ClusterMember;
+export type Load = api.ClusterLoad;
+export type Partition = api.ClusterPartition;
+export type Replica = api.ClusterReplica;
+export type Problem = api.ClusterProblem;
 
 /** Whether the node fails to respond, according to the one that was asked. */
 export const isSilent = (member: Member) => member.status === "dead" || member.unreachable_reason !== null;
-
-export interface Replica {
-    node: string;
-    name: string;
-    /** Null while the node does not respond, as the numbers are. */
-    role: string | null;
-    state: string;
-    applied: number | null;
-    durable: number | null;
-    lag: number | null;
-    problem: string | null;
-}
-
-export type Partition = Narrow<Required<api.ClusterPartition>, { replicas: Replica[] }>;
-export type Problem = api.ClusterProblem;
-export type ClusterStats = Narrow<api.ClusterStats, { members: Member[]; partitions: Partition[] }>;
 
 /** Collecting the status takes up to 2 s while a node does not respond. */
 export function useCluster() {

@@ -269,6 +269,17 @@ scenario("a schedule is paused with a note, resumed and deleted", async (t) => {
     await row(page, "daily-report").waitFor({ state: "detached" });
 });
 
+scenario("a schedule says why it cannot run", async (t) => {
+    const page = await open(t, "overview");
+    const problem = "the service '<b>checkout</b>' was not found";
+    await page.route(/\/schedules\/live-report$/, async (route) =>
+        route.fulfill({ json: { ...(await (await route.fetch()).json()), problem } }),
+    );
+    await follow(page, "schedules/live-report");
+    await page.getByText(problem).waitFor();
+    await checkView(page);
+});
+
 scenario("a run has a link to its invocation", async (t) => {
     const page = await open(t, "schedules/live-report");
     await page.getByText("The previous run had not ended").first().waitFor();

@@ -85,7 +85,7 @@ function nodeColumns({ stats, rates }: LiveCluster, onChange: () => void): Colum
         number(t.recordRate, "80px", (member) => rate(member, "records")),
         number(t.cores, "72px", (member) => rate(member, "cores")),
         number(t.memory, "72px", ({ load }) => load && formatBytes(load.resident_bytes)),
-        number(t.disk, "72px", ({ disk }) => disk && formatBytes(disk.free_bytes)),
+        number(t.disk, "72px", ({ disk }) => (disk?.free_bytes == null ? null : formatBytes(disk.free_bytes))),
         number(t.uptime, "72px", ({ uptime_ms }) => (uptime_ms === null ? null : formatDuration(uptime_ms))),
     ];
     // The data of a single node cannot move.

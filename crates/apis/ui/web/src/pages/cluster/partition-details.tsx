@@ -155,12 +155,13 @@ function MoveButton({ partition, replica, onChange }: MoveProps) {
     if (!replica || replica.node === partition.leader || replica.role === null) return null;
     const ask = async () => {
         const from = partition.leader_name ?? t.noLeader;
+        const name = replica.name ?? replica.node;
         const pins = signal(false);
         const yes = await confirm({
-            title: t.moveTitle(partition.partition, replica.name),
+            title: t.moveTitle(partition.partition, name),
             text: (
                 <>
-                    {t.moveText(from, replica.name, formatNumber(replica.lag ?? 0))}
+                    {t.moveText(from, name, formatNumber(replica.lag ?? 0))}
                     <Option label={t.pin} value={pins} />
                 </>
             ),
@@ -171,7 +172,7 @@ function MoveButton({ partition, replica, onChange }: MoveProps) {
             if (pins.value) await pinLeader(partition.partition, replica.node);
             await moveLeader(partition.partition, replica.node);
             invalidate("pin");
-            toast(t.moveStarted(partition.partition, replica.name));
+            toast(t.moveStarted(partition.partition, name));
             onChange();
         } catch (error) {
             toastError(error);
