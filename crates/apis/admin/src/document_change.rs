@@ -19,14 +19,6 @@ const MAX_ATTEMPTS: u32 = 10;
 /// How long a response waits until this node sees the change, so that the client's next request finds it.
 const VISIBLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The result of applying a change to one version of the schema.
-pub(crate) struct SchemaChange<T> {
-    /// The schema to store; `None` if nothing changes.
-    pub(crate) next: Option<Schema>,
-    /// The result for the caller.
-    pub(crate) answer: T,
-}
-
 impl Context {
     /// Applies `change` to a stored document. It returns the document to store, or `None` if nothing changes, and the
     /// result for the caller. An absent document is empty.
@@ -61,26 +53,26 @@ impl Context {
         Err(StoreError::TooManyConflicts(key).into())
     }
 
-    /// Applies `change` to the stored schema, and waits until this node sees the result. `change` must recognise its
-    /// own effect: see [`Self::change_document`].
-    pub(crate) async fn change_schema<T>(
+    /// Applies `change` to the stored schema, stores the result if it differs, and returns it when this node sees it.
+    /// `change` must recognise its own effect: see [`Self::change_document`].
+    pub(crate) async fn change_schema(
         &self,
-        mut change: impl FnMut(&Schema) -> Result<SchemaChange<T>, AdminError> + Send,
-    ) -> Result<T, AdminError> {
+        mut change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
+    ) -> Result<Schema, AdminError> {
         let changed = self.change_document(keys::SCHEMA, |stored| {
-            let SchemaChange { next, answer } = change(&self.parse_schema(stored)?)?;
-            if next.as_ref().is_some_and(Schema::needs_traffic_feature)
-                && !self.engine.has(Feature::Traffic)
-            {
+            let current = self.parse_schema(stored)?;
+            let next = change(&current)?;
+            let differs = next != current;
+            if differs && next.needs_traffic_feature() && !self.engine.has(Feature::Traffic) {
                 return Err(ReleaseError::Unsupported.into());
             }
-            Ok((next.as_ref().map(Schema::to_json), (next, answer)))
+            Ok((differs.then(|| next.to_json()), (differs, next)))
         });
-        let (written, answer) = changed.await?;
-        if let Some(schema) = written {
+        let (is_written, schema) = changed.await?;
+        if is_written {
             self.wait_until_visible(&schema).await;
         }
-        Ok(answer)
+        Ok(schema)
     }
 
     /// The schema with all acknowledged changes, which this node may not have seen yet.

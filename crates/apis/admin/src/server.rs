@@ -15,7 +15,7 @@ use abide_tls::Tls;
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
-use axum::middleware::{self, Next};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use http::StatusCode;
@@ -67,60 +67,44 @@ impl Admin {
 
     /// Adds a query engine. Without it, `POST /query` answers 501.
     #[must_use]
-    pub fn with_sql(mut self, sql: Arc<dyn Sql>) -> Self {
-        // The context is not shared before the server starts.
-        if let Some(context) = Arc::get_mut(&mut self.context) {
-            context.sql = Some(sql);
-        }
-        self
+    pub fn with_sql(self, sql: Arc<dyn Sql>) -> Self {
+        self.with(|context| context.sql = Some(sql))
     }
 
     /// Adds an observer of the cluster. Without it, the routes that need one answer 501.
     #[must_use]
-    pub fn with_observer(mut self, observer: Arc<dyn Observer>) -> Self {
-        // The context is not shared before the server starts.
-        if let Some(context) = Arc::get_mut(&mut self.context) {
-            context.observer = Some(observer);
-        }
-        self
+    pub fn with_observer(self, observer: Arc<dyn Observer>) -> Self {
+        self.with(|context| context.observer = Some(observer))
     }
 
     /// Adds an operator of the cluster. Without it, the routes that need one answer 501.
     #[must_use]
-    pub fn with_operator(mut self, operator: Arc<dyn Operator>) -> Self {
-        // The context is not shared before the server starts.
-        if let Some(context) = Arc::get_mut(&mut self.context) {
-            context.operator = Some(operator);
-        }
-        self
+    pub fn with_operator(self, operator: Arc<dyn Operator>) -> Self {
+        self.with(|context| context.operator = Some(operator))
     }
 
     /// Requires tokens, if `access` does.
     #[must_use]
-    pub fn with_access(mut self, access: Arc<AccessControl>) -> Self {
-        // The context is not shared before the server starts.
-        if let Some(context) = Arc::get_mut(&mut self.context) {
-            context.access = access;
-        }
-        self
+    pub fn with_access(self, access: Arc<AccessControl>) -> Self {
+        self.with(|context| context.access = access)
     }
 
     /// Encrypts the values of these headers in schedules.
     #[must_use]
-    pub fn with_secret_headers(mut self, secret_headers: SecretHeaders) -> Self {
-        // The context is not shared before the server starts.
-        if let Some(context) = Arc::get_mut(&mut self.context) {
-            context.secret_headers = secret_headers;
-        }
-        self
+    pub fn with_secret_headers(self, secret_headers: SecretHeaders) -> Self {
+        self.with(|context| context.secret_headers = secret_headers)
     }
 
     /// Lets large requests take their memory from `budget`, which the ports of a node share.
     #[must_use]
-    pub fn with_budget(mut self, budget: ByteBudget) -> Self {
+    pub fn with_budget(self, budget: ByteBudget) -> Self {
+        self.with(|context| context.budget = budget)
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Context)) -> Self {
         // The context is not shared before the server starts.
         if let Some(context) = Arc::get_mut(&mut self.context) {
-            context.budget = budget;
+            change(context);
         }
         self
     }
@@ -144,27 +128,12 @@ impl Admin {
             .route("/v1", any(version_1))
             .route("/v1/{*rest}", any(version_1))
             .merge(web_ui)
-            .layer(middleware::from_fn(request::warn))
-            .layer(middleware::from_fn_with_state(
-                context.clone(),
-                receive_body,
-            ))
-            .layer(middleware::from_fn_with_state(
-                context.clone(),
-                limit_concurrency,
-            ))
-            .layer(middleware::from_fn_with_state(
-                context.clone(),
-                reject_other_websites,
-            ))
-            .layer(middleware::from_fn_with_state(
-                context.clone(),
-                require_certificate,
-            ))
-            .layer(middleware::from_fn_with_state(
-                context.clone(),
-                authorize::authorize,
-            ))
+            .layer(from_fn(request::warn))
+            .layer(from_fn_with_state(context.clone(), receive_body))
+            .layer(from_fn_with_state(context.clone(), limit_concurrency))
+            .layer(from_fn_with_state(context.clone(), reject_other_websites))
+            .layer(from_fn_with_state(context.clone(), require_certificate))
+            .layer(from_fn_with_state(context.clone(), authorize::authorize))
             .layer(CompressionLayer::new().compress_when(compressed))
             .with_state(context)
     }

@@ -21,7 +21,7 @@ use abide_schema::{
     ProtocolType, RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView,
     is_secret_property,
 };
-use abide_types::{DeploymentId, HandlerKind, ServiceKind, Timestamp};
+use abide_types::{HandlerKind, IdError, ServiceKind, Timestamp};
 use serde::{Deserialize, Deserializer, de};
 
 use crate::error::AdminError;
@@ -75,10 +75,10 @@ where
     from.deserialize_str(Text(PhantomData))
 }
 
-/// The id of a deployment.
-pub(super) struct DeploymentIdText(pub(super) DeploymentId);
+/// A value that a request has as a string.
+pub(super) struct Parsed<T>(pub(super) T);
 
-impl<'de> Deserialize<'de> for DeploymentIdText {
+impl<'de, T: FromStr<Err: fmt::Display>> Deserialize<'de> for Parsed<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         parsed(deserializer).map(Self)
     }
@@ -94,10 +94,13 @@ fn notes(notes: Vec<Note>) -> Vec<SchemaInfo> {
         .collect()
 }
 
-/// Parses the id of a deployment in a path.
-pub(super) fn deployment_id(id: String) -> Result<DeploymentId, AdminError> {
+/// Parses the id in the parameter `name` of a path.
+pub(super) fn id_in_path<T: FromStr<Err = IdError>>(
+    name: &'static str,
+    id: String,
+) -> Result<T, AdminError> {
     id.parse().map_err(|source| AdminError::Path {
-        name: "deployment",
+        name,
         value: id,
         source,
     })

@@ -10,10 +10,9 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::bodies::DeploymentIdText;
+use super::bodies::Parsed;
 use super::deployment_removal::check_traffic;
 use crate::context::Context;
-use crate::document_change::SchemaChange;
 use crate::error::{AdminError, BATCH_MAX};
 use crate::openapi::responses::{BadRequest, Conflict, ServerError};
 use crate::request::{Json, Rejection};
@@ -22,7 +21,7 @@ use crate::request::{Json, Rejection};
 #[schema(as = BulkDeleteDeploymentsRequest)]
 pub(super) struct DeleteBody {
     #[schema(value_type = Vec<services::DeploymentId>, max_items = 1000)]
-    deployment_ids: Vec<DeploymentIdText>,
+    deployment_ids: Vec<Parsed<DeploymentId>>,
     /// Required.
     #[serde(default)]
     #[schema(default = false)]
@@ -83,7 +82,7 @@ pub(super) async fn delete(
         return Err(AdminError::NeedsForce);
     }
     let ids: BTreeSet<_> = deployment_ids.into_iter().map(|id| id.0).collect();
-    let mut known = BTreeSet::new();
+    let mut known = BTreeSet::<DeploymentId>::new();
     context
         .change_schema(|schema| {
             ids.iter()
@@ -91,9 +90,8 @@ pub(super) async fn delete(
             // Later attempts find nothing if the first succeeded and its acknowledgement was lost.
             let found = ids.iter().filter(|id| schema.deployment(**id).is_some());
             let found: BTreeSet<_> = found.copied().collect();
-            let next = (!found.is_empty()).then(|| schema.without_deployments(&found));
-            known.extend(found);
-            Ok(SchemaChange { next, answer: () })
+            known.extend(&found);
+            Ok(schema.without_deployments(&found))
         })
         .await?;
     for deployment in &known {

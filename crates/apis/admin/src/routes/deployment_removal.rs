@@ -10,9 +10,8 @@ use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::bodies::deployment_id;
+use super::bodies::id_in_path;
 use crate::context::Context;
-use crate::document_change::SchemaChange;
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{BadRequest, Conflict, NotFound, ServerError};
 use crate::request::Query;
@@ -42,7 +41,7 @@ pub(super) async fn delete(
     Path(id): Path<String>,
     Query(DeleteQuery { force }): Query<DeleteQuery>,
 ) -> Result<StatusCode, AdminError> {
-    let id = deployment_id(id)?;
+    let id = id_in_path("deployment", id)?;
     if !force {
         let schema = context.stored_schema().await?;
         check_traffic(&schema, id, force)?;
@@ -55,8 +54,9 @@ pub(super) async fn delete(
             // Later attempts find nothing if the first succeeded and its acknowledgement was lost.
             let next = schema.without_deployment(id);
             match (next, std::mem::replace(&mut tried, true)) {
+                (Some(next), _) => Ok(next),
+                (None, true) => Ok(schema.clone()),
                 (None, false) => Err(AdminError::NoDeploymentToDelete(id)),
-                (next, _) => Ok(SchemaChange { next, answer: () }),
             }
         })
         .await?;

@@ -21,12 +21,11 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use utoipa::{OpenApi, ToSchema};
 
-use super::bodies::{self, deployment_id};
+use super::bodies::{self, id_in_path};
 use super::table::{ApiVersion, RouteTable};
 use super::{deployment_batches, deployment_removal};
 use crate::authorize::Readable;
 use crate::context::Context;
-use crate::document_change::SchemaChange;
 use crate::error::AdminError;
 use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, NotImplemented, ServerError,
@@ -68,27 +67,6 @@ pub(crate) fn router(version: ApiVersion) -> RouteTable {
         )
 }
 
-#[derive(Deserialize)]
-#[serde(try_from = "RegisterFields")]
-struct RegisterBody {
-    address: Address,
-    additional_headers: BTreeMap<String, String>,
-    metadata: BTreeMap<String, String>,
-    use_http_11: bool,
-    auth: Option<Auth>,
-    breaking: bool,
-    force: Option<bool>,
-    how: How,
-}
-
-/// How a registration is stored.
-#[derive(Clone, Copy)]
-struct How {
-    standby: bool,
-    keep_private: bool,
-    dry_run: bool,
-}
-
 /// Where an endpoint is.
 enum Address {
     Http(UriText),
@@ -125,7 +103,7 @@ impl Address {
 
 #[derive(Deserialize, ToSchema)]
 #[schema(as = RegisterDeploymentRequest)]
-struct RegisterFields {
+struct RegisterBody {
     /// Absolute URI of the endpoint.
     #[schema(value_type = Option<String>, nullable = false)]
     uri: Option<UriText>,
@@ -160,28 +138,6 @@ struct RegisterFields {
     /// Validate the request and return the response without storing anything.
     #[serde(default)]
     dry_run: bool,
-}
-
-impl TryFrom<RegisterFields> for RegisterBody {
-    type Error = &'static str;
-
-    fn try_from(fields: RegisterFields) -> Result<Self, &'static str> {
-        let address = Address::new(fields.uri, fields.arn, fields.assume_role_arn);
-        Ok(Self {
-            address: address.ok_or("missing field `uri` or `arn`")?,
-            additional_headers: fields.additional_headers.unwrap_or_default().0,
-            metadata: fields.metadata,
-            use_http_11: fields.use_http_11,
-            auth: fields.auth,
-            breaking: fields.breaking,
-            force: fields.force,
-            how: How {
-                standby: fields.standby,
-                keep_private: fields.keep_private,
-                dry_run: fields.dry_run,
-            },
-        })
-    }
 }
 
 /// How requests to the endpoint are authenticated.
@@ -247,7 +203,7 @@ impl<'de> Deserialize<'de> for Headers {
 /// replacing a deployment answers 201, and a known deployment without `force` answers 409.
 #[utoipa::path(
     post, path = "/deployments", operation_id = "create_deployment", tag = "deployment",
-    request_body = RegisterFields,
+    request_body = RegisterBody,
     responses(
         (
             status = 200,
@@ -270,7 +226,15 @@ async fn register(
     version: ApiVersion,
     Json(body): Json<RegisterBody>,
 ) -> Result<Response, AdminError> {
-    let (address, role) = body.address.check()?;
+    let Some(address) = Address::new(body.uri, body.arn, body.assume_role_arn) else {
+        // As for other missing fields.
+        return Ok((
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "missing field `uri` or `arn`",
+        )
+            .into_response());
+    };
+    let (address, role) = address.check()?;
     let id_token = body.auth.map(IdToken::from);
     if id_token.is_some() && FunctionArn::is_arn(&address) {
         let reason = "AWS Lambda functions are not called with Google ID tokens".to_owned();
@@ -279,7 +243,7 @@ async fn register(
             reason,
         });
     }
-    let additional_headers = body.additional_headers;
+    let Headers(additional_headers) = body.additional_headers.unwrap_or_default();
     let force = body.force.unwrap_or(version == ApiVersion::V2);
     let routing_headers = &context.options.deployment_routing_headers;
 
@@ -289,23 +253,13 @@ async fn register(
         return unchanged(version, &schema, known);
     }
     let request = DiscoverRequest {
-        uri: address.clone(),
-        role: role.clone(),
-        id_token: id_token.clone(),
-        use_http_11: body.use_http_11,
-        additional_headers: additional_headers.clone(),
-    };
-    let endpoint = context.engine.discover(request).await?;
-    let discovered = Discovered {
         uri: address,
         role,
         id_token,
+        use_http_11: body.use_http_11,
         additional_headers,
-        metadata: body.metadata,
-        http_version: endpoint.http_version,
-        sdk_version: endpoint.sdk_version,
-        manifest: endpoint.manifest,
     };
+    let discovered = discover(&context, request, body.metadata).await?;
     let options = RegisterOptions {
         id: DeploymentId(ulid::Ulid::generate().into()),
         at: Timestamp::from_system(abide_clock::time_of_day()),
@@ -313,9 +267,26 @@ async fn register(
         breaking: body.breaking,
         routing_headers,
     };
-    let (next, registered) = store(&context, &discovered, &options, body.how).await?;
+    let add = match body.standby {
+        true => register_standby,
+        false => abide_schema::register,
+    };
+    let mut registered = Registered::Created(options.id);
+    let change = |schema: &Schema| {
+        let (next, outcome) = add(schema, discovered.clone(), &options)?;
+        registered = match outcome {
+            // An earlier attempt stored this id, but its acknowledgement was lost.
+            Registered::Unchanged(id) if id == options.id => Registered::Created(id),
+            outcome => outcome,
+        };
+        match body.keep_private {
+            true => Ok(keep_restrictions(schema, &next)),
+            false => Ok(next),
+        }
+    };
+    let next = store(&context, body.dry_run, change).await?;
     warn_of_ended_ramps(&warnings, &schema, &next);
-    registration(version, &next, registered, body.how.dry_run)
+    registration(version, &next, registered, body.dry_run)
 }
 
 fn warn_of_ended_ramps(warnings: &Warnings, before: &Schema, after: &Schema) {
@@ -324,36 +295,35 @@ fn warn_of_ended_ramps(warnings: &Warnings, before: &Schema, after: &Schema) {
     }
 }
 
-/// Adds the discovered services to the schema, but does not store them in a dry run.
+/// Asks an endpoint for its services.
+async fn discover(
+    context: &Context,
+    request: DiscoverRequest,
+    metadata: BTreeMap<String, String>,
+) -> Result<Discovered, AdminError> {
+    let endpoint = context.engine.discover(request.clone()).await?;
+    Ok(Discovered {
+        uri: request.uri,
+        role: request.role,
+        id_token: request.id_token,
+        additional_headers: request.additional_headers,
+        metadata,
+        http_version: endpoint.http_version,
+        sdk_version: endpoint.sdk_version,
+        manifest: endpoint.manifest,
+    })
+}
+
+/// Returns the changed schema, and stores it except in a dry run.
 async fn store(
     context: &Context,
-    discovered: &Discovered,
-    options: &RegisterOptions<'_>,
-    how: How,
-) -> Result<(Schema, Registered), AdminError> {
-    let register = if how.standby {
-        register_standby
-    } else {
-        abide_schema::register
-    };
-    context
-        .change_schema(|schema| {
-            let (mut next, registered) = register(schema, discovered.clone(), options)?;
-            if how.keep_private {
-                next = keep_restrictions(schema, &next);
-            }
-            // An earlier attempt stored this id, but its acknowledgement was lost.
-            let registered = match registered {
-                Registered::Unchanged(id) if id == options.id => Registered::Created(id),
-                registered => registered,
-            };
-            let store = !how.dry_run && next != *schema;
-            Ok(SchemaChange {
-                next: store.then(|| next.clone()),
-                answer: (next, registered),
-            })
-        })
-        .await
+    dry_run: bool,
+    mut change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
+) -> Result<Schema, AdminError> {
+    match dry_run {
+        true => change(&context.stored_schema().await?),
+        false => context.change_schema(change).await,
+    }
 }
 
 /// The response to a registration.
@@ -437,7 +407,7 @@ async fn get_one(
     Readable(visible): Readable,
     Path(id): Path<String>,
 ) -> Result<Response, AdminError> {
-    let (schema, id) = (context.schema(), deployment_id(id)?);
+    let (schema, id) = (context.schema(), id_in_path("deployment", id)?);
     let deployment = schema.deployment(id);
     let deployment = deployment.and_then(|deployment| visible_part(deployment, &visible));
     let deployment = deployment.ok_or(AdminError::DeploymentNotFound(id))?;
@@ -495,7 +465,7 @@ async fn update(
     _: Query<NoParameters>,
     Json(body): Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
-    let id = deployment_id(id)?;
+    let id = id_in_path("deployment", id)?;
     let schema = context.schema();
     let old = schema
         .deployment(id)
@@ -522,33 +492,22 @@ async fn update(
         None => old.additional_headers.clone(),
     };
     let request = DiscoverRequest {
-        uri: uri.clone(),
-        role: role.clone(),
-        id_token: id_token.clone(),
-        use_http_11: body.use_http_11.unwrap_or(keep_http_11),
-        additional_headers: additional_headers.clone(),
-    };
-    let endpoint = context.engine.discover(request).await?;
-    let discovered = Discovered {
         uri,
         role,
         id_token,
+        use_http_11: body.use_http_11.unwrap_or(keep_http_11),
         additional_headers,
-        metadata: old.metadata.clone(),
-        http_version: endpoint.http_version,
-        sdk_version: endpoint.sdk_version,
-        manifest: endpoint.manifest,
     };
-    let next = context
-        .change_schema(|schema| {
-            let next = update_deployment(schema, id, discovered.clone(), body.overwrite)?;
-            let store = !body.dry_run && next != *schema;
-            Ok(SchemaChange {
-                next: store.then(|| next.clone()),
-                answer: next,
-            })
-        })
-        .await?;
+    let discovered = discover(&context, request, old.metadata.clone()).await?;
+    let change = |schema: &Schema| {
+        Ok(update_deployment(
+            schema,
+            id,
+            discovered.clone(),
+            body.overwrite,
+        )?)
+    };
+    let next = store(&context, body.dry_run, change).await?;
     warn_of_ended_ramps(&warnings, &schema, &next);
     show(&next, id)
 }

@@ -18,7 +18,6 @@ use super::bodies::{HIDDEN_SECRET, parsed, time, without_secrets};
 use super::subscriptions::SubscriptionBody;
 use super::table::RouteTable;
 use crate::context::Context;
-use crate::document_change::SchemaChange;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
 use crate::request::{Json, Query};
@@ -80,11 +79,10 @@ async fn create(
             // An earlier attempt succeeded, but its acknowledgement was lost.
             let is_done = std::mem::replace(&mut tried, true)
                 && schema.kafka_cluster(&cluster.name) == Some(&cluster);
-            let next = (!is_done).then(|| schema.add_kafka_cluster(cluster.clone()));
-            Ok(SchemaChange {
-                next: next.transpose()?,
-                answer: (),
-            })
+            match is_done {
+                true => Ok(schema.clone()),
+                false => Ok(schema.add_kafka_cluster(cluster.clone())?),
+            }
         })
         .await?;
     tracing::info!(cluster = cluster.name, "Kafka cluster created");
@@ -176,12 +174,7 @@ async fn update(
     let schema = context
         .change_schema(|schema| {
             let properties = restore_secrets(schema, &name, body.properties.clone());
-            let next = schema.update_kafka_cluster(&name, properties)?;
-            let changed = next != *schema;
-            Ok(SchemaChange {
-                next: changed.then(|| next.clone()),
-                answer: next,
-            })
+            Ok(schema.update_kafka_cluster(&name, properties)?)
         })
         .await?;
     tracing::info!(cluster = name, "Kafka cluster changed");
@@ -236,12 +229,11 @@ async fn delete(
     context
         .change_schema(|schema| {
             let next = schema.remove_kafka_cluster(&name, query.force);
-            let next = match (next, std::mem::replace(&mut tried, true)) {
+            match (next, std::mem::replace(&mut tried, true)) {
                 // An earlier attempt removed it, but its acknowledgement was lost.
-                (Err(KafkaClusterError::NothingToRemove(_)), true) => None,
-                (next, _) => Some(next?),
-            };
-            Ok(SchemaChange { next, answer: () })
+                (Err(KafkaClusterError::NothingToRemove(_)), true) => Ok(schema.clone()),
+                (next, _) => Ok(next?),
+            }
         })
         .await?;
     tracing::info!(cluster = name, "Kafka cluster deleted");

@@ -10,8 +10,8 @@ use axum::routing::post;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode, header};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Value, json};
 use utoipa::{OpenApi, ToSchema};
 
 use super::table::RouteTable;
@@ -102,11 +102,6 @@ fn close_after_error(piece: Result<Bytes, SqlError>) -> Result<Bytes, Infallible
     }))
 }
 
-#[derive(Serialize)]
-struct FailureBody {
-    message: String,
-}
-
 /// The response to a failed query. Unlike other errors of the API, it has no `restate_code`.
 fn failure(error: &SqlError) -> Response {
     let status = match error {
@@ -116,9 +111,7 @@ fn failure(error: &SqlError) -> Response {
         SqlError::Overloaded(_) => StatusCode::TOO_MANY_REQUESTS,
         SqlError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
-    let body = Json(FailureBody {
-        message: error.to_string(),
-    });
+    let body = Json(json!({ "message": error.to_string() }));
     match error {
         SqlError::Overloaded(_) | SqlError::Unavailable(_) => {
             (status, [(header::RETRY_AFTER, "1")], body).into_response()

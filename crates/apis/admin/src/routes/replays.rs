@@ -25,7 +25,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, timeout};
 use utoipa::{OpenApi, ToSchema};
 
-use super::bodies::deployment_id;
+use super::bodies::id_in_path;
 use super::invocations::parse_id;
 use super::table::RouteTable;
 use crate::context::{Context, REPLAYS_MAX};
@@ -93,7 +93,13 @@ async fn replay(
     Path(id): Path<String>,
     Json(body): Json<ReplayBody>,
 ) -> Result<Json<ReplayResults>, AdminError> {
-    run(&context, deployment_id(id)?, &body.invocation_ids, None).await
+    run(
+        &context,
+        id_in_path("deployment", id)?,
+        &body.invocation_ids,
+        None,
+    )
+    .await
 }
 
 /// Move invocations to a deployment
@@ -118,7 +124,7 @@ async fn move_to(
     }
     run(
         &context,
-        deployment_id(id)?,
+        id_in_path("deployment", id)?,
         &body.invocation_ids,
         Some(&body),
     )

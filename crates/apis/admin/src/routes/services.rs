@@ -20,7 +20,6 @@ use super::table::RouteTable;
 use super::values::Span;
 use crate::authorize::Readable;
 use crate::context::Context;
-use crate::document_change::SchemaChange;
 use crate::error::AdminError;
 use crate::openapi::parameters::SerdesDirection;
 use crate::openapi::responses::{
@@ -275,14 +274,7 @@ async fn update(
         return Err(AdminError::StateLimitsUnsupported);
     }
     let schema = context
-        .change_schema(|schema| {
-            let next = update_service(schema, &name, &changes)?;
-            let changed = next != *schema;
-            Ok(SchemaChange {
-                next: changed.then(|| next.clone()),
-                answer: next,
-            })
-        })
+        .change_schema(|schema| Ok(update_service(schema, &name, &changes)?))
         .await?;
     show(&schema, &name)
 }

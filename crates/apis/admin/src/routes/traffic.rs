@@ -20,12 +20,11 @@ use axum::routing::{get, put};
 use serde::Deserialize;
 use utoipa::{OpenApi, ToSchema};
 
-use super::bodies::{deployment_id, time_of};
+use super::bodies::{id_in_path, time_of};
 use super::table::RouteTable;
 use super::values::Span;
 use crate::authorize::Readable;
 use crate::context::Context;
-use crate::document_change::SchemaChange;
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError,
@@ -148,22 +147,18 @@ async fn change(
     _: Query<NoParameters>,
     Json(body): Json<ChangeBody>,
 ) -> Result<Json<DeploymentTraffic>, AdminError> {
-    let (id, change) = (deployment_id(id)?, Change::try_from(body)?);
+    let (id, change) = (id_in_path("deployment", id)?, Change::try_from(body)?);
     let before = context.stored_schema().await?;
     if let Change::Ramp(plan) = &change {
         check_ramp(&context, &before, id, plan, &warnings).await?;
     }
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let changed = context.change_schema(|schema| {
-        let next = match &change {
+        Ok(match &change {
             Change::Promote => promote(schema, id, now),
             Change::RollBack => roll_back(schema, id, now, ""),
             Change::Ramp(plan) => start_ramp(schema, id, plan, now),
-        }?;
-        Ok(SchemaChange {
-            next: (next != *schema).then(|| next.clone()),
-            answer: next,
-        })
+        }?)
     });
     let schema = changed.await?;
     tracing::info!(deployment = %id, "traffic changed");
