@@ -90,34 +90,26 @@ impl Node {
             .recovery()
             .metadata(SurveyMetadata { local: false })
             .await;
-        answer
-            .map(tonic::Response::into_inner)
-            .map_err(|status| self.failure(&status))
+        self.reply(answer)
     }
 
     /// Recovers the cluster from the metadata of one server. Returns the new fingerprint.
     pub(crate) async fn recover_metadata(&self, order: RecoverMetadata) -> Result<u64, Failure> {
         let answer = self.recovery().go_on_with_metadata(order).await;
-        answer
-            .map(|answer| answer.into_inner().fingerprint)
-            .map_err(|status| self.failure(&status))
+        Ok(self.reply(answer)?.fingerprint)
     }
 
     /// The remaining replicas of logs. An empty list stands for all logs.
     pub(crate) async fn survey_logs(&self, partitions: &[u32]) -> Result<Vec<LogSurvey>, Failure> {
         let partitions = partitions.to_vec();
         let answer = self.recovery().logs(SurveyLogs { partitions }).await;
-        answer
-            .map(|answer| answer.into_inner().logs)
-            .map_err(|status| self.failure(&status))
+        Ok(self.reply(answer)?.logs)
     }
 
     /// Recovers a log from its remaining replicas. Returns the new epoch.
     pub(crate) async fn recover_log(&self, order: RecoverLog) -> Result<u64, Failure> {
         let answer = self.recovery().go_on_with_log(order).await;
-        answer
-            .map(|answer| answer.into_inner().epoch)
-            .map_err(|status| self.failure(&status))
+        Ok(self.reply(answer)?.epoch)
     }
 
     fn recovery(&self) -> RecoveryClient<Channel> {
@@ -131,18 +123,13 @@ impl Node {
 
     pub(crate) async fn describe(&self) -> Result<ClusterStatus, Failure> {
         let mut client = self.cluster();
-        let answer = client.describe(DescribeCluster { with_load: false }).await;
-        answer
-            .map(tonic::Response::into_inner)
-            .map_err(|status| self.failure(&status))
+        self.reply(client.describe(DescribeCluster { with_load: false }).await)
     }
 
     pub(crate) async fn logs(&self, partitions: &[u32]) -> Result<Vec<LogEntry>, Failure> {
         let partitions = partitions.to_vec();
         let answer = self.cluster().logs(GetLogs { partitions }).await;
-        answer
-            .map(|answer| answer.into_inner().logs)
-            .map_err(|status| self.failure(&status))
+        Ok(self.reply(answer)?.logs)
     }
 
     pub(crate) async fn document(
@@ -154,9 +141,7 @@ impl Node {
             .cluster()
             .document(GetDocument { key, linearizable })
             .await;
-        answer
-            .map(tonic::Response::into_inner)
-            .map_err(|status| self.failure(&status))
+        self.reply(answer)
     }
 
     /// The health report of this node.
@@ -184,12 +169,7 @@ impl Node {
         let until = Instant::now() + PROVISION_WAIT_MAX;
         let mut has_waited = false;
         let outcome = loop {
-            let answer = client.provision(request.clone()).await;
-            match answer
-                .map_err(|status| self.failure(&status))?
-                .into_inner()
-                .outcome
-            {
+            match self.reply(client.provision(request.clone()).await)?.outcome {
                 Some(provision_reply::Outcome::Waiting(detail)) if Instant::now() < until => {
                     if !std::mem::replace(&mut has_waited, true) {
                         abide_terminal::note!(
@@ -221,7 +201,7 @@ impl Node {
         }
     }
 
-    /// The service that changes the cluster. [`Node::failure`] converts its errors.
+    /// The service that changes the cluster. [`Node::reply`] converts its errors.
     pub(crate) fn operations(&self) -> OperationsClient<Channel> {
         OperationsClient::new(self.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
@@ -238,6 +218,13 @@ impl Node {
     /// The connection, for other services.
     pub(crate) fn channel(&self) -> Channel {
         self.channel.clone()
+    }
+
+    /// The message in a response of this node.
+    pub(crate) fn reply<T>(&self, answer: tonic::Result<tonic::Response<T>>) -> Result<T, Failure> {
+        answer
+            .map(tonic::Response::into_inner)
+            .map_err(|status| self.failure(&status))
     }
 
     /// Converts an error of this node.

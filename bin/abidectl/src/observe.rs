@@ -22,16 +22,13 @@ impl Node {
             .cluster()
             .describe(DescribeCluster { with_load: true })
             .await;
-        answer
-            .map(tonic::Response::into_inner)
-            .map_err(|status| self.failure(&status))
+        self.reply(answer)
     }
 
     /// Runs a query. The result is `{"rows":[...]}`.
     pub(crate) async fn query(&self, query: String) -> Result<Vec<u8>, Failure> {
         let mut client = ObserveClient::new(self.channel());
-        let answer = client.query(SqlQuery { query }).await;
-        let mut pieces = answer.map_err(|status| self.failure(&status))?.into_inner();
+        let mut pieces = self.reply(client.query(SqlQuery { query }).await)?;
         let mut bytes = Vec::new();
         while let Some(piece) = pieces
             .message()
@@ -58,19 +55,13 @@ impl Node {
     }
 
     pub(crate) async fn compact(&self, request: CompactRequest) -> Result<CompactReply, Failure> {
-        let answer = ObserveClient::new(self.channel()).compact(request).await;
-        answer
-            .map(tonic::Response::into_inner)
-            .map_err(|status| self.failure(&status))
+        self.reply(ObserveClient::new(self.channel()).compact(request).await)
     }
 
     pub(crate) async fn log_filter(
         &self,
         request: LogFilterRequest,
     ) -> Result<LogFilterReply, Failure> {
-        let answer = ObserveClient::new(self.channel()).log_filter(request).await;
-        answer
-            .map(tonic::Response::into_inner)
-            .map_err(|status| self.failure(&status))
+        self.reply(ObserveClient::new(self.channel()).log_filter(request).await)
     }
 }

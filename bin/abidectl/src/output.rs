@@ -43,8 +43,21 @@ pub(crate) fn node(node: u32) -> String {
     format!("N{node}")
 }
 
+/// The node, unless its id is 0, which stands for none.
+pub(crate) fn known_node(id: u32) -> Option<String> {
+    (id > 0).then(|| node(id))
+}
+
+pub(crate) fn node_names(ids: &[u32]) -> Vec<String> {
+    ids.iter().map(|id| node(*id)).collect()
+}
+
 /// `N1 N2 N3`, or `-`.
-pub(crate) fn nodes(nodes: &[u32]) -> String {
-    let names: Vec<String> = nodes.iter().map(|id| node(*id)).collect();
-    or_dash((!names.is_empty()).then(|| names.join(" ")))
+pub(crate) fn nodes(ids: &[u32]) -> String {
+    or_dash(unless_empty(&node_names(ids).join(" ")))
+}
+
+/// Messages of nodes have an empty text for a missing one.
+pub(crate) fn unless_empty(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
 }

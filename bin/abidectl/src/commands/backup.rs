@@ -13,12 +13,11 @@ use crate::cli::Cli;
 use crate::client::Node;
 use crate::confirm::{Answer, confirm};
 use crate::failure::Failure;
-use crate::output::{count, json_lines, or_dash, size, table, time};
+use crate::output::{count, json_lines, or_dash, size, table, time, unless_empty};
 
 pub(crate) async fn create(node: &Node, to: &str, json: bool) -> Result<String, Failure> {
     let request = CreateBackupRequest { url: to.to_owned() };
-    let answer = node.snapshots().create_backup(request).await;
-    let steps = answer.map_err(|status| node.failure(&status))?.into_inner();
+    let steps = node.reply(node.snapshots().create_backup(request).await)?;
     let (backup, held_micros) = follow(node, steps, "stored", &mut None).await?;
     if json {
         let mut object = object(&backup);
@@ -66,22 +65,18 @@ async fn send_delete(
     node: &Node,
     request: DeleteBackupRequest,
 ) -> Result<(Backup, Option<u64>), Failure> {
-    let answer = node.snapshots().delete_backup(request).await;
-    let steps = answer.map_err(|status| node.failure(&status))?.into_inner();
+    let steps = node.reply(node.snapshots().delete_backup(request).await)?;
     follow(node, steps, "deleted", &mut None).await
 }
 
 pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Failure> {
     let request = ListBackupsRequest { url: at.to_owned() };
     let answer = node.snapshots().list_backups(request).await;
-    let found = answer
-        .map_err(|status| node.failure(&status))?
-        .into_inner()
-        .backups;
+    let found = node.reply(answer)?.backups;
     if json {
         return Ok(json_lines(found.iter().map(|backup| {
             let mut object = object(backup);
-            object["problem"] = json!(Some(&backup.problem).filter(|it| !it.is_empty()));
+            object["problem"] = json!(unless_empty(&backup.problem));
             object["unchecked"] = json!(backup.unchecked);
             object
         })));
@@ -146,8 +141,7 @@ pub(super) async fn verified(
         url: at.to_owned(),
         id: id.to_owned(),
     };
-    let answer = node.snapshots().verify_backup(request).await;
-    let steps = answer.map_err(|status| node.failure(&status))?.into_inner();
+    let steps = node.reply(node.snapshots().verify_backup(request).await)?;
     let mut intact = None;
     match (follow(node, steps, "verified", &mut intact).await, intact) {
         (Err(Failure::Refused { detail, .. }), Some(intact)) => {

@@ -24,8 +24,7 @@ pub(crate) async fn run(
                 .unwrap_or(u64::MAX),
             keep: wanted.keep.get(),
         };
-        let set = node.snapshots().set_backup_schedule(request).await;
-        set.map_err(|status| node.failure(&status))?;
+        node.reply(node.snapshots().set_backup_schedule(request).await)?;
     }
     Ok(match (node.describe().await?.backups, json) {
         (Some(schedule), true) => json_lines([object(&schedule)]),

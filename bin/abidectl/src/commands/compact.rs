@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::cli;
 use crate::client::Node;
 use crate::failure::Failure;
-use crate::output::{count, duration, json_lines, node, or_dash, size, table};
+use crate::output::{count, duration, json_lines, node, or_dash, size, table, unless_empty};
 
 /// Time between two progress checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -85,8 +85,7 @@ fn show(reply: &CompactReply, json: bool) -> String {
 }
 
 fn problem<'a>(node: &'a NodeCompaction, state: Option<&'a DatabaseState>) -> Option<&'a str> {
-    let problem = state.map_or(&node.problem, |state| &state.problem);
-    (!problem.is_empty()).then_some(problem)
+    unless_empty(state.map_or(&node.problem, |state| &state.problem))
 }
 
 fn row(of: &NodeCompaction, state: Option<&DatabaseState>) -> Vec<String> {

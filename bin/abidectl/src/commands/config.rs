@@ -64,17 +64,11 @@ pub(crate) async fn set(
 }
 
 async fn fetch(node: &Node) -> Result<ClusterConfig, Failure> {
-    let answer = node.operations().config(GetConfig {}).await;
-    answer
-        .map(tonic::Response::into_inner)
-        .map_err(|status| node.failure(&status))
+    node.reply(node.operations().config(GetConfig {}).await)
 }
 
 async fn send(node: &Node, request: SetConfig) -> Result<SetConfigReply, Failure> {
-    let answer = node.operations().change_config(request).await;
-    answer
-        .map(tonic::Response::into_inner)
-        .map_err(|status| node.failure(&status))
+    node.reply(node.operations().change_config(request).await)
 }
 
 /// Reports the progress until all partitions match the configuration.

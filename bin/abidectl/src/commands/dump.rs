@@ -68,7 +68,7 @@ fn show(log: u16, record: &LogRecord, json: bool) -> String {
     // Show an invalid response as it is.
     let commands: Value = serde_json::from_str(&record.commands)
         .unwrap_or_else(|_| Value::String(record.commands.clone()));
-    let problem = Some(&record.problem).filter(|problem| !problem.is_empty());
+    let problem = output::unless_empty(&record.problem);
     let at = (record.at > 0).then(|| output::time(record.at));
     if json {
         return output::json_lines([json!({

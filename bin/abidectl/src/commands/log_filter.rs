@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::cli;
 use crate::client::Node;
 use crate::failure::Failure;
-use crate::output::{json_lines, node, or_dash, table};
+use crate::output::{json_lines, known_node, or_dash, table, unless_empty};
 
 pub(crate) async fn run(
     asked: &Node,
@@ -46,33 +46,25 @@ fn show(reply: &LogFilterReply, json: bool) -> String {
     table(&header, reply.nodes.iter().map(row))
 }
 
-fn problem(filter: &NodeLogFilter) -> Option<&String> {
-    Some(&filter.problem).filter(|problem| !problem.is_empty())
-}
-
-fn id(filter: &NodeLogFilter) -> Option<String> {
-    (filter.node > 0).then(|| node(filter.node))
-}
-
 fn row(filter: &NodeLogFilter) -> Vec<String> {
     let state = filter.state.as_ref();
     vec![
-        or_dash(id(filter)),
+        or_dash(known_node(filter.node)),
         filter.name.clone(),
         or_dash(state.map(|state| &state.filter)),
         or_dash(state.map(|state| &state.configured)),
-        or_dash(problem(filter)),
+        or_dash(unless_empty(&filter.problem)),
     ]
 }
 
 fn object(filter: &NodeLogFilter) -> Value {
     let state = filter.state.as_ref();
     json!({
-        "node": id(filter),
+        "node": known_node(filter.node),
         "name": filter.name,
         "filter": state.map(|state| &state.filter),
         "configured": state.map(|state| &state.configured),
-        "problem": problem(filter),
+        "problem": unless_empty(&filter.problem),
     })
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::client::Node;
 use crate::failure::Failure;
-use crate::output::{json_lines, node, nodes, or_dash, table};
+use crate::output::{json_lines, node, node_names, nodes, or_dash, table, unless_empty};
 
 pub(crate) fn list(logs: &[LogEntry], json: bool) -> String {
     if json {
@@ -167,7 +167,6 @@ fn replica_rows(replica: &LogReplica) -> Vec<Vec<String>> {
 }
 
 fn object(log: &LogEntry) -> Value {
-    let names = |ids: &[u32]| ids.iter().map(|id| node(*id)).collect::<Vec<String>>();
     let segments: Vec<Value> = log
         .segments
         .iter()
@@ -176,7 +175,7 @@ fn object(log: &LogEntry) -> Value {
                 "epoch": segment.epoch,
                 "base": segment.base,
                 "end": segment.end,
-                "replicas": names(&segment.replicas),
+                "replicas": node_names(&segment.replicas),
                 "write_quorum": segment.write_quorum,
             })
         })
@@ -216,7 +215,7 @@ fn replica_object(replica: &LogReplica) -> Value {
         "segments": segments,
         "acknowledged": copy.map(|copy| copy.end),
         "behind_ms": copy.map(|copy| copy.behind_ms),
-        "unreachable": (!replica.unreachable.is_empty()).then_some(&replica.unreachable),
+        "unreachable": unless_empty(&replica.unreachable),
     })
 }
 

@@ -101,9 +101,7 @@ async fn write(
 
 async fn send(node: &Node, request: PutDocument) -> Result<u64, Failure> {
     let answer = node.operations().put(request).await;
-    answer
-        .map(|answer| answer.into_inner().version)
-        .map_err(|status| node.failure(&status))
+    Ok(node.reply(answer)?.version)
 }
 
 fn written(key: &str, version: u64, value: &Value, json: bool) -> String {

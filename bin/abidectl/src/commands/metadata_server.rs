@@ -3,7 +3,7 @@
 use abide_rpc::proto::cluster::{ClusterStatus, MetadataServerStatus, NodeEntry};
 use serde_json::json;
 
-use crate::output::{json_lines, node, nodes, or_dash, table};
+use crate::output::{json_lines, known_node, node, nodes, or_dash, table};
 
 pub(crate) fn list(cluster: &ClusterStatus, json: bool) -> String {
     let servers: Vec<_> = cluster
@@ -72,7 +72,7 @@ fn newest(cluster: &ClusterStatus) -> Option<&MetadataServerStatus> {
 }
 
 fn leader(status: &MetadataServerStatus) -> Option<String> {
-    (status.leader > 0).then(|| node(status.leader))
+    known_node(status.leader)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::cli::{self, Cli};
 use crate::client::Node;
 use crate::confirm::{Answer, confirm};
 use crate::failure::Failure;
-use crate::output::{count, json_lines, node};
+use crate::output::{count, json_lines, known_node, node};
 
 /// Time between two progress checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -109,20 +109,14 @@ async fn ask(
         force: request.force,
         dry_run,
     };
-    let answer = node.operations().node(message).await;
-    answer
-        .map(tonic::Response::into_inner)
-        .map_err(|status| node.failure(&status))
+    node.reply(node.operations().node(message).await)
 }
 
 async fn holdings(node: &Node, name: &str) -> Result<Holdings, Failure> {
     let message = GetHoldings {
         node: name.to_owned(),
     };
-    let answer = node.operations().node_holdings(message).await;
-    answer
-        .map(tonic::Response::into_inner)
-        .map_err(|status| node.failure(&status))
+    node.reply(node.operations().node_holdings(message).await)
 }
 
 /// Reports the progress until the node is drained.
@@ -199,7 +193,7 @@ fn waits(held: &Holdings) -> String {
 fn wait_object(wait: &Obstacle) -> Value {
     json!({
         "partition": wait.partition,
-        "node": (wait.node > 0).then(|| node(wait.node)),
+        "node": known_node(wait.node),
         "records_behind": (wait.behind > 0).then_some(wait.behind),
         "what": wait.what,
     })

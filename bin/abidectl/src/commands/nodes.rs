@@ -3,7 +3,7 @@
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeStatus};
 use serde_json::json;
 
-use crate::output::{json_lines, node, or_dash, since, table};
+use crate::output::{json_lines, node, or_dash, since, table, unless_empty};
 
 pub(crate) fn list(cluster: &ClusterStatus, extra: bool, json: bool) -> String {
     if json {
@@ -61,38 +61,36 @@ fn row(entry: &NodeEntry) -> Vec<String> {
 
 fn extra_row(entry: &NodeEntry) -> Vec<String> {
     let status = entry.status.as_ref();
-    let known = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     vec![
         node(entry.node),
         entry.name.clone(),
         entry.generation.to_string(),
         entry.state.clone(),
         entry.liveness.clone(),
-        or_dash(known(&entry.location)),
+        or_dash(unless_empty(&entry.location)),
         or_dash(status.map(|status| status.version_and_commit())),
         or_dash((entry.state_machine > 0).then_some(entry.state_machine)),
-        or_dash(known(&entry.features.join(" "))),
+        or_dash(unless_empty(&entry.features.join(" "))),
         or_dash(status.map(|status| status.metadata_version)),
-        or_dash(known(&entry.ingress_address)),
-        or_dash(known(&entry.admin_address)),
+        or_dash(unless_empty(&entry.ingress_address)),
+        or_dash(unless_empty(&entry.admin_address)),
     ]
 }
 
 fn object(entry: &NodeEntry) -> serde_json::Value {
     let status = entry.status.as_ref();
-    let known = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     json!({
         "node": node(entry.node),
         "name": entry.name,
         "generation": entry.generation,
         "address": entry.address,
-        "ingress_address": known(&entry.ingress_address),
-        "admin_address": known(&entry.admin_address),
+        "ingress_address": unless_empty(&entry.ingress_address),
+        "admin_address": unless_empty(&entry.admin_address),
         "roles": entry.roles,
         "location": entry.location,
         "state": entry.state,
         "liveness": entry.liveness,
-        "unreachable": known(&entry.unreachable),
+        "unreachable": unless_empty(&entry.unreachable),
         "version": status.map(|status| status.version.clone()),
         "commit": status.map(|status| status.commit.clone()),
         "state_machine": (entry.state_machine > 0).then_some(entry.state_machine),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::cli::Sort;
 use crate::failure::Failure;
-use crate::output::{json_lines, node, nodes, or_dash, table};
+use crate::output::{json_lines, node, node_names, nodes, or_dash, table, unless_empty};
 
 /// A copy of a log that lacks a record for this long is complete: the record is on its way.
 const IN_FLIGHT_MS_MAX: u64 = 1000;
@@ -104,7 +104,7 @@ fn replica_object(
         "archived": status.and_then(snapshot_lsn),
         "tail": status.map(|status| status.tail),
         "state": status.map_or("unreachable", |status| status.state.as_str()),
-        "problem": status.and_then(problem),
+        "problem": status.and_then(|status| unless_empty(&status.problem)),
     })
 }
 
@@ -126,12 +126,8 @@ fn replica_row(
         or_dash(status.and_then(snapshot_lsn)),
         or_dash(status.map(lag)),
         state.to_owned(),
-        or_dash(status.and_then(problem)),
+        or_dash(status.and_then(|status| unless_empty(&status.problem))),
     ]
-}
-
-fn problem(status: &ReplicaStatus) -> Option<&str> {
-    (!status.problem.is_empty()).then_some(&status.problem)
 }
 
 /// The partition key of an invocation id, or of the key of an object or workflow.
@@ -197,7 +193,6 @@ fn row(cluster: &ClusterStatus, entry: &PartitionEntry) -> Vec<String> {
 fn object(cluster: &ClusterStatus, entry: &PartitionEntry) -> Value {
     let leader = leader(entry);
     let status = leader.and_then(|leader| replica(cluster, leader, entry.partition));
-    let replicas: Vec<String> = entry.replicas.iter().map(|id| node(*id)).collect();
     json!({
         "partition": entry.partition,
         "leader": leader.map(node),
@@ -211,7 +206,7 @@ fn object(cluster: &ClusterStatus, entry: &PartitionEntry) -> Value {
         "tail": status.map(|status| status.tail),
         "state": state(cluster, entry),
         "log_copies": status.map(|status| status.log_copies.iter().map(copy_object).collect::<Vec<_>>()),
-        "replicas": replicas,
+        "replicas": node_names(&entry.replicas),
     })
 }
 

@@ -10,7 +10,7 @@ use crate::cli::{self, Cli};
 use crate::client::Node;
 use crate::confirm::{Answer, confirm};
 use crate::failure::Failure;
-use crate::output::{json_lines, node, nodes, or_dash, table};
+use crate::output::{json_lines, known_node, node_names, nodes, or_dash, table, unless_empty};
 use crate::select::selects;
 
 pub(crate) async fn leadership(
@@ -170,10 +170,7 @@ async fn change_rules(asked: &Node, partitions: &[u32], change: Change) -> Resul
         partitions: partitions.to_vec(),
         change: Some(change),
     };
-    let answer = asked.operations().set_rules(request).await;
-    let answer = answer
-        .map_err(|status| asked.failure(&status))?
-        .into_inner();
+    let answer = asked.reply(asked.operations().set_rules(request).await)?;
     if answer.changed.is_empty() {
         note!("already up to date");
     }
@@ -182,8 +179,7 @@ async fn change_rules(asked: &Node, partitions: &[u32], change: Change) -> Resul
 
 async fn reassign(asked: &Node, request: Reassign) -> Result<Vec<Reassigned>, Failure> {
     let answer = asked.operations().reassign_partitions(request).await;
-    let answer = answer.map_err(|status| asked.failure(&status))?;
-    Ok(answer.into_inner().partitions)
+    Ok(asked.reply(answer)?.partitions)
 }
 
 /// A partition with its rule and the name of its leader.
@@ -196,10 +192,7 @@ struct Row {
 async fn rows(asked: &Node, wanted: &[u32]) -> Result<Vec<Row>, Failure> {
     let cluster = asked.describe().await?;
     let answer = asked.operations().rules(GetRules {}).await;
-    let rules = answer
-        .map_err(|status| asked.failure(&status))?
-        .into_inner()
-        .rules;
+    let rules = asked.reply(answer)?.rules;
     if let Some(missing) = wanted
         .iter()
         .find(|partition| **partition >= cluster.partitions_count)
@@ -229,24 +222,16 @@ fn combine(cluster: &ClusterStatus, rules: &[Rule], wanted: &[u32]) -> Vec<Row> 
         .collect()
 }
 
-fn known(number: u32) -> Option<String> {
-    (number > 0).then(|| node(number))
-}
-
-fn text(text: &str) -> Option<&str> {
-    (!text.is_empty()).then_some(text)
-}
-
 fn show_leadership(rows: &[Row], json: bool) -> String {
     if json {
         return json_lines(rows.iter().map(|row| {
             json!({
                 "partition": row.entry.partition,
-                "leader": known(row.entry.leader),
+                "leader": known_node(row.entry.leader),
                 "leader_name": row.leader_name,
                 "epoch": row.entry.epoch,
-                "pinned": known(row.rule.pinned),
-                "frozen": text(&row.rule.leadership_frozen),
+                "pinned": known_node(row.rule.pinned),
+                "frozen": unless_empty(&row.rule.leadership_frozen),
             })
         }));
     }
@@ -256,26 +241,25 @@ fn show_leadership(rows: &[Row], json: bool) -> String {
         rows.iter().map(|row| {
             vec![
                 row.entry.partition.to_string(),
-                or_dash(known(row.entry.leader)),
+                or_dash(known_node(row.entry.leader)),
                 or_dash(row.leader_name.as_ref()),
                 row.entry.epoch.to_string(),
-                or_dash(known(row.rule.pinned)),
-                or_dash(text(&row.rule.leadership_frozen)),
+                or_dash(known_node(row.rule.pinned)),
+                or_dash(unless_empty(&row.rule.leadership_frozen)),
             ]
         }),
     )
 }
 
 fn show_placement(rows: &[Row], json: bool) -> String {
-    let names = |ids: &[u32]| ids.iter().map(|id| node(*id)).collect::<Vec<_>>();
     if json {
         return json_lines(rows.iter().map(|row| {
             json!({
                 "partition": row.entry.partition,
-                "replicas": names(&row.entry.replicas),
-                "next": names(&row.entry.next),
+                "replicas": node_names(&row.entry.replicas),
+                "next": node_names(&row.entry.next),
                 "write_quorum": row.entry.write_quorum,
-                "frozen": text(&row.rule.placement_frozen),
+                "frozen": unless_empty(&row.rule.placement_frozen),
             })
         }));
     }
@@ -283,7 +267,7 @@ fn show_placement(rows: &[Row], json: bool) -> String {
     table(
         &header,
         rows.iter().map(|row| {
-            let placement = match text(&row.rule.placement_frozen) {
+            let placement = match unless_empty(&row.rule.placement_frozen) {
                 Some(reason) => format!("frozen: {reason}"),
                 None => "automatic".to_owned(),
             };
@@ -309,7 +293,7 @@ fn show_reassigned(done: &[Reassigned], json: bool) -> String {
             vec![
                 row.partition.to_string(),
                 row.epoch.to_string(),
-                or_dash(known(row.leader)),
+                or_dash(known_node(row.leader)),
                 nodes(&row.replicas),
                 nodes(&row.next),
             ]
@@ -318,13 +302,12 @@ fn show_reassigned(done: &[Reassigned], json: bool) -> String {
 }
 
 fn object(row: &Reassigned) -> Value {
-    let names = |ids: &[u32]| ids.iter().map(|id| node(*id)).collect::<Vec<_>>();
     json!({
         "partition": row.partition,
         "epoch": row.epoch,
-        "leader": known(row.leader),
-        "replicas": names(&row.replicas),
-        "next": names(&row.next),
+        "leader": known_node(row.leader),
+        "replicas": node_names(&row.replicas),
+        "next": node_names(&row.next),
     })
 }
 

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::client::Node;
 use crate::confirm::{Answer, confirm};
 use crate::failure::Failure;
-use crate::output::{self, json_lines, node, nodes, or_dash, table};
+use crate::output::{self, json_lines, node, node_names, nodes, or_dash, table, unless_empty};
 
 /// Maximum time to wait for a recovery.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -145,7 +145,7 @@ fn metadata_row(server: &MetadataHolding) -> Vec<String> {
     };
     vec![
         or_dash(member.then(|| node(server.node))),
-        or_dash((!server.name.is_empty()).then_some(&server.name)),
+        or_dash(unless_empty(&server.name)),
         server.address.clone(),
         or_dash(member.then_some(server.term)),
         or_dash(server.last.as_ref().map(position)),
@@ -172,14 +172,14 @@ fn metadata_object(server: &MetadataHolding) -> Value {
         "node": member.then(|| node(server.node)),
         "name": server.name,
         "address": server.address,
-        "unreachable": (!server.unreachable.is_empty()).then_some(&server.unreachable),
+        "unreachable": unless_empty(&server.unreachable),
         "fingerprint": member.then(|| format!("{:016x}", server.fingerprint)),
         "term": server.term,
         "last": server.last.as_ref().map(|last| last.index),
         "last_term": server.last.as_ref().map(|last| last.term),
         "committed": server.committed,
         "applied": server.applied,
-        "voters": server.voters.iter().map(|voter| node(*voter)).collect::<Vec<String>>(),
+        "voters": node_names(&server.voters),
         "documents": documents,
     })
 }
@@ -390,7 +390,7 @@ fn log_object(log: &LogSurvey) -> Value {
                 },
                 "tail": voter.tail,
                 "committed": voter.committed,
-                "unreachable": (!voter.unreachable.is_empty()).then_some(&voter.unreachable),
+                "unreachable": unless_empty(&voter.unreachable),
             })
         })
         .collect();
@@ -412,7 +412,7 @@ fn log_object(log: &LogSurvey) -> Value {
         "known": log.known,
         "restarts_from_store": log.restarts_from_store,
         "ordered": log.ordered,
-        "obstacle": (!log.obstacle.is_empty()).then_some(&log.obstacle),
+        "obstacle": unless_empty(&log.obstacle),
     })
 }
 

@@ -135,10 +135,7 @@ async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Fail
             .snapshots()
             .list_backups(ListBackupsRequest { url })
             .await;
-        let backups = listed
-            .map_err(|status| node.failure(&status))?
-            .into_inner()
-            .backups;
+        let backups = node.reply(listed)?.backups;
         let is_earlier =
             |backup: &Backup| i128::from(backup.created_at) < before.as_millisecond().into();
         let found = backups.into_iter().rfind(is_earlier);
@@ -157,8 +154,7 @@ async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Fail
             .await?
             .id;
     }
-    let plan = node.snapshots().plan_restore(request).await;
-    let plan = plan.map_err(|status| node.failure(&status))?.into_inner();
+    let plan = node.reply(node.snapshots().plan_restore(request).await)?;
     match from.is_paused && !has_document(&plan, PAUSED) {
         true => Err(node.refused("its version does not support `--paused`".to_owned())),
         false => Ok(plan),
@@ -196,10 +192,7 @@ fn secrets(plan: &PlanRestoreReply) -> &'static str {
 /// Ends the pause of a restored cluster.
 pub(crate) async fn resume(node: &Node, json: bool) -> Result<String, Failure> {
     let reply = node.snapshots().resume(ResumeRequest {}).await;
-    let was_paused = reply
-        .map_err(|status| node.failure(&status))?
-        .into_inner()
-        .was_paused;
+    let was_paused = node.reply(reply)?.was_paused;
     // The cluster has resumed, even if its status is unavailable.
     let restored = node
         .describe()

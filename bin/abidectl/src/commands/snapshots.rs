@@ -8,12 +8,11 @@ use serde_json::json;
 
 use crate::client::Node;
 use crate::failure::Failure;
-use crate::output::{json_lines, or_dash, size, table, time};
+use crate::output::{json_lines, or_dash, size, table, time, unless_empty};
 
 pub(crate) async fn list(node: &Node, partitions: &[u32], json: bool) -> Result<String, Failure> {
     let partitions = partitions.to_vec();
-    let answer = node.snapshots().list(ListSnapshots { partitions }).await;
-    let found = answer.map_err(|status| node.failure(&status))?.into_inner();
+    let found = node.reply(node.snapshots().list(ListSnapshots { partitions }).await)?;
     Ok(show(&found, json))
 }
 
@@ -33,13 +32,13 @@ fn show(found: &ListSnapshotsReply, json: bool) -> String {
                 "partition": partition.partition,
                 "destination": found.destination,
                 "snapshots": snapshots.collect::<Vec<_>>(),
-                "problem": (!partition.problem.is_empty()).then_some(&partition.problem),
+                "problem": unless_empty(&partition.problem),
             })
         }));
     }
     let header = ["PARTITION", "LSN", "CREATED", "SIZE", "SNAPSHOT", "PROBLEM"];
     let rows = found.partitions.iter().flat_map(|partition| {
-        let problem = or_dash((!partition.problem.is_empty()).then_some(&partition.problem));
+        let problem = or_dash(unless_empty(&partition.problem));
         let number = partition.partition.to_string();
         let mut rows: Vec<_> = (partition.snapshots.iter())
             .map(|snapshot| {
@@ -74,8 +73,7 @@ pub(crate) async fn create(
         min_lsn,
         trim,
     };
-    let answer = node.snapshots().create(request).await;
-    let mut answers = answer.map_err(|status| node.failure(&status))?.into_inner();
+    let mut answers = node.reply(node.snapshots().create(request).await)?;
     let mut outcomes = Vec::new();
     while let Some(outcome) = answers
         .message()

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::cli::Sort;
 use crate::commands::{nodes, partitions};
 use crate::failure::Failure;
-use crate::output::{json_lines, node, or_dash};
+use crate::output::{json_lines, known_node, or_dash};
 
 /// The page. A failure if the cluster has problems other than notices.
 pub(crate) fn show(cluster: &ClusterStatus, extra: bool, json: bool) -> Result<String, Failure> {
@@ -40,7 +40,7 @@ fn summary(cluster: &ClusterStatus) -> Summary {
         total: cluster.partitions_count as usize,
         active: partitions::active(cluster),
         alive: cluster.nodes.iter().filter(alive).count(),
-        leader: (cluster.metadata_leader > 0).then(|| node(cluster.metadata_leader)),
+        leader: known_node(cluster.metadata_leader),
     }
 }
 

@@ -44,8 +44,7 @@ pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<Stri
         any_version: false,
         dry_run: false,
     };
-    let written = node.operations().put(request).await;
-    written.map_err(|status| node.failure(&status))?;
+    node.reply(node.operations().put(request).await)?;
     Ok(text)
 }
 

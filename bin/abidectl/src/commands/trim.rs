@@ -67,10 +67,7 @@ async fn ask(
         force,
         dry_run,
     };
-    let answer = node.operations().trim_log(request).await;
-    answer
-        .map(tonic::Response::into_inner)
-        .map_err(|status| node.failure(&status))
+    node.reply(node.operations().trim_log(request).await)
 }
 
 fn show(outcomes: &[Outcome], json: bool) -> String {
