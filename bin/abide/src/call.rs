@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use self::progress::Identity;
 use crate::cli::Call;
 use crate::failure::Failure;
-use crate::server::{Server, decode, parameters, route};
+use crate::server::{Server, bytes, decode, parameters, route};
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
@@ -46,11 +46,7 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
     }
     let id = response.headers().get("x-restate-id");
     let id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
-    let url = response.url().to_string();
-    let bytes = response.bytes().await.map_err(|error| Failure::Response {
-        url,
-        detail: error.to_string(),
-    })?;
+    let bytes = bytes(response).await?;
     let text = String::from_utf8_lossy(&bytes);
     if json {
         let result = serde_json::from_str(&text).unwrap_or_else(|_| Value::String(text.into()));

@@ -8,14 +8,14 @@ mod traffic;
 use std::time::{Duration, Instant};
 
 use abide_admin_types::traffic::{DeploymentTraffic, TrafficState};
-use abide_terminal::{Answer, confirm, json_lines, note};
+use abide_terminal::{json_lines, note};
 use abide_types::DeploymentId;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use self::traffic::Shares;
 use crate::cli::{Cli, Deployments, DeploymentsCommand as Command, Ramp};
-use crate::failure::Failure;
+use crate::failure::{Failure, confirm};
 use crate::server::{Server, parameters, route};
 
 /// How often `ramp --wait` repeats why a stage is held. The reason contains counts, which change all the time.
@@ -92,9 +92,10 @@ async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> 
         body["min_invocations"] = options.min_invocations.into();
     }
     change(server, id, body).await.map_err(|failure| {
-        failure.advise(409, || {
-            "run `abide deployments` to see the address and the state of each deployment".to_owned()
-        })
+        failure.advise(
+            409,
+            "run `abide deployments` to see the address and the state of each deployment",
+        )
     })?;
     if !options.wait {
         return Ok(());
@@ -142,13 +143,13 @@ async fn remove(
         "{} ({id}) will be removed, even if invocations need it",
         share.address
     );
-    if force && !confirm(&[plan], &Answer::Yes, cli.yes) {
-        return Err(Failure::NotConfirmed);
+    if force {
+        confirm(&[plan], cli.yes)?;
     }
     let path = route(&["deployments", id]) + &parameters(&[("force", force.then_some("true"))]);
     server.admin(Method::DELETE, &path, None).await.map_err(|failure| {
         let lacks_handler = failure.to_string().contains("lacks the handler");
-        failure.advise(409, || match share.services.iter().any(|it| 0 < it.percent) {
+        failure.advise(409, match share.services.iter().any(|it| 0 < it.percent) {
             true => "run `abide deployments` to see which deployments get new invocations".to_owned(),
             false if lacks_handler => "keep the deployment running for this work, or register a version that has the handler".to_owned(),
             false => format!("run `abide invocations list --on {id} --status unfinished`, or `abide deployments move {id} --to DEPLOYMENT`"),

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::io;
 
+use abide_terminal::Answer;
+
 use crate::cli::{ADMIN_VARIABLE, AUTHORITY_VARIABLE, INGRESS_VARIABLE, TOKEN_VARIABLE};
 
 /// Why a command failed.
@@ -100,12 +102,12 @@ impl Failure {
     }
 
     /// Adds a hint to a response with this status.
-    pub(crate) fn advise(mut self, status: u16, hint: impl FnOnce() -> String) -> Self {
+    pub(crate) fn advise(mut self, status: u16, hint: impl Into<String>) -> Self {
         if let Self::Rejected(rejection) = &mut self
             && rejection.status == status
             && rejection.hint.is_none()
         {
-            rejection.hint = Some(hint());
+            rejection.hint = Some(hint.into());
         }
         self
     }
@@ -167,4 +169,10 @@ impl Failure {
             _ => 1,
         }
     }
+}
+
+/// Prints the plan and asks for confirmation, unless `yes` is set.
+pub(crate) fn confirm(plan: &[String], yes: bool) -> Result<(), Failure> {
+    let is_confirmed = abide_terminal::confirm(plan, &Answer::Yes, yes);
+    is_confirmed.then_some(()).ok_or(Failure::NotConfirmed)
 }

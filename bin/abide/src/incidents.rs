@@ -2,12 +2,12 @@
 
 use abide_admin_types::incidents::{Advice, Incident, Incidents, Kind};
 use abide_input::text::shell_word;
-use abide_terminal::{count, json_lines, note, or_dash, since};
+use abide_terminal::{count, json_lines, note, or_dash};
 
 use crate::cli::{Cli, Incidents as Options, Target};
 use crate::failure::Failure;
-use crate::invocations::elapsed;
-use crate::json::{WithJson, items};
+use crate::format::ago;
+use crate::json::{WithJson, items, with_short_times};
 use crate::server::{Server, parameters};
 use crate::services::check_names;
 
@@ -17,7 +17,7 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     let path = format!("/api/v1/incidents{}", parameters(&[("service", service)]));
     let found = server.get(&path).await;
     let WithJson::<Incidents> { json, body } =
-        found.map_err(|failure| failure.advise(404, || "upgrade the server".to_owned()))?;
+        found.map_err(|failure| failure.advise(404, "upgrade the server"))?;
     let mut incidents = body.incidents;
     if !body.complete {
         note!(
@@ -41,7 +41,7 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
         let lines = items(&json, "incidents").into_iter().zip(&incidents);
         return Ok(json_lines(lines.map(|(mut line, incident)| {
             line["command"] = (command(incident) + &target).into();
-            line
+            with_short_times(line, &["/since"])
         })));
     }
     let blocks = incidents.iter().map(|it| {
@@ -91,7 +91,7 @@ fn headline(incident: &Incident) -> String {
         incident.service,
         incident.handler,
         counts.join(", "),
-        since(elapsed(incident.since.0))
+        ago(incident.since.0)
     );
     if !incident.deployments.is_empty() {
         line += &format!("; {}", releases.collect::<Vec<_>>().join(", "));

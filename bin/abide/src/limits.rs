@@ -1,7 +1,7 @@
 //! `abide limits`: shows and changes the rules that limit when attempts start. Start at [`run`].
 
 use abide_input::number;
-use abide_terminal::{Answer, confirm, duration, inline, json_lines, note, or_dash, since, table};
+use abide_terminal::{duration, inline, json_lines, note, or_dash, table};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use reqwest::Method;
@@ -9,7 +9,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cli::{Cli, Limits, LimitsCommand as Command, SetLimit};
-use crate::failure::Failure;
+use crate::failure::{Failure, confirm};
+use crate::format::ago;
 use crate::server::{Server, decode};
 
 const QUERY: &str = "select pattern, concurrency, rate, burst, priority, paused, closed_until, disabled, \
@@ -85,9 +86,7 @@ async fn change(server: &Server, rule: &Value) -> Result<Value, Failure> {
 
 async fn delete(server: &Server, subject: &str, cli: &Cli) -> Result<String, Failure> {
     let plan = format!("the rule for '{subject}' will be deleted");
-    if !confirm(&[plan], &Answer::Yes, cli.yes) {
-        return Err(Failure::NotConfirmed);
-    }
+    confirm(&[plan], cli.yes)?;
     let body = json!([{ "pattern": subject }]);
     let deleted = server.admin(Method::POST, "/limits/rules/bulk-delete", Some(&body));
     let deleted: Vec<String> = decode(deleted.await.map_err(advise)?).await?;
@@ -104,10 +103,7 @@ fn advise(failure: Failure) -> Failure {
     if !failure.to_string().contains("pattern`") {
         return failure;
     }
-    failure.advise(422, || {
-        "use a subject such as `service:Shop`, `service:Shop/order`, `key:Shop/ada`, `client:shop` or the name of a scope"
-            .to_owned()
-    })
+    failure.advise(422, "use a subject such as `service:Shop`, `service:Shop/order`, `key:Shop/ada`, `client:shop` or the name of a scope")
 }
 
 fn done(response: Value, text: String, cli: &Cli) -> String {
@@ -193,14 +189,7 @@ fn list(rules: &[Rule]) -> String {
     }
     let now = Timestamp::now();
     let rows = rules.iter().map(|rule| {
-        let waiting = rule.waiting_since.map(|at| {
-            let millis = now.as_millisecond() - at.as_millisecond();
-            format!(
-                "{}, {}",
-                rule.num_waiting,
-                since(u64::try_from(millis).unwrap_or(0))
-            )
-        });
+        let waiting = (rule.waiting_since).map(|at| format!("{}, {}", rule.num_waiting, ago(at)));
         vec![
             rule.pattern.clone(),
             limits(rule, now),

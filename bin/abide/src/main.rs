@@ -12,6 +12,7 @@ mod commands;
 mod deployments;
 mod dev;
 mod failure;
+mod format;
 mod incidents;
 mod init;
 mod invocations;

@@ -9,13 +9,12 @@ mod show;
 
 use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
 use abide_input::time::{self, Context, Direction};
-use abide_terminal::{Answer, confirm};
 use serde_json::{Map, Value, json};
 
 use self::requests::{Request, Schedule, all, delete, get, post, put};
 use crate::call::{check_json, name_and_value, parts, text_or_stdin};
 use crate::cli::{Cli, Schedules, SchedulesCommand as Command, SetSchedule};
-use crate::failure::Failure;
+use crate::failure::{Failure, confirm};
 use crate::json::WithJson;
 use crate::server::{Server, route};
 
@@ -57,9 +56,7 @@ pub(crate) async fn run(
         Command::Delete { name } => {
             get(server, name).await?;
             let plan = format!("the schedule '{name}' will be deleted; its invocations continue");
-            if !confirm(&[plan], &Answer::Yes, cli.yes) {
-                return Err(Failure::NotConfirmed);
-            }
+            confirm(&[plan], cli.yes)?;
             delete(server, name, "").await?;
             Ok(String::new())
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use abide_admin_types::error::ErrorDescriptionResponse;
 use abide_input::{address, text};
 use abide_terminal::{note, root_cause};
+use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WARNING};
 use reqwest::{Certificate, Client, Method, RequestBuilder, Response};
@@ -90,14 +91,12 @@ impl Server {
             .connect_timeout(CONNECT_TIMEOUT)
             .no_proxy()
             .build()
-            .map_err(|error| Failure::Io {
-                what: "create an HTTP client".to_owned(),
-                source: std::io::Error::other(error),
-            })?;
+            .map_err(std::io::Error::other)
+            .map_err(Failure::cannot("create an HTTP client"))?;
         Ok(Self {
             http,
-            admin: base(&target.admin)?,
-            ingress: base(&target.ingress)?,
+            admin: base(&target.admin, 9070)?,
+            ingress: base(&target.ingress, 8080)?,
         })
     }
 
@@ -125,11 +124,6 @@ impl Server {
             request = request.json(body);
         }
         self.send(Api::Admin, request).await
-    }
-
-    /// Posts bytes to the admin API.
-    pub(crate) async fn post_bytes(&self, path: &str, body: String) -> Result<Response, Failure> {
-        self.send_bytes(Method::POST, path, body).await
     }
 
     /// Like [`Self::admin`], with a body that is sent unchanged.
@@ -238,11 +232,18 @@ impl Server {
 /// Reads the JSON in a response.
 pub(crate) async fn decode<T: DeserializeOwned>(response: Response) -> Result<T, Failure> {
     let url = response.url().to_string();
-    let fail = |error: reqwest::Error| Failure::Response {
-        url,
-        detail: root_cause(&error),
-    };
-    response.json().await.map_err(fail)
+    response.json().await.map_err(|error| invalid(url, &error))
+}
+
+/// Reads the body of a response.
+pub(crate) async fn bytes(response: Response) -> Result<Bytes, Failure> {
+    let url = response.url().to_string();
+    response.bytes().await.map_err(|error| invalid(url, &error))
+}
+
+fn invalid(url: String, error: &reqwest::Error) -> Failure {
+    let detail = root_cause(error);
+    Failure::Response { url, detail }
 }
 
 /// The certificates in a PEM file.
@@ -252,17 +253,14 @@ fn authorities(path: &Path) -> Result<Vec<Certificate>, Failure> {
         let found = found.ok().filter(|found| !found.is_empty());
         found.ok_or_else(|| std::io::Error::other("it contains no certificate"))
     };
-    read().map_err(|source| Failure::Io {
-        what: format!("read {}", path.display()),
-        source,
-    })
+    read().map_err(Failure::cannot(&format!("read {}", path.display())))
 }
 
 /// The URL without a slash at its end.
-fn base(url: &str) -> Result<String, Failure> {
+pub(crate) fn base(url: &str, usual_port: u16) -> Result<String, Failure> {
     let parsed = address::url(url).map_err(|error| Failure::Usage {
         message: format!("invalid URL '{url}': {error}"),
-        hint: "use a URL such as http://localhost:9070".to_owned(),
+        hint: format!("use a URL such as http://localhost:{usual_port}"),
     })?;
     Ok(parsed.to_string().trim_end_matches('/').to_owned())
 }
@@ -326,10 +324,13 @@ mod tests {
     #[test]
     fn urls_need_a_host() {
         for url in ["http://localhost:9070/", "localhost:9070"] {
-            assert_eq!(base(url).unwrap(), "http://localhost:9070");
+            assert_eq!(base(url, 9070).unwrap(), "http://localhost:9070");
         }
         for wrong in ["", "ftp://x"] {
-            assert!(matches!(base(wrong), Err(Failure::Usage { .. })), "{wrong}");
+            assert!(
+                matches!(base(wrong, 9070), Err(Failure::Usage { .. })),
+                "{wrong}"
+            );
         }
     }
 }

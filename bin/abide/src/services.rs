@@ -85,10 +85,13 @@ async fn get_of<T: DeserializeOwned>(
         Err(failure) if failure.has_status(404) => {
             let services = all(server).await?;
             let known = services.iter().map(|it| &*it.name);
-            Err(failure.advise(404, || match closest(service, known) {
-                Some(meant) => format!("did you mean {meant}?"),
-                None => "run `abide services` to see all services".to_owned(),
-            }))
+            Err(failure.advise(
+                404,
+                match closest(service, known) {
+                    Some(meant) => format!("did you mean {meant}?"),
+                    None => "run `abide services` to see all services".to_owned(),
+                },
+            ))
         }
         found => found,
     }
@@ -162,7 +165,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     let response = server
         .admin(Method::POST, "/deployments", Some(&body))
         .await
-        .map_err(|failure| failure.advise(500, || match options.url.strip_prefix("registry://") {
+        .map_err(|failure| failure.advise(500, match options.url.strip_prefix("registry://") {
             Some(name) => format!("check that an instance runs, for example with `abide run --service {name} -- node app.js`"),
             None => "check that the service runs and that the server can reach this URL; in a container, `localhost` is the container itself".to_owned(),
         }))?;

@@ -11,9 +11,7 @@ use crate::server::Server;
 pub(crate) async fn run(server: &Server, query: &str, json: bool) -> Result<String, Failure> {
     let begun = Instant::now();
     let rows: Rows = server.query(query).await.map_err(|failure| {
-        failure.advise(400, || {
-            "run `abide sql 'show tables'` to see the tables".to_owned()
-        })
+        failure.advise(400, "run `abide sql 'show tables'` to see the tables")
     })?;
     if let Some(error) = &rows.error {
         // Incomplete rows could be mistaken for the result.

@@ -6,14 +6,14 @@ mod change;
 mod values;
 
 use abide_admin_types::state::StatePageEntry;
-use abide_terminal::{Answer, confirm, inline, json_lines, note, size, table};
+use abide_terminal::{inline, json_lines, note, size, table};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::values::{Object, Part, shown};
 use crate::call::{check_json, text_or_stdin};
 use crate::cli::{Cli, State};
-use crate::failure::Failure;
+use crate::failure::{Failure, confirm};
 use crate::server::{Server, quote};
 use crate::services::check_names;
 
@@ -191,9 +191,7 @@ async fn remove(server: &Server, object: Object<'_>, name: &str, yes: bool) -> R
         return Ok(());
     }
     let plan = format!("the entry '{}' of {object} will be deleted", inline(name));
-    if !confirm(&[plan], &Answer::Yes, yes) {
-        return Err(Failure::NotConfirmed);
-    }
+    confirm(&[plan], yes)?;
     change::entry(server, object, name, &version, None).await
 }
 
@@ -212,8 +210,6 @@ async fn clear(server: &Server, object: Object<'_>, yes: bool) -> Result<(), Fai
         "{count} {entries} of {object} will be deleted: {}",
         names.join(", ")
     );
-    if !confirm(&[plan], &Answer::Yes, yes) {
-        return Err(Failure::NotConfirmed);
-    }
+    confirm(&[plan], yes)?;
     change::clear(server, object, &summary.version).await
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use abide_admin_types::invocations::SummarizedInvocation;
 use abide_admin_types::replays::{ReplayResult, ReplayResults};
-use abide_terminal::{Answer, confirm, count, json_lines, note, piece};
+use abide_terminal::{count, json_lines, note, piece};
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::traffic::Shares;
 use crate::cli::{Check, Cli, Filter, Move};
-use crate::failure::Failure;
+use crate::failure::{Failure, confirm};
 use crate::invocations::{Pages, first_line};
 use crate::progress::Progress;
 use crate::server::{Server, route};
@@ -117,8 +117,8 @@ pub(super) async fn move_all(
         to.address
     );
     let plan = "invocations that wait for an awakeable will move too, although the check cannot detect inserted awakeables";
-    if options.force && !options.dry_run && !confirm(&[plan.to_owned()], &Answer::Yes, cli.yes) {
-        return Err(Failure::NotConfirmed);
+    if options.force && !options.dry_run {
+        confirm(&[plan.to_owned()], cli.yes)?;
     }
     let path = route(&["api", "v1", "deployments", &to.id, "moves"]);
     let body =

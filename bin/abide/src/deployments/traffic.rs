@@ -4,11 +4,11 @@ use abide_admin_types::traffic::{
     DeploymentTraffic, RampStatus, Release, ServiceTraffic, Traffic, TrafficState,
 };
 use abide_input::address;
-use abide_terminal::{json_lines, note, since, table, until};
-use jiff::Timestamp;
+use abide_terminal::{json_lines, note, table};
 use reqwest::Method;
 
 use crate::failure::Failure;
+use crate::format::{ago, ahead};
 use crate::json::{WithJson, items, with_short_times};
 use crate::server::Server;
 
@@ -21,7 +21,7 @@ impl Shares {
             .await;
         traffic
             .map(Self)
-            .map_err(|failure| failure.advise(404, || "upgrade the server".to_owned()))
+            .map_err(|failure| failure.advise(404, "upgrade the server"))
     }
 
     fn all(&self) -> &[DeploymentTraffic] {
@@ -101,14 +101,12 @@ impl Shares {
                 .services
                 .iter()
                 .map(|it| format!("{} {}%", it.name, it.percent));
-            let age = Timestamp::now()
-                .duration_since(share.created_at.0)
-                .as_millis();
+
             vec![
                 share.id.clone(),
                 share.address.clone(),
                 share.state.as_str().to_owned(),
-                since(age.try_into().unwrap_or(0)),
+                ago(share.created_at.0),
                 services.collect::<Vec<_>>().join(", "),
             ]
         });
@@ -171,13 +169,7 @@ pub(super) fn progress(ramp: &RampStatus) -> String {
     }
     match (&ramp.held, ramp.next_at) {
         (Some(reason), _) => format!("{text}; held, because {reason}"),
-        (None, Some(at)) => {
-            let left = at.0.duration_since(Timestamp::now()).as_millis();
-            format!(
-                "{text}; next stage: {}",
-                until(left.try_into().unwrap_or(0))
-            )
-        }
+        (None, Some(at)) => format!("{text}; next stage: {}", ahead(at.0)),
         (None, None) => text + "; this is the last stage",
     }
 }

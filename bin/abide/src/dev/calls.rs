@@ -8,6 +8,7 @@ use abide_service_protocol::ErrorCode;
 use tokio::sync::mpsc::Sender;
 
 use super::event::{CallEvent, Change, Event};
+use crate::format::millis_between;
 use crate::invocations::{Filter, by_ids, first_line, latest};
 use crate::server::Server;
 
@@ -94,8 +95,7 @@ fn change(before: Option<&SummarizedInvocation>, now: &SummarizedInvocation) -> 
     match now.status.as_str() {
         "completed" if was("completed") => None,
         "completed" => {
-            let millis = now.modified_at.0.as_millisecond() - now.created_at.0.as_millisecond();
-            let duration_ms = u64::try_from(millis).unwrap_or(0);
+            let duration_ms = millis_between(now.created_at.0, now.modified_at.0);
             Some(match &now.completion_failure {
                 Some(failure) => Change::Failed {
                     duration_ms,

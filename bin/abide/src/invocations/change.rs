@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use abide_admin_types::invocations::{BatchOperationResult, Succeeded};
-use abide_terminal::{Answer, confirm, count, inline, json_lines, note, report};
+use abide_terminal::{count, inline, json_lines, note, report};
 use reqwest::{Method, StatusCode};
 use serde_json::json;
 
@@ -12,7 +12,7 @@ use super::details::{Invocation, missing};
 use super::names::{Purpose, resolve};
 use super::search::Pages;
 use crate::cli::{Cli, Filter, Selection};
-use crate::failure::Failure;
+use crate::failure::{Failure, confirm};
 use crate::progress::Progress;
 use crate::server::{Server, decode, parameters, route};
 
@@ -80,19 +80,23 @@ impl Action<'_> {
 
     fn advise(self, id: &str, failure: Failure) -> Failure {
         let failure = match self {
-            Self::Purge => failure.advise(409, || {
-                format!("run `abide invocations cancel {id}` first, and wait until it has ended")
-            }),
-            Self::Pause | Self::Resume(_) | Self::Restart(_) => failure.advise(409, || {
-                format!("run `abide invocations why {id}` to see what it does")
-            }),
-            Self::Cancel | Self::Kill => failure.advise(409, || {
-                format!("run `abide invocations restart {id}` to run it again")
-            }),
+            Self::Purge => failure.advise(
+                409,
+                format!("run `abide invocations cancel {id}` first, and wait until it has ended"),
+            ),
+            Self::Pause | Self::Resume(_) | Self::Restart(_) => failure.advise(
+                409,
+                format!("run `abide invocations why {id}` to see what it does"),
+            ),
+            Self::Cancel | Self::Kill => failure.advise(
+                409,
+                format!("run `abide invocations restart {id}` to run it again"),
+            ),
         };
-        let failure = failure.advise(425, || {
-            format!("run `abide invocations why {id}` to see what it waits for")
-        });
+        let failure = failure.advise(
+            425,
+            format!("run `abide invocations why {id}` to see what it waits for"),
+        );
         match failure.has_status(404) {
             true => missing(id),
             false => failure,
@@ -150,9 +154,7 @@ pub(super) async fn change_matches(
     if let Action::Restart(_) = action {
         plan.push("all steps run again, also for invocations that were restarted before; callers do not get the new results".to_owned());
     }
-    if !confirm(&plan, &Answer::Yes, cli.yes) {
-        return Err(Failure::NotConfirmed);
-    }
+    confirm(&plan, cli.yes)?;
     let (mut progress, mut refused) = (Progress::of(pages.count), BTreeMap::new());
     let path = route(&["internal", "invocations_batch_operations", action.name()]);
     for ids in pages.callers_first(server).await?.chunks(BATCH) {
@@ -233,9 +235,7 @@ async fn change_each(
             .map(|it| format!("{} ({}) {effect}", inline(&it.target), it.id))
             .collect();
         ids = named.into_iter().map(|it| it.id).collect();
-        if !confirm(&plan, &Answer::Yes, cli.yes) {
-            return Err(Failure::NotConfirmed);
-        }
+        confirm(&plan, cli.yes)?;
     }
     let mut done = String::new();
     let mut failed = 0;

@@ -38,9 +38,7 @@ impl Invocation {
             quote(id)
         );
         let found = server.rows(&query).await.map_err(|failure| {
-            failure.advise(400, || {
-                "copy the complete id, which starts with inv_".to_owned()
-            })
+            failure.advise(400, "copy the complete id, which starts with inv_")
         })?;
         Ok(found.into_iter().next())
     }

@@ -1,8 +1,7 @@
 //! `abide invocations list`.
 
 use abide_admin_types::invocations::SummarizedInvocation;
-use abide_terminal::{json_lines, note, since, table};
-use jiff::Timestamp;
+use abide_terminal::{json_lines, note, table};
 use serde_json::json;
 
 use super::conditions::{check_spelling, with_ids};
@@ -11,6 +10,7 @@ use super::latest::{Filter, latest, shown_status};
 use super::search;
 use crate::cli::{self, List};
 use crate::failure::Failure;
+use crate::format::ago;
 use crate::json::with_short_times;
 use crate::server::Server;
 
@@ -56,7 +56,7 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
             row.id.clone(),
             row.target.clone(),
             status(row).to_owned(),
-            since(elapsed(row.created_at.0)),
+            ago(row.created_at.0),
             details(row),
         ]
     });
@@ -123,10 +123,4 @@ fn details(row: &SummarizedInvocation) -> String {
         _ => &row.last_failure,
     };
     first_line(failure.as_deref().unwrap_or("-")).to_owned()
-}
-
-/// Milliseconds since a time. Clocks can differ, so the time can be in the future.
-pub(crate) fn elapsed(since: Timestamp) -> u64 {
-    let millis = Timestamp::now().as_millisecond() - since.as_millisecond();
-    u64::try_from(millis).unwrap_or(0)
 }

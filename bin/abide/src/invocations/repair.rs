@@ -16,7 +16,7 @@ pub(super) async fn wake(server: &Server, name: &str, json: bool) -> Result<Stri
     let id = resolve(server, name, Purpose::Change).await?;
     let path = route(&["api", "v1", "invocations", &id, "wake"]);
     let woken = server.admin(Method::POST, &path, None).await;
-    woken.map_err(|failure| failure.advise(409, || why(&id)))?;
+    woken.map_err(|failure| failure.advise(409, why(&id)))?;
     Ok(done(&id, "wake", "woken", json))
 }
 
@@ -47,8 +47,8 @@ pub(super) async fn complete(
         &awakeable,
         action,
     ]);
-    let completed = server.post_bytes(&path, body).await;
-    completed.map_err(|failure| failure.advise(409, || why(&id)))?;
+    let completed = server.send_bytes(Method::POST, &path, body).await;
+    completed.map_err(|failure| failure.advise(409, why(&id)))?;
     Ok(done(&awakeable, action, past, json))
 }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use abide_input::{address, text};
+use abide_input::text;
 use abide_service_protocol::replay::{HEADER, Probe, Recording, Verdict, failed};
 use abide_terminal::{json_lines, root_cause};
 use reqwest::{Client, Method, RequestBuilder, Response, header};
@@ -10,16 +10,15 @@ use serde_json::json;
 
 use crate::cli::Replay;
 use crate::failure::Failure;
-use crate::server::{Server, route};
+use crate::server::{Server, base, bytes, route};
 
 pub(super) async fn export(server: &Server, id: &str) -> Result<String, Failure> {
     let path = route(&["api", "v1", "invocations", id, "export"]);
     let response = server.admin(Method::GET, &path, None).await?;
-    let export = response.text().await.map_err(|error| Failure::Response {
-        url: path,
-        detail: root_cause(&error),
-    })?;
-    Ok(export + "\n")
+    Ok(format!(
+        "{}\n",
+        String::from_utf8_lossy(&bytes(response).await?)
+    ))
 }
 
 /// Has no timeout, because the service may stand at a breakpoint.
@@ -31,11 +30,7 @@ pub(super) async fn replay(options: &Replay, json: bool) -> Result<String, Failu
     let content = std::fs::read(&options.file).and_then(|bytes| text::decode(&bytes));
     let recording = Recording::from_export(&content.map_err(unreadable)?);
     let recording = recording.map_err(|error| unreadable(io::Error::other(error)))?;
-    let base = address::url(&options.at).map_err(|error| Failure::Usage {
-        message: format!("invalid URL '{}': {error}", options.at),
-        hint: "use a URL such as http://localhost:9080".to_owned(),
-    })?;
-    let base = base.to_string().trim_end_matches('/').to_owned();
+    let base = base(&options.at, 9080)?;
     let mut verdict = Verdict::Compatible;
     for probe in recording.probes() {
         verdict = send(&base, &recording, probe)

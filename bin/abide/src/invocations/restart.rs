@@ -47,13 +47,12 @@ pub(super) async fn restart(
     let response = server.admin(Method::PATCH, &path, None).await;
     let response = response.map_err(|failure| {
         failure
-            .advise(409, || {
-                format!("run `abide invocations cancel {id}` first, or wait until it has ended")
-            })
-            .advise(410, || {
-                "call the handler again with `abide call`".to_owned()
-            })
-            .advise(422, || "start the workflow with another key".to_owned())
+            .advise(
+                409,
+                format!("run `abide invocations cancel {id}` first, or wait until it has ended"),
+            )
+            .advise(410, "call the handler again with `abide call`")
+            .advise(422, "start the workflow with another key")
     })?;
     let restarted: RestartAsNewInvocationResponse = decode(response).await?;
     Ok(match cli.json {

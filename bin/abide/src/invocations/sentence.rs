@@ -4,6 +4,8 @@ use abide_admin_types::waiting::{Advice, Chain, Link};
 use abide_terminal::{count, duration, inline};
 use jiff::Timestamp;
 
+use crate::format::millis_between;
+
 /// One sentence, such as `Shop/order waits for the result of Payment/charge (inv_…), which is paused.`
 pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
     let mut text = String::new();
@@ -93,8 +95,7 @@ fn blocked(reason: Option<&str>) -> &'static str {
 }
 
 fn when(until: Option<Timestamp>, now: Timestamp) -> String {
-    let left = until.map_or(0, |until| until.as_millisecond() - now.as_millisecond());
-    match u64::try_from(left).unwrap_or(0) {
+    match until.map_or(0, |until| millis_between(now, until)) {
         0..1000 => "now".to_owned(),
         left => format!("in {}", duration(left)),
     }

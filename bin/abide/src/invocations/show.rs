@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use abide_terminal::{inline, json_lines, or_dash, short_duration, since, size, table};
+use abide_terminal::{inline, json_lines, or_dash, short_duration, size, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::details::Invocation;
 use super::journal::{self, Journal, Outcome, Step};
 use super::latest::shown_status;
-use super::list::elapsed;
 use super::payload::Payload;
 use super::waiting::explain;
 use crate::failure::Failure;
+use crate::format::{ago, field_lines, millis_between};
 use crate::server::Server;
 
 /// The characters of a value in the summary, and in the table.
@@ -87,11 +87,11 @@ fn payload_of<'a>(journal: &'a Journal, kind: &str) -> Option<&'a Payload> {
 
 fn summary(invocation: &Invocation, journal: &Journal) -> String {
     let value = |kind| payload_of(journal, kind).map(|payload| payload.line(LINE_MAX));
-    let lines = [
+    field_lines(&[
         ("id", Some(invocation.id.clone())),
         ("target", Some(inline(&invocation.target))),
         ("status", Some(status(invocation).to_owned())),
-        ("age", Some(since(elapsed(invocation.created_at)))),
+        ("age", Some(ago(invocation.created_at))),
         (
             "duration",
             (invocation.completed_at).map(|end| took(invocation.created_at, end)),
@@ -119,15 +119,7 @@ fn summary(invocation: &Invocation, journal: &Journal) -> String {
             value("Output").filter(|_| failure(invocation).is_none()),
         ),
         ("failure", failure(invocation).map(str::to_owned)),
-    ];
-    let mut text = String::new();
-    for (name, value) in lines {
-        if let Some(value) = value {
-            let name = format!("{name}:");
-            text.push_str(&format!("{name:<17}{value}\n"));
-        }
-    }
-    text
+    ])
 }
 
 fn labels(invocation: &Invocation) -> BTreeMap<String, String> {
@@ -186,6 +178,5 @@ fn to_json(step: &Step) -> Value {
 
 /// The time between two moments.
 fn took(begin: Timestamp, end: Timestamp) -> String {
-    let millis = end.as_millisecond() - begin.as_millisecond();
-    short_duration(u64::try_from(millis).unwrap_or(0))
+    short_duration(millis_between(begin, end))
 }

@@ -13,8 +13,6 @@ pub(crate) async fn explain(server: &Server, id: &str) -> Result<Chain, Failure>
         .await;
     chain.map_err(|failure| match failure.has_status(404) {
         true => missing(id),
-        false => failure.advise(400, || {
-            "copy the complete id, which starts with inv_".to_owned()
-        }),
+        false => failure.advise(400, "copy the complete id, which starts with inv_"),
     })
 }

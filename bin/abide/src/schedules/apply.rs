@@ -2,13 +2,13 @@
 //!
 //! The server checks all schedules before the first one changes. Start at [`apply`].
 
-use abide_terminal::{Answer, confirm, count, json_lines, note, report};
+use abide_terminal::{count, json_lines, note, report};
 use serde_json::{Value, json};
 
 use super::files::{FIELDS, declared};
 use super::requests::{Request, Schedule, all, delete, get, put};
 use crate::cli::{Apply, Cli};
-use crate::failure::Failure;
+use crate::failure::{Failure, confirm};
 use crate::server::{Server, parameters};
 
 /// The fields whose values can be read in another way than their author expects.
@@ -134,8 +134,8 @@ async fn carry_out(
     let plan: Vec<String> = deletions
         .map(|(name, _)| format!("the schedule '{name}' will be deleted"))
         .collect();
-    if !plan.is_empty() && !confirm(&plan, &Answer::Yes, cli.yes) {
-        return Err(Failure::NotConfirmed);
+    if !plan.is_empty() {
+        confirm(&plan, cli.yes)?;
     }
     let mut done = String::new();
     let mut failed = 0;

@@ -46,12 +46,8 @@ pub(super) fn declared(files: &[String]) -> Result<BTreeMap<String, Declared>, F
     for file in files {
         let text: Arc<str> = Arc::from(match file.as_str() {
             "-" => text_or_stdin("-")?,
-            path => {
-                (fs::read(path).and_then(|bytes| decode(&bytes))).map_err(|source| Failure::Io {
-                    what: format!("read {path}"),
-                    source,
-                })?
-            }
+            path => (fs::read(path).and_then(|bytes| decode(&bytes)))
+                .map_err(Failure::cannot(&format!("read {path}")))?,
         });
         let invalid = |detail: String| Failure::Usage {
             message: format!("invalid file '{file}': {detail}"),

@@ -105,15 +105,12 @@ fn advise(mut failure: Failure, name: &str) -> Failure {
         rejection.message = format!("schedule '{name}': {}", rejection.message);
     }
     failure
-        .advise(404, || {
-            "run `abide schedules` to see all schedules".to_owned()
-        })
-        .advise(422, || {
-            "the options of `abide schedules set --help` are the fields of a schedule".to_owned()
-        })
-        .advise(409, || {
-            "another change is in progress; try again".to_owned()
-        })
+        .advise(404, "run `abide schedules` to see all schedules")
+        .advise(
+            422,
+            "the options of `abide schedules set --help` are the fields of a schedule",
+        )
+        .advise(409, "another change is in progress; try again")
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
 //! Schedules as text. Start at [`list`] and [`details`].
 
 use abide_admin_types::schedules::{Run, ScheduleState, Skip};
-use abide_terminal::{inline, json_lines, note, or_dash, since, table, until};
+use abide_terminal::{inline, json_lines, note, or_dash, table};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::Value;
 
 use super::requests::Schedule;
+use crate::format::{ago, ahead, field_lines};
 
 /// The schedules as a table or as JSON lines.
 pub(super) fn list(schedules: Vec<Schedule>, json: bool) -> String {
@@ -41,7 +42,7 @@ pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
         other => Some(other.to_string()),
     };
     let moment = |name: &str| Some(local(option(name)?.parse().ok()?, &zone));
-    let lines = [
+    let mut shown = field_lines(&[
         ("name", option("name")),
         ("handler", Some(target(schedule))),
         ("payload", payload),
@@ -56,19 +57,10 @@ pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
         ("backfill", backfill(state, &zone)),
         ("paused", paused(state)),
         ("problem", option("problem")),
-    ];
-    let mut shown = String::new();
-    for (name, value) in lines {
-        if let Some(value) = value {
-            let name = format!("{name}:");
-            shown.push_str(&format!("{name:<17}{value}\n"));
-        }
-    }
+    ]);
     shown.push_str(&history(&state.history, &zone));
     if !next.is_empty() {
-        let rows = next
-            .iter()
-            .map(|at| vec![local(*at, &zone), until(distance(Timestamp::now(), *at))]);
+        let rows = next.iter().map(|at| vec![local(*at, &zone), ahead(*at)]);
         shown.push('\n');
         shown.push_str(&table(&["NEXT RUNS", ""], rows));
     }
@@ -102,7 +94,7 @@ fn next_run(state: &ScheduleState) -> String {
     if state.paused {
         return "paused".to_owned();
     }
-    or_dash((state.next_run_at).map(|at| until(distance(Timestamp::now(), at.0))))
+    or_dash((state.next_run_at).map(|at| ahead(at.0)))
 }
 
 /// What an operator should know first.
@@ -154,16 +146,11 @@ fn backfill(state: &ScheduleState, zone: &TimeZone) -> Option<String> {
 }
 
 fn paused(state: &ScheduleState) -> Option<String> {
-    let since = since(distance(state.modified_at.0, Timestamp::now()));
+    let since = ago(state.modified_at.0);
     state.paused.then(|| match &*state.note {
         "" => format!("since {since}"),
         note => format!("since {since}, {note}"),
     })
-}
-
-/// Milliseconds between two moments. Clocks can differ, so that the second one is earlier.
-fn distance(from: Timestamp, to: Timestamp) -> u64 {
-    u64::try_from(to.as_millisecond() - from.as_millisecond()).unwrap_or(0)
 }
 
 /// The time zone of the schedule, or UTC if this program does not know it.

@@ -66,16 +66,16 @@ fn advise(failure: Failure, object: Object<'_>) -> Failure {
         return conflict(object);
     }
     failure
-        .advise(404, || {
-            "run `abide services` to see all services".to_owned()
-        })
-        .advise(400, || {
-            "only objects and workflows have state; `abide services` shows the types".to_owned()
-        })
-        .advise(405, values::older_node)
-        .advise(413, || {
-            "split the value, or raise `networking.message-size-limit`".to_owned()
-        })
+        .advise(404, "run `abide services` to see all services")
+        .advise(
+            400,
+            "only objects and workflows have state; `abide services` shows the types",
+        )
+        .advise(405, values::OLDER_NODE)
+        .advise(
+            413,
+            "split the value, or raise `networking.message-size-limit`",
+        )
 }
 
 /// Waits until the entry `name`, or else the whole state, no longer has `version`. Returns the new one.

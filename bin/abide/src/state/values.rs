@@ -10,12 +10,14 @@ use reqwest::header::ETAG;
 use reqwest::{Method, Response};
 
 use crate::failure::Failure;
-use crate::server::{Server, parameters, route};
+use crate::server::{Server, bytes, parameters, route};
 
 /// The version of an entry that does not exist.
 pub(super) const ABSENT: &str = "none";
 /// The most entries that the server returns at once.
 const PAGE_ENTRIES_MAX: usize = 1000;
+/// The hint for a route that the server does not have.
+pub(super) const OLDER_NODE: &str = "upgrade the node, or use the `abide` of its version";
 
 /// A key of a virtual object or workflow.
 #[derive(Debug, Clone, Copy)]
@@ -78,18 +80,13 @@ pub(super) async fn entries(
             ("cursor", cursor.as_deref()),
         ]);
         let page = server.get(&format!("{path}{query}")).await;
-        let page: StatePage = page.map_err(|failure| failure.advise(404, older_node))?;
+        let page: StatePage = page.map_err(|failure| failure.advise(404, OLDER_NODE))?;
         entries.extend(page.entries);
         if page.next.is_none() || limit <= entries.len() {
             return Ok((entries, page.next.is_some()));
         }
         cursor = page.next;
     }
-}
-
-/// The hint for a route that the server does not have.
-pub(super) fn older_node() -> String {
-    "upgrade the node, or use the `abide` of its version".to_owned()
 }
 
 /// The server reads all values for this.
@@ -129,14 +126,7 @@ pub(super) async fn value(
     let Some(response) = request(server, Method::GET, &object.path(name)?).await? else {
         return Ok(None);
     };
-    let url = response.url().to_string();
-    match response.bytes().await {
-        Ok(bytes) => Ok(Some(bytes.into())),
-        Err(error) => Err(Failure::Response {
-            url,
-            detail: error.to_string(),
-        }),
-    }
+    Ok(Some(bytes(response).await?.into()))
 }
 
 async fn request(server: &Server, method: Method, path: &str) -> Result<Option<Response>, Failure> {
