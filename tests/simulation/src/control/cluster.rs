@@ -25,7 +25,7 @@ use super::grpc::Grpc;
 use super::hosts::{HostId, Hosts};
 use super::links::Links;
 use super::node::{DataPlane, Directory, Member, Program, Running, are_equal, differences};
-use super::peers::Mesh;
+use super::streams::Streams;
 use super::takeover::has_taken_over;
 use crate::random::Random;
 use crate::world::Violation;
@@ -62,7 +62,7 @@ pub fn run(
     seed: u64,
     nodes: usize,
     partitions: u16,
-    data_plane: impl Fn(HostId, &Links, &Checks) -> Option<Arc<dyn DataPlane>>,
+    data_plane: impl Fn(HostId, &Links, &Streams, &Checks) -> Option<Arc<dyn DataPlane>>,
     scenario: impl FnOnce(&mut ControlPlane) -> Result<(), Violation>,
 ) -> Result<(), Violation> {
     panics::record();
@@ -84,10 +84,10 @@ impl ControlPlane {
         seed: u64,
         nodes: usize,
         partitions: u16,
-        data_plane: impl Fn(HostId, &Links, &Checks) -> Option<Arc<dyn DataPlane>>,
+        data_plane: impl Fn(HostId, &Links, &Streams, &Checks) -> Option<Arc<dyn DataPlane>>,
     ) -> Self {
         let links = Links::new(seed);
-        let (grpc, mesh) = (Grpc::new(links.clone()), Mesh::default());
+        let (grpc, streams) = (Grpc::new(links.clone()), Streams::new(links.clone()));
         let checks = Checks::default();
         let addresses: Vec<String> = (1..=nodes).map(|node| format!("n{node}:5122")).collect();
         let program = |host| Program {
@@ -97,13 +97,13 @@ impl ControlPlane {
             disk: MetadataDisk::new(seed, host),
             links: links.clone(),
             grpc: grpc.clone(),
-            mesh: mesh.clone(),
+            streams: streams.clone(),
             checks: checks.clone(),
             running: Arc::default(),
             directory: Arc::default(),
             is_idle: false,
             auto_provision: true,
-            data_plane: data_plane(host, &links, &checks),
+            data_plane: data_plane(host, &links, &streams, &checks),
         };
         Self {
             random: Random::new(seed, "scenario"),
@@ -185,6 +185,7 @@ impl ControlPlane {
     }
 
     fn end(&mut self, host: HostId) {
+        self.nodes[host].streams.close_all(host);
         if let Some(data_plane) = &self.nodes[host].data_plane {
             data_plane.close_connections();
         }

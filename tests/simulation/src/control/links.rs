@@ -30,6 +30,7 @@ struct State {
     /// Hosts that drop all packets to their ports.
     firewalled: BTreeSet<HostId>,
     latency: Duration,
+    delays_readers: bool,
 }
 
 impl Links {
@@ -113,12 +114,15 @@ impl Links {
         self.pass(from, to).await;
     }
 
-    /// A random processing time on a host that has just continued.
-    pub fn processing_time(&self) -> Duration {
-        match self.0.random.chance(0.1) {
-            true => self.0.random.millis(0..50),
-            false => Duration::ZERO,
-        }
+    /// Makes processes notice some packets late. After a freeze, a controller may then act before they were read.
+    pub fn delay_readers(&self) {
+        self.0.state.lock().delays_readers = true;
+    }
+
+    /// How long a waiting reader takes to notice a packet, if it is late.
+    pub(super) fn reader_delay(&self) -> Option<Duration> {
+        let is_late = self.0.state.lock().delays_readers && self.0.random.chance(0.1);
+        is_late.then(|| self.0.random.millis(0..50))
     }
 
     pub(super) fn has_firewall(&self, host: HostId) -> bool {

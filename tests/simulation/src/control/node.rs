@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use abide_clock::sleep;
@@ -12,22 +12,24 @@ use abide_controller::{
     ReplicaReport,
 };
 use abide_metadata::{
-    Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings,
-    ServerFailure, Txn, View,
+    Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, NodeEntry,
+    ProvisionSettings, ServerFailure, Txn, View,
 };
 use abide_rpc::proto::cluster::{Behind, Notice, notice};
+use abide_rpc::{Fabric, FabricOptions, Handler, Identity, PREFACE, Peer, Reply, Service};
 use abide_types::{Generation, NodeId, NodeIncarnation, PartitionId, Role};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
+use tokio::io::AsyncReadExt as _;
 
 use super::checks::Checks;
 use super::disk::MetadataDisk;
 use super::grpc::Grpc;
 use super::hosts::HostId;
 use super::links::Links;
-use super::peers::{Connections, Mesh};
+use super::streams::Streams;
 use super::takeover::{Takeover, open_replicas};
 
 /// How often a node reports its replicas.
@@ -52,7 +54,7 @@ pub trait DataPlane: Send + Sync {
     /// The process was killed.
     fn on_killed(&self);
 
-    /// Called before the process ends.
+    /// Called before the process ends, to close the connections of clients.
     fn close_connections(&self);
 
     /// Replaces the stores of a stopped node with empty ones.
@@ -75,7 +77,7 @@ pub struct Program {
     /// Calls to metadata servers.
     pub grpc: Grpc,
     /// The other connections.
-    pub mesh: Mesh,
+    pub streams: Streams,
     /// Checks what the node does.
     pub checks: Checks,
     /// The running node, for the scenario.
@@ -216,60 +218,103 @@ impl Program {
         if let Some(data_plane) = &self.data_plane {
             return (data_plane.run(self.clone(), server.clone(), metadata, joined)).await;
         }
-        let own = NodeIncarnation {
+        let fabric = self.fabric(&joined);
+        let member = self.start_controller(&fabric, server, &metadata);
+        let work = async {
+            tokio::join!(
+                        biased;
+                        self.accept(&fabric),
+                        self.lead(&member),
+                        report_replicas(&member, &fabric),
+                        use_register(&metadata, &self.checks),
+            )
+        };
+        tokio::select! {
+            biased;
+            () = self.connect(&fabric, &metadata) => {}
+            _ = work => {}
+        }
+        "the process was replaced, or its metadata client has ended".to_owned()
+    }
+
+    /// Creates the connections of a process.
+    pub(crate) fn fabric(&self, joined: &Joined) -> Arc<Fabric> {
+        let identity = Identity {
+            fingerprint: joined.fingerprint,
             node: joined.node,
             generation: joined.generation,
         };
-        let notices = Arc::new(Mutex::new(None::<Arc<Controller>>));
-        let controllers = Arc::clone(&notices);
-        let on_notice = move |from, notice| {
-            if let Some(controller) = &*controllers.lock() {
-                pass_notice(controller, from, notice);
-            }
+        let options = FabricOptions {
+            dialer: self.streams.dialer(self.host),
+            ..FabricOptions::default()
         };
-        let (mesh, links) = (self.mesh.clone(), self.links.clone());
-        let connections = Connections::open(self.host, own, mesh, links, on_notice);
+        Fabric::new(identity, options)
+    }
+
+    /// Starts the controller, and shows the member to the scenario.
+    pub(crate) fn start_controller(
+        &self,
+        fabric: &Arc<Fabric>,
+        server: &MetadataServer,
+        metadata: &Metadata,
+    ) -> Member {
+        let notices = Arc::new(Notices::default());
+        fabric.register(Service::Cluster, notices.clone());
         let parts = ControllerParts {
             metadata: metadata.clone(),
             server: Some(server.clone()),
-            peers: connections.clone(),
+            peers: fabric.clone(),
         };
         let controller = Arc::new(Controller::start(
             parts,
             controller_options(&self.addresses),
         ));
-        *notices.lock() = Some(Arc::clone(&controller));
+        notices.0.get_or_init(|| Arc::downgrade(&controller));
         let member = Member {
-            own,
-            metadata,
+            own: fabric.own(),
+            metadata: metadata.clone(),
             controller,
         };
         *self.running.lock() = Some(Running {
             server: server.clone(),
             member: Some(member.clone()),
         });
-        tokio::join!(
-            biased;
-            self.connect(&member, &connections),
-            self.lead(&member),
-            report_replicas(&member, &connections),
-            use_register(&member.metadata, &self.checks),
-        );
-        "the metadata client has ended".to_owned()
+        member
     }
 
-    /// Connects to the nodes in the metadata.
-    async fn connect(&self, member: &Member, connections: &Arc<Connections>) {
-        let mut views = member.metadata.watch();
+    /// Accepts the connections of other nodes.
+    pub(crate) async fn accept(&self, fabric: &Arc<Fabric>) {
+        let address = self.addresses[self.host].clone();
+        let mut accepted = self.streams.listen(self.host, address);
+        while let Some(mut stream) = accepted.recv().await {
+            let fabric = Arc::downgrade(fabric);
+            tokio::spawn(async move {
+                let mut preface = [0; PREFACE.len()];
+                if stream.read_exact(&mut preface).await.is_ok()
+                    && let Some(fabric) = fabric.upgrade()
+                {
+                    fabric.accept(stream).await;
+                }
+            });
+        }
+    }
+
+    /// Connects to the nodes in the metadata. Returns if another start of this node was registered after this one.
+    pub(crate) async fn connect(&self, fabric: &Fabric, metadata: &Metadata) {
+        let (own, mut views) = (fabric.own(), metadata.watch());
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             self.checks.seen(&view);
-            for (node, entry) in view.nodes.members() {
-                let mut addresses = self.addresses.iter();
-                if let Some(host) = addresses.position(|address| *address == entry.address) {
-                    connections.add(node, host);
-                }
+            let registered = view.nodes.get(own.node);
+            if registered.is_some_and(|it| own.generation < it.generation) {
+                return;
             }
+            let peer = |entry: &NodeEntry| Peer {
+                address: entry.address.clone(),
+                generation: entry.generation,
+            };
+            let members = view.nodes.members();
+            fabric.set_peers(members.map(|(node, entry)| (node, peer(entry))).collect());
             if views.changed().await.is_err() {
                 return;
             }
@@ -308,7 +353,7 @@ pub(crate) fn node_name(host: HostId) -> String {
     format!("n{}", host + 1)
 }
 
-pub(crate) fn controller_options(addresses: &[String]) -> ControllerOptions {
+fn controller_options(addresses: &[String]) -> ControllerOptions {
     ControllerOptions {
         liveness: LivenessOptions {
             failure_timeout: Duration::from_secs(1),
@@ -328,8 +373,25 @@ pub(crate) fn controller_options(addresses: &[String]) -> ControllerOptions {
     }
 }
 
+/// Passes the notices of other nodes to the controller. The references are weak, because the controller
+/// has the connections.
+#[derive(Default)]
+struct Notices(OnceLock<Weak<Controller>>);
+
+impl Handler for Notices {
+    fn on_message(&self, from: NodeId, payload: Bytes) {
+        if let Some(controller) = self.0.get().and_then(Weak::upgrade) {
+            pass_notice(&controller, from, payload);
+        }
+    }
+
+    fn on_call(&self, _: NodeId, _: Bytes, reply: Reply) {
+        reply.refuse("not simulated");
+    }
+}
+
 /// Passes a notice of another node to the controller.
-pub(crate) fn pass_notice(controller: &Controller, from: NodeId, notice: Bytes) {
+fn pass_notice(controller: &Controller, from: NodeId, notice: Bytes) {
     let Ok(notice) = Notice::decode(notice) else {
         return;
     };
@@ -359,7 +421,7 @@ fn partitions(ids: Vec<u32>) -> BTreeSet<PartitionId> {
 }
 
 /// Reports to the controllers that all replicas of open segments have caught up.
-async fn report_replicas(member: &Member, connections: &Connections) {
+async fn report_replicas(member: &Member, fabric: &Fabric) {
     loop {
         let view = member.metadata.view();
         let caught_up = open_replicas(&view, member.own.node);
@@ -377,7 +439,7 @@ async fn report_replicas(member: &Member, connections: &Connections) {
         let notice = Bytes::from(notice.encode_to_vec());
         pass_notice(&member.controller, member.own.node, notice.clone());
         for (node, _) in view.nodes.with_role(Role::MetadataServer) {
-            connections.notify(node, notice.clone());
+            fabric.notify(node, notice.clone());
         }
         sleep(REPORT_INTERVAL).await;
     }

@@ -7,6 +7,7 @@ use super::checks::Checks;
 use super::cluster::{self, ControlPlane};
 use super::hosts::HostId;
 use super::links::Links;
+use super::streams::Streams;
 use crate::world::Violation;
 
 /// The number of nodes.
@@ -78,7 +79,10 @@ pub fn run_settled(
     seed: u64,
     scenario: impl FnOnce(&mut ControlPlane) -> Result<(), Violation>,
 ) -> Result<(), Violation> {
-    let control_only = |_, _: &Links, _: &Checks| None;
+    let control_only = |_, links: &Links, _: &Streams, _: &Checks| {
+        links.delay_readers();
+        None
+    };
     cluster::run(seed, NODES, PARTITIONS, control_only, |cluster| {
         cluster.start_all();
         cluster.settle(RECOVERY_MAX)?;

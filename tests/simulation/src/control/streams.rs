@@ -245,6 +245,8 @@ pub struct End {
     outgoing: Arc<Pipe>,
     /// Set while the next packet is on its way.
     arrival: Option<Pin<Box<Sleep>>>,
+    /// Whether the last read has found no packet.
+    is_idle: bool,
 }
 
 impl End {
@@ -253,6 +255,7 @@ impl End {
             incoming,
             outgoing,
             arrival: None,
+            is_idle: false,
         }
     }
 }
@@ -270,6 +273,10 @@ impl AsyncRead for End {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if std::mem::take(&mut self.is_idle) {
+            let delay = self.incoming.links.reader_delay();
+            self.arrival = delay.map(|delay| Box::pin(sleep_until(now() + delay)));
+        }
         loop {
             if let Some(arrival) = &mut self.arrival {
                 ready!(arrival.as_mut().poll(context));
@@ -277,7 +284,10 @@ impl AsyncRead for End {
             }
             match self.incoming.read(context, buffer) {
                 Ok(()) => return Poll::Ready(Ok(())),
-                Err(None) => return Poll::Pending,
+                Err(None) => {
+                    self.is_idle = true;
+                    return Poll::Pending;
+                }
                 Err(Some(at)) => self.arrival = Some(Box::pin(sleep_until(at))),
             }
         }

@@ -54,14 +54,14 @@ pub(super) fn run(
     let directory = directory.map_err(|error| Violation(format!("no directory: {error}")))?;
     let settings = Arc::new(settings);
     let (surroundings, engines) = (OnceCell::new(), RefCell::new(Vec::new()));
-    let data_plane = |host: HostId, links: &Links, checks: &Checks| {
+    let data_plane = |host: HostId, links: &Links, streams: &Streams, checks: &Checks| {
         let surroundings = surroundings.get_or_init(|| {
             links.set_latency(settings.latency);
             let visits = Visits::default();
             Surroundings {
                 schema: Arc::new(catalogue::schema(&settings)),
                 settings: Arc::clone(&settings),
-                streams: Streams::new(links.clone()),
+                streams: streams.clone(),
                 ingress: Ingress::default(),
                 attempts: Attempts::new(checks.clone(), visits.clone(), &settings),
                 visits,

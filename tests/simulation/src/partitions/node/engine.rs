@@ -142,7 +142,6 @@ impl DataPlane for Engine {
     }
 
     fn close_connections(&self) {
-        self.0.surroundings.streams.close_all(self.0.host);
         self.0.surroundings.ingress.close(self.0.host);
     }
 

@@ -2,31 +2,27 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use abide_clock::{sleep, timeout};
-use abide_controller::{Controller, ControllerParts};
 use abide_invoker::{Instance, InstanceSource, Invoker, InvokerOptions};
 use abide_log::{BoxFuture, LocalLog, LogClient, LogTransport};
 use abide_log_server::{LogServer, LogService};
 use abide_metadata::{Joined, Metadata, MetadataServer, keys};
 use abide_partition_client::instance_directory::InstanceDirectory;
 use abide_processor::{ArchiveOptions, Dependencies, PartitionManager, SnapshotRepository};
-use abide_rpc::{
-    CallError, Fabric, FabricOptions, Handler, Identity, PREFACE, Peer, Reply, SendError, Service,
-};
+use abide_rpc::{CallError, Fabric, SendError, Service};
 use abide_schema::Schema;
 use abide_types::{NodeId, NodeIncarnation, error_chain};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use tokio::io::AsyncReadExt as _;
 use tokio::sync::{Notify, watch};
 
 use super::machine::Machine;
 use super::reports::Reports;
-use crate::control::node::{self, Program, Running, controller_options, pass_notice};
+use crate::control::node::Program;
 use crate::disk::OnCrash;
 use crate::log::platform;
 use crate::process::Process;
@@ -86,26 +82,9 @@ impl Member {
     /// Returns when the process has to end.
     async fn serve(&self, log_server: Arc<LogServer>, fail: OnCrash) {
         let (host, surroundings) = (self.machine.host, &self.machine.surroundings);
-        let identity = Identity {
-            fingerprint: self.joined.fingerprint,
-            node: self.joined.node,
-            generation: self.joined.generation,
-        };
-        let options = FabricOptions {
-            dialer: surroundings.streams.dialer(host),
-            ..FabricOptions::default()
-        };
-        let fabric = Fabric::new(identity, options);
+        let fabric = self.program.fabric(&self.joined);
         let log = self.serve_log(&fabric, &log_server);
-        let member = node::Member {
-            own: self.own(),
-            metadata: self.metadata.clone(),
-            controller: self.start_controller(&fabric),
-        };
-        *self.program.running.lock() = Some(Running {
-            server: self.server.clone(),
-            member: Some(member),
-        });
+        (self.program).start_controller(&fabric, &self.server, &self.metadata);
         let view = Arc::clone(&self.metadata.watch().borrow());
         let schema = watch::Sender::new(surroundings.schema_in(&view));
         let partitions =
@@ -127,7 +106,7 @@ impl Member {
         let work = async {
             tokio::join!(
                 biased;
-                self.accept(&fabric),
+                self.program.accept(&fabric),
                 self.follow_releases(&schema, &partitions),
                 reports.support(version),
                 reports.replicas(&partitions, &log_server),
@@ -136,7 +115,7 @@ impl Member {
         };
         tokio::select! {
             biased;
-            () = self.connect(&fabric) => {}
+            () = self.program.connect(&fabric, &self.metadata) => {}
             _ = work => {}
             () = stopped => {}
         }
@@ -159,20 +138,6 @@ impl Member {
             server.salt_journal();
         }
         log
-    }
-
-    fn start_controller(&self, fabric: &Arc<Fabric>) -> Arc<Controller> {
-        let notices = Arc::new(Notices::default());
-        fabric.register(Service::Cluster, notices.clone());
-        let parts = ControllerParts {
-            metadata: self.metadata.clone(),
-            server: Some(self.server.clone()),
-            peers: fabric.clone(),
-        };
-        let options = controller_options(&self.program.addresses);
-        let controller = Arc::new(Controller::start(parts, options));
-        notices.0.get_or_init(|| Arc::downgrade(&controller));
-        controller
     }
 
     fn start_partitions(
@@ -251,49 +216,6 @@ impl Member {
         let ramps = abide_ramps::follow(parts, schema.subscribe(), || self.server.is_leader());
         tokio::join!(biased; publish, ramps);
     }
-
-    /// Accepts the connections of other nodes.
-    async fn accept(&self, fabric: &Arc<Fabric>) {
-        let (host, address) = (
-            self.machine.host,
-            &self.program.addresses[self.machine.host],
-        );
-        let streams = &self.machine.surroundings.streams;
-        let mut accepted = streams.listen(host, address.clone());
-        while let Some(mut stream) = accepted.recv().await {
-            let fabric = Arc::downgrade(fabric);
-            tokio::spawn(async move {
-                let mut preface = [0; PREFACE.len()];
-                if stream.read_exact(&mut preface).await.is_ok()
-                    && let Some(fabric) = fabric.upgrade()
-                {
-                    fabric.accept(stream).await;
-                }
-            });
-        }
-    }
-
-    /// Connects to the nodes in the metadata. Returns if another start of this node was registered after this one.
-    async fn connect(&self, fabric: &Fabric) {
-        let mut views = self.metadata.watch();
-        loop {
-            let view = Arc::clone(&views.borrow_and_update());
-            self.program.checks.seen(&view);
-            let own = view.nodes.get(self.joined.node);
-            if own.is_some_and(|own| self.joined.generation < own.generation) {
-                return;
-            }
-            let peer = |entry: &abide_metadata::NodeEntry| Peer {
-                address: entry.address.clone(),
-                generation: entry.generation,
-            };
-            let members = view.nodes.members();
-            fabric.set_peers(members.map(|(node, entry)| (node, peer(entry))).collect());
-            if views.changed().await.is_err() {
-                return;
-            }
-        }
-    }
 }
 
 /// Tells the invoker which instances are registered.
@@ -314,23 +236,6 @@ impl InstanceSource for Instances {
             Some((instances.collect(), subscription))
         });
         lists.boxed()
-    }
-}
-
-/// Passes the notices of other nodes to the controller. The references are weak, because the controller
-/// has the connections.
-#[derive(Default)]
-struct Notices(OnceLock<Weak<Controller>>);
-
-impl Handler for Notices {
-    fn on_message(&self, from: NodeId, payload: Bytes) {
-        if let Some(controller) = self.0.get().and_then(Weak::upgrade) {
-            pass_notice(&controller, from, payload);
-        }
-    }
-
-    fn on_call(&self, _: NodeId, _: Bytes, reply: Reply) {
-        reply.refuse("not simulated");
     }
 }
 
