@@ -16,8 +16,8 @@ use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
 use abide_service_protocol::{Failure, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
-    AwakeableId, DeploymentId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId,
-    ServiceKind, Timestamp, partition_of,
+    AwakeableId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKind,
+    Timestamp, partition_of,
 };
 use bytes::Bytes;
 use tokio::sync::{Mutex, watch};
@@ -29,7 +29,6 @@ use crate::api::{
 };
 use crate::codec::millis;
 use crate::concurrency::ConcurrencyState;
-use crate::invocations::Stored;
 use crate::leaders::Leaders;
 use crate::metrics::ClientMetrics;
 use crate::protocol::{Mode, Request, Response, Restart};
@@ -457,27 +456,6 @@ impl PartitionClient {
             Response::Scanned(page) => Ok(page),
             Response::Unreadable(reason) => Err(ScanError::Unreadable { partition, reason }),
             other => Err(unexpected(partition, &other).into()),
-        }
-    }
-
-    /// Pins an invocation to another deployment, unless it runs or its journal has changed.
-    pub async fn move_to(
-        &self,
-        stored: &Stored,
-        to: DeploymentId,
-    ) -> Result<OperateOutcome, RouteError> {
-        let (info, row) = (&stored.info, &stored.row);
-        let command = Kind::Move(state::Move {
-            id: info.id.into(),
-            incarnation: row.incarnation,
-            journal_length: row.journal_length,
-            from: row.pinned.clone().unwrap_or_default().deployment,
-            to: Bytes::copy_from_slice(&to.0.to_be_bytes()),
-            runs: false,
-        });
-        match self.ask(info.partition, Request::Propose(command)).await? {
-            Response::OperateOutcome(outcome) => Ok(outcome),
-            other => Err(unexpected(info.partition, &other)),
         }
     }
 

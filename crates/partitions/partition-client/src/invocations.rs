@@ -8,13 +8,18 @@ use std::time::Duration;
 
 use abide_state_machine::is_forgotten;
 use abide_state_machine::keys::{self, Table};
-use abide_state_machine::proto::{self as state, Status};
+use abide_state_machine::proto::{self as state, Status, command::Kind};
 use abide_types::{DeploymentId, InvocationId, PartitionId, Timestamp};
+use bytes::Bytes;
 use prost::Message as _;
 
 use crate::PartitionClient;
-use crate::api::{InvocationFilter, InvocationInfo, InvocationStatus, MayRead};
+use crate::api::{
+    InvocationFilter, InvocationInfo, InvocationStatus, MayRead, OperateOutcome, RouteError,
+};
+use crate::client::unexpected;
 use crate::codec::describe;
+use crate::protocol::{Request, Response};
 use crate::rows::{only_key, page_of};
 use crate::scan::{AttemptInfo, ScanError, ScanRequest, ScanRow};
 
@@ -83,6 +88,27 @@ impl PartitionClient {
             }
         }
         known
+    }
+
+    /// Pins an invocation to another deployment, unless it runs or its journal has changed.
+    pub async fn move_to(
+        &self,
+        stored: &Stored,
+        to: DeploymentId,
+    ) -> Result<OperateOutcome, RouteError> {
+        let (info, row) = (&stored.info, &stored.row);
+        let command = Kind::Move(state::Move {
+            id: info.id.into(),
+            incarnation: row.incarnation,
+            journal_length: row.journal_length,
+            from: row.pinned.clone().unwrap_or_default().deployment,
+            to: Bytes::copy_from_slice(&to.0.to_be_bytes()),
+            runs: false,
+        });
+        match self.ask(info.partition, Request::Propose(command)).await? {
+            Response::OperateOutcome(outcome) => Ok(outcome),
+            other => Err(unexpected(info.partition, &other)),
+        }
     }
 
     fn by_partition(&self, ids: &[InvocationId]) -> BTreeMap<PartitionId, Vec<InvocationId>> {
