@@ -122,5 +122,5 @@ fn size_mib(path: &Path) -> f64 {
         Err(_) => 0.0,
     };
     let entries = fs::read_dir(path).into_iter().flatten();
-    entries.flatten().map(of).sum()
+    entries.flatten().map(of).fold(0.0, |sum, size| sum + size)
 }
