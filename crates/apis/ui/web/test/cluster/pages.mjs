@@ -272,9 +272,7 @@ scenario("a schedule is paused with a note, resumed and deleted", async (t) => {
 scenario("a schedule says why it cannot run", async (t) => {
     const page = await open(t, "overview");
     const problem = "the service '<b>checkout</b>' was not found";
-    await page.route(/\/schedules\/live-report$/, async (route) =>
-        route.fulfill({ json: { ...(await (await route.fetch()).json()), problem } }),
-    );
+    await amend(page, "**/schedules/live-report", (schedule) => Object.assign(schedule, { problem }));
     await follow(page, "schedules/live-report");
     await page.getByText(problem).waitFor();
     await checkView(page);
