@@ -21,6 +21,7 @@ use hyper::body::Incoming;
 use metrics::Gauge;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
+use crate::demand::Demand;
 use crate::error::{Attempted, IngressError};
 use crate::grants::Grants;
 use crate::metrics::{Metrics, RequestOutcome, Series};
@@ -40,6 +41,7 @@ pub(crate) struct IngressService {
     pub(crate) metrics: Metrics,
     partitions: PartitionClient,
     turns: Turns,
+    demand: Arc<Demand>,
     instances: InstanceDirectory,
     schema: watch::Receiver<Arc<Schema>>,
     status: Arc<dyn NodeStatus>,
@@ -90,6 +92,7 @@ impl IngressService {
         let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         Self {
             turns: Turns::new(partitions.leaders(), partitions.partition_count(), cores),
+            demand: Demand::new(partitions.fabric()),
             rate: RateLimiter::new(options.rate),
             options,
             metrics: Metrics::new(),
@@ -330,7 +333,8 @@ impl IngressService {
         let mut arrival = arrival(self.status.state_machine());
         if callee.has_any_partition() {
             let service = &callee.handler.service;
-            arrival.unique = self.turns.steer(service, arrival.unique, arrival.at);
+            let choose = |nodes: &[_]| self.demand.choose(nodes, self.partitions.fabric());
+            arrival.unique = (self.turns).steer(service, arrival.unique, arrival.at, choose);
         }
         let mut invocation = plan::new_invocation(callee, parts, body, arrival)?;
         invocation.client = sender.client().map(str::to_owned);

@@ -10,6 +10,7 @@
 //! [`PartitionClient`]: abide_partition_client::PartitionClient
 
 mod cors;
+mod demand;
 mod error;
 #[cfg(test)]
 mod fixture;

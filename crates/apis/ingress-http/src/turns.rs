@@ -1,14 +1,14 @@
 //! Chooses the partitions of invocations that can be in any.
 //!
 //! A record costs much more than a command in it. A busy ingress therefore sends such invocations to only a few partitions of
-//! each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. Start at
-//! [`Turns::steer`].
+//! each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. `demand` chooses
+//! the node. Start at [`Turns::steer`].
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use abide_partition_client::Leaders;
-use abide_types::{PartitionKey, Timestamp, generated_key, partition_of};
+use abide_types::{NodeId, PartitionKey, Timestamp, generated_key, partition_of};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use ulid::ULID_LEN;
@@ -35,8 +35,14 @@ struct State {
     turn: u64,
     /// The invocations of this turn and of the last one.
     counts: [u32; 2],
-    /// In order.
-    chosen: Arc<[u16]>,
+    chosen: Arc<Chosen>,
+}
+
+/// The nodes that lead partitions, and for each the partitions that have their turn.
+#[derive(Default)]
+struct Chosen {
+    nodes: Vec<NodeId>,
+    partitions: Vec<Vec<u16>>,
 }
 
 impl Turns {
@@ -60,22 +66,30 @@ impl Turns {
     }
 
     /// Returns `unique` or a slightly later ULID. As an idempotency key of `service`, it belongs to a partition that has its turn.
-    pub(crate) fn steer(&self, service: &str, unique: u128, at: Timestamp) -> u128 {
+    /// `choose` returns the index of a node.
+    pub(crate) fn steer(
+        &self,
+        service: &str,
+        unique: u128,
+        at: Timestamp,
+        choose: impl FnOnce(&[NodeId]) -> usize,
+    ) -> u128 {
         let Some(chosen) = self.chosen(at.0 / TURN_MS) else {
             return unique;
         };
+        let chosen = &chosen.partitions[choose(&chosen.nodes)];
         let tries = TRIES_FACTOR * usize::from(self.partitions) / chosen.len();
         let mut text = [0; ULID_LEN];
         let has_turn = |candidate: &u128| {
             let key = generated_key(*candidate, &mut text);
             let key = PartitionKey::of_idempotency_key(service, key);
-            (chosen.binary_search(&partition_of(key, self.partitions).0)).is_ok()
+            chosen.contains(&partition_of(key, self.partitions).0)
         };
         (unique..).take(tries).find(has_turn).unwrap_or(unique)
     }
 
     /// Counts an invocation. Returns the partitions of this turn if the ingress is busy.
-    fn chosen(&self, turn: u64) -> Option<Arc<[u16]>> {
+    fn chosen(&self, turn: u64) -> Option<Arc<Chosen>> {
         let mut state = self.state.lock();
         if state.turn != turn || state.leaders.has_changed().unwrap_or(false) {
             state.counts = match turn.abs_diff(state.turn) {
@@ -85,18 +99,19 @@ impl Turns {
             };
             let nodes = state.leaders.borrow_and_update().by_node();
             let first = turn as usize * self.width;
-            let mut chosen: Vec<u16> = (nodes.values())
-                .flat_map(|led| {
-                    let indexes = first..first + self.width.min(led.len());
-                    indexes.map(|index| led[index % led.len()].0)
-                })
-                .collect();
-            chosen.sort_unstable();
-            (state.turn, state.chosen) = (turn, chosen.into());
+            let partitions = nodes.values().map(|led| {
+                let indexes = first..first + self.width.min(led.len());
+                indexes.map(|index| led[index % led.len()].0).collect()
+            });
+            let chosen = Chosen {
+                partitions: partitions.collect(),
+                nodes: nodes.into_keys().collect(),
+            };
+            (state.turn, state.chosen) = (turn, Arc::new(chosen));
         }
         state.counts[0] = state.counts[0].saturating_add(1);
         let is_busy = state.counts.iter().any(|count| BUSY_FROM <= *count);
-        (is_busy && !state.chosen.is_empty()).then(|| state.chosen.clone())
+        (is_busy && !state.chosen.nodes.is_empty()).then(|| state.chosen.clone())
     }
 }
 
@@ -105,7 +120,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use abide_partition_client::Leader;
-    use abide_types::{Epoch, NodeId, PartitionId};
+    use abide_types::{Epoch, PartitionId};
 
     use super::*;
 
@@ -121,7 +136,8 @@ mod tests {
     fn preferred(turns: &Turns, turn: u64, count: u32) -> Vec<u16> {
         let mut counts = BTreeMap::<u16, u32>::new();
         for number in 0..count {
-            let unique = turns.steer("S", u128::from(number) << 32, Timestamp(turn * TURN_MS));
+            let (unique, at) = (u128::from(number) << 32, Timestamp(turn * TURN_MS));
+            let unique = turns.steer("S", unique, at, |nodes| number as usize % nodes.len());
             let key =
                 PartitionKey::of_idempotency_key("S", generated_key(unique, &mut [0; ULID_LEN]));
             *counts.entry(partition_of(key, 24).0).or_default() += 1;

@@ -17,10 +17,12 @@ pub enum Service {
     Cluster = 3,
     /// The figures of handlers.
     Figures = 4,
+    /// The counts of ingresses.
+    Demand = 5,
 }
 
 /// The highest service number plus one.
-pub(crate) const SERVICES: usize = 5;
+pub(crate) const SERVICES: usize = 6;
 
 /// Processes the messages and calls for one service. Both methods run on the task that reads the
 /// connection (or on the sending task, if a node sends to itself), so they must not block.

@@ -3,8 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::observe::{all_nodes_lead, eventually, require};
 use abide_test_cluster::{Cluster, Options};
+use abide_types::{InvocationId, partition_of};
 use futures::future::join_all;
 use http::Method;
 use restate_sdk::prelude::*;
@@ -59,6 +60,10 @@ mod services {
 }
 
 async fn start(partitions: u16) -> (Cluster, Job) {
+    start_nodes(1, partitions).await
+}
+
+async fn start_nodes(nodes: usize, partitions: u16) -> (Cluster, Job) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let uri = format!("http://{}", listener.local_addr().unwrap());
     let job = Job::default();
@@ -71,7 +76,7 @@ async fn start(partitions: u16) -> (Cluster, Job) {
             .to_owned(),
         ..Options::small()
     };
-    let cluster = Cluster::start(1, options).await;
+    let cluster = Cluster::start(nodes, options).await;
     cluster.register(&uri).await;
     // A new cluster enables rules, the backlog and refusals shortly after it starts.
     limit(&cluster, "unused").await;
@@ -200,4 +205,46 @@ async fn a_parent_that_awaits_its_child_gives_up_its_place() {
             .expect_success()
     };
     assert_eq!(join_all((0..3).map(walk)).await, [2; 3].map(|it| json!(it)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
+    let (cluster, _) = start_nodes(3, 6).await;
+    all_nodes_lead(&cluster).await;
+    // The share of some calls through the first nodes that each node has received and led.
+    let shares = async |nodes: usize| {
+        let client = async |number: usize| {
+            let (url, mut ids) = (cluster.ingress(number % nodes), Vec::new());
+            for _ in 0..20 {
+                let answer = cluster
+                    .api()
+                    .post(&format!("{url}/Job/walk"), &json!(0))
+                    .await;
+                let id = answer.expect_status(200).headers["x-restate-id"].to_str();
+                ids.push((number % nodes, id.unwrap().parse::<InvocationId>().unwrap()));
+            }
+            ids
+        };
+        let calls = join_all((0..30).map(client)).await.concat();
+        let stats = format!("{}/api/v1/cluster/stats", cluster.admin(0));
+        let stats = cluster.api().get(&stats).await.json();
+        let mut shares = [[0.0; 3]; 3];
+        for (through, id) in &calls {
+            let partition = usize::from(partition_of(id.partition_key(), 6).0);
+            let leader = &stats["partitions"][partition]["leader_name"];
+            let leader = (0..3).position(|it| leader == cluster.name(it));
+            shares[*through][leader.unwrap()] += 1.0 / calls.len() as f64;
+        }
+        shares
+    };
+    eventually("even load stays local", async || {
+        let shares = shares(3).await;
+        require(0.8 < (0..3).map(|it| shares[it][it]).sum::<f64>(), shares)
+    })
+    .await;
+    eventually("load through one node spreads", async || {
+        let [shares, ..] = shares(1).await;
+        require(shares.iter().all(|share| 0.25 < *share), shares)
+    })
+    .await;
 }
