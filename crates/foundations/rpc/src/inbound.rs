@@ -88,7 +88,7 @@ where
     let ended = tokio::select! {
         biased;
         () = shared.stop.cancelled() => Ended::Here,
-        ended = abide_pacing::batching(connection.run(on_frame)) => ended,
+        ended = connection.run(on_frame) => ended,
     };
     drop(admitted);
     shared.wake_watchers();

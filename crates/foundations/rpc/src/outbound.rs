@@ -185,7 +185,7 @@ async fn run_connection(
     let ended = tokio::select! {
         biased;
         () = link.stop.cancelled() => Ended::Here,
-        ended = abide_pacing::batching(connection.run(|header, payload| link.on_frame(header, payload))) => ended,
+        ended = connection.run(|header, payload| link.on_frame(header, payload)) => ended,
     };
     link.outbox.close();
     shared.update(link, |state| {

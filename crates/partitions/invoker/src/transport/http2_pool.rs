@@ -11,7 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use abide_clock::{Instant, now, sleep};
-use abide_pacing::{batching, jittered};
+use abide_pacing::jittered;
 use bytes::Bytes;
 use h2::client::SendRequest;
 use parking_lot::Mutex;
@@ -190,7 +190,7 @@ impl Connection {
         });
         let driving = drive(connection, Arc::downgrade(&shared), options.clone());
         tokio::spawn(async move {
-            batching(driving).await;
+            driving.await;
             drop(socket);
         });
         Ok(shared)

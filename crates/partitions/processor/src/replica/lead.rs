@@ -129,7 +129,7 @@ async fn lead_term(
         first: taken.chain.first_lsn(),
     };
     let leader = Leader::new(&context, &mut replica.store, &mut replica.incoming, term);
-    let step_down = abide_pacing::batching(leader.run()).await;
+    let step_down = leader.run().await;
     context.log.unregister(partition);
     context.statuses.report(partition, |status| {
         status.role = PartitionRole::Follower;
