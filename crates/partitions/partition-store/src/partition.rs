@@ -357,11 +357,7 @@ impl PartitionStore {
             self.durable = self.durable.max(durable);
         }
         let unflushed = self.counted_bytes + self.shared.unflushed_bytes.load(Ordering::Relaxed);
-        let (tables, node) = (|| self.shared.table_bytes(), self.shared.stores.activity());
-        if self
-            .idle
-            .is_worth_a_flush(applied, unflushed, tables, node, now)
-        {
+        if self.idle.is_worth_a_flush(applied, unflushed, now) {
             self.next_flush = now;
         }
         let due = self.next_flush <= now && self.durable < applied;

@@ -105,16 +105,6 @@ impl Shared {
         self.stores.db().cf_handle(&self.family)
     }
 
-    /// The size of the table files, without blobs. Zero in a simulation, which must not depend on RocksDB's threads.
-    pub fn table_bytes(&self) -> usize {
-        let (Some(family), None) = (self.family(), self.stores.options().simulation) else {
-            return 0;
-        };
-        let db = self.stores.db();
-        let bytes = db.property_int_value_cf(&family, "rocksdb.live-sst-files-size");
-        usize::try_from(bytes.ok().flatten().unwrap_or(0)).unwrap_or(usize::MAX)
-    }
-
     pub fn error(&self, what: &'static str, source: rocksdb::Error) -> StoreError {
         StoreError {
             source: Some(Box::new(source)),

@@ -16,7 +16,6 @@ use rocksdb::{
 
 use crate::engine::{Budget, Db, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
-use crate::idle::Activity;
 use crate::layout::{APPLIED_KEY, decode_applied};
 use crate::writers::Writers;
 
@@ -87,7 +86,6 @@ pub struct PartitionStores {
     open: Mutex<BTreeSet<PartitionId>>,
     /// The memory used by all overlays, as of each partition's last maintenance.
     overlays_bytes: AtomicUsize,
-    activity: Activity,
     allows_blobs: AtomicBool,
 }
 
@@ -144,7 +142,6 @@ impl PartitionStores {
             writers,
             open: Mutex::default(),
             overlays_bytes: AtomicUsize::new(0),
-            activity: Activity::default(),
             allows_blobs: AtomicBool::new(false),
         }))
     }
@@ -334,10 +331,6 @@ impl PartitionStores {
 
     pub(crate) fn allows_blobs(&self) -> bool {
         self.allows_blobs.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn activity(&self) -> &Activity {
-        &self.activity
     }
 
     pub(crate) fn overlays_bytes_max(&self) -> usize {
