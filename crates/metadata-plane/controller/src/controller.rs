@@ -33,7 +33,7 @@ impl Controller {
         let monitor = Monitor::new(Arc::clone(&parts.peers), options.liveness);
         let (health, connectivity) = monitor.subscribe();
         let stop = CancellationToken::new();
-        let own = parts.peers.own().node;
+        let own = parts.peers.identity().node;
         let driver = Driver::new(parts, options, monitor);
         let task = abide_supervisor::spawn("controller", &stop, driver.run(heard, stop.clone()));
         Self {

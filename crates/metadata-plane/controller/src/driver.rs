@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_metadata::{Metadata, MetadataServer, View};
+use abide_rpc::Fabric;
 use abide_types::{NodeId, NodeIncarnation};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +24,6 @@ use crate::monitor::Monitor;
 use crate::moves::Moves;
 use crate::observed::{self, Reports};
 use crate::options::{ControllerOptions, ControllerParts};
-use crate::peers::Peers;
 use crate::plan::plan;
 use crate::takeovers::{LogEpochs, Takeovers};
 
@@ -38,7 +38,7 @@ pub(crate) struct Driver {
     born: Instant,
     metadata: Metadata,
     server: Option<MetadataServer>,
-    peers: Arc<dyn Peers>,
+    peers: Arc<Fabric>,
     monitor: Monitor,
     moves: Moves,
     log_epochs: LogEpochs,
@@ -65,8 +65,12 @@ impl Driver {
         monitor: Monitor,
     ) -> Self {
         let now = abide_clock::now();
+        let identity = parts.peers.identity();
         Self {
-            own: parts.peers.own(),
+            own: NodeIncarnation {
+                node: identity.node,
+                generation: identity.generation,
+            },
             options,
             born: now,
             metadata: parts.metadata,
@@ -86,7 +90,7 @@ impl Driver {
         stop: CancellationToken,
     ) {
         let mut views = self.metadata.watch();
-        let mut peers = self.peers.states();
+        let mut peers = self.peers.peers();
         let mut leader = match &self.server {
             Some(server) => server.leader(),
             None => watch::channel(None).1,

@@ -11,6 +11,7 @@ use abide_clock::Instant;
 use abide_clock::agreement::{self, ClockFault, Reading};
 use abide_metadata::{PartitionEntry, View};
 use abide_rpc::proto::cluster::{Heard, Notice, notice};
+use abide_rpc::{Fabric, Service};
 use abide_types::{NodeId, NodeIncarnation};
 use bytes::Bytes;
 use prost::Message as _;
@@ -20,7 +21,6 @@ use crate::cluster::{Health, Unfit};
 use crate::links::{self, BrokenLinks, Candidates, Link, Links, link};
 use crate::liveness::{Contact, Detector, LivenessOptions};
 use crate::observed::{self, Reports};
-use crate::peers::Peers;
 
 /// Leaders leave a node if its clock has been wrong for this time. If all clocks jump, each node first sees its own.
 const WRONG_CLOCK_AFTER: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ pub struct Connectivity {
 
 /// Watches the other nodes.
 pub(crate) struct Monitor {
-    peers: Arc<dyn Peers>,
+    peers: Arc<Fabric>,
     failure_timeout: Duration,
     detector: Detector,
     links: Links,
@@ -59,7 +59,7 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    pub(crate) fn new(peers: Arc<dyn Peers>, options: LivenessOptions) -> Self {
+    pub(crate) fn new(peers: Arc<Fabric>, options: LivenessOptions) -> Self {
         Self {
             peers,
             failure_timeout: options.failure_timeout,
@@ -87,7 +87,7 @@ impl Monitor {
         view: &View,
         reports: &Reports,
     ) -> Option<Instant> {
-        self.contacts = observed::contacts(&*self.peers, now, view, reports, self.failure_timeout);
+        self.contacts = observed::contacts(&self.peers, now, view, reports, self.failure_timeout);
         let health_due = self.update_health(now);
         self.compare_clocks(now);
         let own = self.own_report(now);
@@ -110,7 +110,7 @@ impl Monitor {
     }
 
     pub(crate) fn own(&self) -> NodeId {
-        self.peers.own().node
+        self.peers.identity().node
     }
 
     pub(crate) fn health(&self) -> Healths {
@@ -259,12 +259,13 @@ impl Monitor {
             return Some(*at + self.failure_timeout);
         }
         let notice = Notice {
-            generation: self.peers.own().generation.0,
+            generation: self.peers.identity().generation.0,
             body: Some(notice::Body::Heard(report.clone())),
         };
         let notice = Bytes::from(notice.encode_to_vec());
         for node in self.others() {
-            self.peers.notify(node, notice.clone());
+            // Notices are repeated.
+            let _ = self.peers.send(node, Service::Cluster, notice.clone());
         }
         self.reported = Some((now, report));
         Some(now + self.failure_timeout)

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_metadata::{NodeState, PartitionEntry, PartitionRule, PartitionTable, View};
+use abide_rpc::Fabric;
 use abide_rpc::proto::cluster::Heard;
 use abide_types::{NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::cluster::{Budget, Cluster, Health, Member, Placement, Rule, Spread};
 use crate::liveness::Contact;
-use crate::peers::Peers;
 
 /// Reports received from the nodes.
 #[derive(Debug, Clone, Default)]
@@ -69,15 +69,15 @@ const WITNESS_VALIDITY: u32 = 3;
 
 /// The state of the connections to all members.
 pub(crate) fn contacts(
-    own: &dyn Peers,
+    own: &Fabric,
     now: Instant,
     view: &View,
     reports: &Reports,
     failure_timeout: Duration,
 ) -> BTreeMap<NodeId, Contact> {
-    let states = Arc::clone(&own.states().borrow());
+    let states = Arc::clone(&own.peers().borrow());
     let of = |node: NodeId, entry: &abide_metadata::NodeEntry| {
-        let is_own = node == own.own().node;
+        let is_own = node == own.identity().node;
         let peer = states.get(&node);
         Contact {
             generation: entry.generation,
@@ -86,7 +86,7 @@ pub(crate) fn contacts(
             last_heard: if is_own {
                 Some(now)
             } else {
-                own.last_heard(node)
+                own.last_heard(node).map(Instant::from_std)
             },
             heard_by: reports.heard_by(node, now, failure_timeout * WITNESS_VALIDITY),
         }

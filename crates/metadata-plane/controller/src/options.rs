@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_metadata::{Metadata, MetadataServer};
+use abide_rpc::Fabric;
 
 use crate::cluster::Budget;
 use crate::liveness::LivenessOptions;
-use crate::peers::Peers;
 
 /// Options of the controller.
 #[derive(Debug, Clone, Copy)]
@@ -36,5 +36,5 @@ pub struct ControllerParts {
     /// The local metadata server. Without one, this node never makes changes.
     pub server: Option<MetadataServer>,
     /// The connections to the other nodes.
-    pub peers: Arc<dyn Peers>,
+    pub peers: Arc<Fabric>,
 }

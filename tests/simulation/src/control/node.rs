@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use abide_clock::sleep;
 use abide_controller::{
-    Budget, Controller, ControllerOptions, ControllerParts, LivenessOptions, Peers as _,
-    ReplicaReport,
+    Budget, Controller, ControllerOptions, ControllerParts, LivenessOptions, ReplicaReport,
 };
 use abide_metadata::{
     Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, NodeEntry,
@@ -271,7 +270,7 @@ impl Program {
         ));
         notices.0.get_or_init(|| Arc::downgrade(&controller));
         let member = Member {
-            own: fabric.own(),
+            own: incarnation(fabric),
             metadata: metadata.clone(),
             controller,
         };
@@ -301,7 +300,7 @@ impl Program {
 
     /// Connects to the nodes in the metadata. Returns if another start of this node was registered after this one.
     pub(crate) async fn connect(&self, fabric: &Fabric, metadata: &Metadata) {
-        let (own, mut views) = (fabric.own(), metadata.watch());
+        let (own, mut views) = (incarnation(fabric), metadata.watch());
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             self.checks.seen(&view);
@@ -439,7 +438,7 @@ async fn report_replicas(member: &Member, fabric: &Fabric) {
         let notice = Bytes::from(notice.encode_to_vec());
         pass_notice(&member.controller, member.own.node, notice.clone());
         for (node, _) in view.nodes.with_role(Role::MetadataServer) {
-            fabric.notify(node, notice.clone());
+            let _ = fabric.send(node, Service::Cluster, notice.clone());
         }
         sleep(REPORT_INTERVAL).await;
     }
@@ -475,4 +474,12 @@ pub(super) fn differences<'a>(left: &'a View, right: &'a View) -> impl Iterator<
     let keys = left.keys().chain(added);
     let version = |view: &View, key: &str| view.raw(key).map(|stored| stored.version);
     keys.filter(move |key| *key != REGISTER && version(left, key) != version(right, key))
+}
+
+fn incarnation(fabric: &Fabric) -> NodeIncarnation {
+    let identity = fabric.identity();
+    NodeIncarnation {
+        node: identity.node,
+        generation: identity.generation,
+    }
 }
