@@ -110,9 +110,8 @@ scenario("a query shows its first rows, errors in their line, and stops with Esc
     await run(page, "update sys_invocation set status = 'completed'");
     await page.getByText("queries are read-only").waitFor();
 
-    // Reads for longer than the server allows.
-    const endless =
-        "select count(*) from sys_journal a, sys_journal b, sys_journal c where a.index + b.index <> c.index";
+    // Joins for longer than the server allows. If it read a column, a fast machine would run out of memory first.
+    const endless = "select count(*) from sys_journal a, sys_journal b, sys_journal c";
     await run(page, endless);
     await page.getByText("the query timed out after 5s").waitFor();
     // More queries than run at a time, so that each has to free its place.
