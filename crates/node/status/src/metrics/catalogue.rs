@@ -300,7 +300,7 @@ mod tests {
         }
     }
 
-    const BEGIN: &str = "<!-- The table is made from crates/node/src/metrics/catalogue.rs: UPDATE_EXPECT=1 updates it. -->\n";
+    const BEGIN: &str = "<!-- The table is made from crates/node/status/src/metrics/catalogue.rs: UPDATE_EXPECT=1 updates it. -->\n";
     const END: &str = "<!-- The end of the table. -->\n";
 
     fn table() -> String {
