@@ -17,8 +17,8 @@ BACKLOGS = {"retrying": "flaky", "sleeping": "wake", "delayed": "finish", "queue
 # The workload of each overload.
 OVERLOADS = {"overload": "steps", "overload-echo": "echo", "overload-counter": "counter", "overload-hot": "hot"}
 OVERLOAD_PERIODS = 5
-# Long enough to include compactions, and to outlast the firing of a million timers.
-DRAIN_SECONDS = 240
+# Long enough to include compactions.
+DRAIN_SECONDS = 60
 # Each partition is compacted once in this time.
 HISTORY_SECONDS = 480
 JOURNALS = 10_000
