@@ -72,6 +72,10 @@ features! {
     Safeguards = Version(7),
     /// Operators can change one entry of a state.
     EntryChanges = Version(7),
+    /// Completed invocations are counted in rows, and indexed by the time when they expire.
+    History = Version(7),
+    /// Large values of states and results are stored once, and rows refer to them.
+    SharedValues = Version(7),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The journals of log servers have salted checksums.
