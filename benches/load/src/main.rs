@@ -2,7 +2,7 @@
 //!
 //! In a closed loop, `--in-flight N` calls are always in progress. In an open loop, `--rate R` calls per second start at
 //! fixed times, and latencies include the delay of calls that start late (no coordinated omission). With `--pid`, the result
-//! contains the CPU time, peak memory and written bytes of the server.
+//! contains the CPU time, peak memory and written bytes of the server. A wrong result counts as an error.
 //!
 //! `abide-bench-endpoint` serves the handlers. Start at [`run::run`].
 

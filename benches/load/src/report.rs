@@ -16,6 +16,7 @@ pub fn line(label: &str, load: &Load, outcome: &Outcome) -> Value {
         "rate_wanted": load.rate,
         "duration_s": rounded(seconds),
         "requests": requests,
+        "succeeded": outcome.succeeded,
         "errors": outcome.errors,
         "refused": outcome.refusals.len(),
         "refused_p99_ms": ms(outcome.refusals.value_at_quantile(0.99)),

@@ -57,7 +57,9 @@ pub struct Outcome {
     pub refusals: Histogram<u64>,
     /// The number of successful calls that ended within the time of the measurement.
     pub completed: u64,
-    /// The number of failed calls.
+    /// The number of all successful calls, including those of the warm-up.
+    pub succeeded: u64,
+    /// The number of calls that failed or had a wrong result, including those of the warm-up.
     pub errors: u64,
     /// The time of the measurement.
     pub counted: Duration,
@@ -86,6 +88,7 @@ struct Results {
     latencies: Histogram<u64>,
     refusals: Histogram<u64>,
     completed: u64,
+    succeeded: u64,
     errors: u64,
     first_error: Option<String>,
 }
@@ -122,6 +125,7 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
             latencies: Histogram::new_with_bounds(1, 600_000_000, 3)?,
             refusals: Histogram::new_with_bounds(1, 600_000_000, 3)?,
             completed: 0,
+            succeeded: 0,
             errors: 0,
             first_error: None,
         }),
@@ -154,6 +158,7 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
         latencies: results.latencies.clone(),
         refusals: results.refusals.clone(),
         completed: results.completed,
+        succeeded: results.succeeded,
         errors: results.errors,
         counted,
         before,
@@ -210,13 +215,14 @@ impl Shared {
         };
         let answer = outcome.as_ref().ok().copied();
         let now = Instant::now();
-        if now < self.count_from {
-            return answer;
-        }
         let micros = u64::try_from(due.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
-        results.completed += u64::from(answer == Some(Answer::Done) && now < self.stop_at);
+        if answer == Some(Answer::Done) {
+            results.succeeded += 1;
+            results.completed += u64::from((self.count_from..self.stop_at).contains(&now));
+        }
         match outcome {
+            Ok(_) if now < self.count_from => {}
             Ok(Answer::Done) => results.latencies.saturating_record(micros.max(1)),
             Ok(Answer::Refused) => results.refusals.saturating_record(micros.max(1)),
             Err(error) => {
@@ -228,21 +234,24 @@ impl Shared {
     }
 
     async fn call(&self) -> Result<Answer, String> {
-        let (path, body) = self.workload.request(&mut rand::rng(), self.parameters);
+        let call = self.workload.call(&mut rand::rng(), self.parameters);
         let turn = self.next_server.fetch_add(1, Ordering::Relaxed);
         let server = &self.servers[turn % self.servers.len()];
         let mut headers = self.authorization.clone();
         if self.parameters.idempotent {
             headers += &format!("idempotency-key: {}\r\n", rand::random::<u64>());
         }
-        let response = server.post(&path, &headers, &body).await;
+        let response = server.post(&call.path, &headers, &call.body).await;
         let response = response.map_err(|error| format!("{}: {error}", server.address))?;
         match response.status {
-            200 | 202 => Ok(Answer::Done),
+            200 | 202 if call.expected.matches(&response.body) => Ok(Answer::Done),
             429 | 503 if response.can_retry => Ok(Answer::Refused),
             status => {
+                let (address, expected) = (&server.address, call.expected);
                 let body = String::from_utf8_lossy(&response.body);
-                Err(format!("{}: {status}: {body}", server.address))
+                Err(format!(
+                    "{address}: expected {expected:?}, received {status}: {body:.500}"
+                ))
             }
         }
     }

@@ -7,6 +7,8 @@ use rand::Rng;
 
 /// The number of keys that [`Workload::Counter`] uses.
 const KEYS: u32 = 1000;
+/// The number of keys that [`Workload::Document`] uses for each size.
+const DOCUMENTS: u64 = 100;
 
 /// A kind of call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -15,6 +17,10 @@ pub enum Workload {
     Echo,
     /// A handler with three journaled steps.
     Steps,
+    /// The same with steps of 10 ms.
+    SlowSteps,
+    /// A workflow with three steps and a new key. Only `benches/services.js` and `benches/dbos.js` have it.
+    Workflow,
     /// Increments one of a thousand counters.
     Counter,
     /// Increments always the same counter.
@@ -25,6 +31,8 @@ pub enum Workload {
     Sleep,
     /// A handler with three journaled results of `--bytes`.
     Results,
+    /// Changes a few bytes in one of a hundred values of `--bytes`, and returns the value.
+    Document,
     /// A handler that fails until `/Bench/recover` is called.
     Flaky,
     /// The same for one key of an object.
@@ -41,7 +49,7 @@ pub struct Parameters {
     /// Milliseconds that the sleep workload sleeps.
     #[arg(long, default_value_t = 100)]
     sleep_ms: u64,
-    /// Size of each result of the results workload.
+    /// Size of each result of the results and document workloads.
     #[arg(long, default_value_t = 10_000)]
     bytes: usize,
     /// Bytes of random white space after each input.
@@ -58,32 +66,80 @@ pub struct Parameters {
     pub idempotent: bool,
 }
 
+/// A request, and what is known about its result.
+pub struct Call {
+    /// The path at the ingress.
+    pub path: String,
+    /// The input, as JSON.
+    pub body: String,
+    /// What the response must contain.
+    pub expected: Expected,
+}
+
+/// The body of a correct response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Expected {
+    /// Exactly this number.
+    Number(u64),
+    /// Any number, because it depends on other calls.
+    Count,
+    /// A string of this length.
+    Text(usize),
+    /// The id of an invocation that was sent.
+    Receipt,
+}
+
+impl Expected {
+    /// Whether `body` is correct.
+    pub fn matches(self, body: &[u8]) -> bool {
+        let number = || serde_json::from_slice::<u64>(body).ok();
+        match self {
+            Expected::Number(expected) => number() == Some(expected),
+            Expected::Count => number().is_some(),
+            Expected::Text(bytes) => matches!(body, [b'"', text @ .., b'"'] if text.len() == bytes),
+            Expected::Receipt => body.windows(5).any(|part| part == b"\"inv_"),
+        }
+    }
+}
+
 impl Workload {
-    /// The path and the body of a call.
-    pub fn request(self, random: &mut impl Rng, parameters: Parameters) -> (String, String) {
-        let number = random.random_range(0..1_000_000u32).to_string();
-        let (mut path, mut body) = match self {
-            Workload::Echo => ("/Bench/echo".to_owned(), number),
-            Workload::Steps => ("/Bench/steps".to_owned(), number),
-            Workload::Counter => (counter(random.random_range(0..KEYS)), "1".to_owned()),
-            Workload::Hot => ("/BenchCounter/hot/add".to_owned(), "1".to_owned()),
-            Workload::Fanout => ("/Bench/fanout".to_owned(), number),
-            Workload::Sleep => ("/Bench/sleep".to_owned(), parameters.sleep_ms.to_string()),
-            Workload::Results => ("/Bench/results".to_owned(), parameters.bytes.to_string()),
-            Workload::Flaky => ("/Bench/flaky".to_owned(), number),
-            Workload::Queued => ("/BenchCounter/queued/pass".to_owned(), number),
-            Workload::Wake => ("/Bench/wake".to_owned(), parameters.until.to_string()),
-            Workload::Finish => ("/Bench/finish".to_owned(), number),
+    /// Returns the next call.
+    pub fn call(self, random: &mut impl Rng, parameters: Parameters) -> Call {
+        use Expected::{Count, Number, Text};
+        let number = random.random_range(0..1_000_000u64);
+        let (sleep, bytes) = (parameters.sleep_ms, parameters.bytes as u64);
+        let steps = Number(3 * number + 6);
+        let bench = |handler| format!("/Bench/{handler}");
+        let (mut path, input, mut expected) = match self {
+            Workload::Echo => (bench("echo"), number, Number(number)),
+            Workload::Steps => (bench("steps"), number, steps),
+            Workload::SlowSteps => (bench("slow_steps"), number, steps),
+            Workload::Workflow => (workflow(random.random()), number, steps),
+            Workload::Counter => (counter(random.random_range(0..KEYS)), 1, Count),
+            Workload::Hot => ("/BenchCounter/hot/add".to_owned(), 1, Count),
+            Workload::Fanout => (bench("fanout"), number, Number(10 * number + 45)),
+            Workload::Sleep => (bench("sleep"), sleep, Number(sleep)),
+            Workload::Results => (bench("results"), bytes, Number(3 * bytes)),
+            Workload::Document => (document(number, bytes), bytes, Text(parameters.bytes)),
+            Workload::Flaky => (bench("flaky"), number, Count),
+            Workload::Queued => ("/BenchCounter/queued/pass".to_owned(), number, Count),
+            Workload::Wake => (bench("wake"), parameters.until, Count),
+            Workload::Finish => (bench("finish"), number, Count),
         };
         if parameters.send {
             path.push_str("/send");
+            expected = Expected::Receipt;
             let until = UNIX_EPOCH + Duration::from_millis(parameters.until);
             if let (Workload::Finish, Ok(delay)) = (self, until.duration_since(SystemTime::now())) {
                 path = format!("{path}?delay={}ms", delay.as_millis());
             }
         }
-        body.push_str(&white_space(random, parameters.padding));
-        (path, body)
+        let body = format!("{input}{}", white_space(random, parameters.padding));
+        Call {
+            path,
+            body,
+            expected,
+        }
     }
 
     /// The name on the command line.
@@ -97,6 +153,14 @@ fn counter(key: u32) -> String {
     format!("/BenchCounter/key-{key}/add")
 }
 
+fn workflow(key: u64) -> String {
+    format!("/BenchWorkflow/{key}/run")
+}
+
+fn document(number: u64, bytes: u64) -> String {
+    format!("/BenchDocument/{bytes}-{}/edit", number % DOCUMENTS)
+}
+
 /// Text that JSON ignores.
 fn white_space(random: &mut impl Rng, bytes: usize) -> String {
     let mut text = vec![0; bytes];
@@ -105,4 +169,24 @@ fn white_space(random: &mut impl Rng, bytes: usize) -> String {
         *byte = b" \t\r\n"[usize::from(*byte % 4)];
     }
     String::from_utf8(text).expect("white space is ASCII")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_result_does_not_match() {
+        let cases = [
+            (Expected::Number(7), "7", "8"),
+            (Expected::Count, "7", "null"),
+            (Expected::Text(2), r#""ab""#, r#""a""#),
+            (Expected::Receipt, r#"{"invocationId":"inv_1"}"#, "{}"),
+        ];
+        for (expected, right, wrong) in cases {
+            assert!(expected.matches(right.as_bytes()), "{right}");
+            assert!(!expected.matches(wrong.as_bytes()), "{wrong}");
+            assert!(!expected.matches(b""), "{expected:?}");
+        }
+    }
 }

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
-use rand::RngCore as _;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng as _};
 use restate_sdk::prelude::*;
 
 /// Serves the handlers for benchmarks.
@@ -20,6 +21,11 @@ struct Arguments {
     #[arg(long, default_value = "127.0.0.1:9180")]
     listen: SocketAddr,
 }
+
+/// The duration of each step of `slow_steps`.
+const SLOW_STEP: Duration = Duration::from_millis(10);
+/// The number of bytes that `edit` replaces.
+const EDIT_BYTES: usize = 100;
 
 /// Whether `flaky` and `pass` succeed.
 static IS_RECOVERED: AtomicBool = AtomicBool::new(false);
@@ -40,6 +46,19 @@ impl Bench {
         let mut sum = 0;
         for step in 1..=3 {
             sum += ctx.run(move || async move { Ok(number + step) }).await?;
+        }
+        Ok(sum)
+    }
+
+    #[handler]
+    async fn slow_steps(&self, ctx: Context<'_>, number: u64) -> HandlerResult<u64> {
+        let mut sum = 0;
+        for step in 1..=3 {
+            let work = move || async move {
+                tokio::time::sleep(SLOW_STEP).await;
+                Ok(number + step)
+            };
+            sum += ctx.run(work).await?;
         }
         Ok(sum)
     }
@@ -70,7 +89,7 @@ impl Bench {
         let mut sum = 0;
         for _ in 0..3 {
             sum += ctx
-                .run(move || async move { Ok(random_text(bytes as usize)) })
+                .run(move || async move { Ok(random_text(&mut rand::rng(), bytes as usize)) })
                 .await?
                 .len();
         }
@@ -115,10 +134,10 @@ fn finish_if_recovered() -> HandlerResult<u64> {
 }
 
 /// Text that LZ4 cannot compress, and that JSON need not escape.
-fn random_text(bytes: usize) -> String {
+fn random_text(random: &mut impl Rng, bytes: usize) -> String {
     const SYMBOLS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+-";
     let mut text = vec![0; bytes];
-    rand::rng().fill_bytes(&mut text);
+    random.fill_bytes(&mut text);
     for byte in &mut text {
         *byte = SYMBOLS[usize::from(*byte % 64)];
     }
@@ -142,10 +161,32 @@ impl BenchCounter {
     }
 }
 
+struct BenchDocument;
+
+#[object]
+impl BenchDocument {
+    /// Replaces a random part of a text of this size, and returns the text. The first call creates it.
+    #[handler]
+    async fn edit(&self, ctx: ObjectContext<'_>, bytes: u32) -> HandlerResult<String> {
+        let mut random = StdRng::seed_from_u64(ctx.random_seed());
+        let stored = ctx.get::<String>("text").await?;
+        let mut text = stored.unwrap_or_else(|| random_text(&mut random, bytes as usize));
+        let changed = EDIT_BYTES.min(text.len());
+        let start = random.random_range(0..=text.len() - changed);
+        text.replace_range(start..start + changed, &random_text(&mut random, changed));
+        ctx.set("text", text.clone());
+        Ok(text)
+    }
+}
+
 #[tokio::main]
 async fn main() {
     let arguments = Arguments::parse();
-    let endpoint = Endpoint::builder().bind(Bench).bind(BenchCounter).build();
+    let endpoint = Endpoint::builder()
+        .bind(Bench)
+        .bind(BenchCounter)
+        .bind(BenchDocument)
+        .build();
     HttpServer::new(endpoint)
         .listen_and_serve(arguments.listen)
         .await;
