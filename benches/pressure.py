@@ -1,4 +1,4 @@
-"""The cases of benches/compare that put a cluster under pressure: a large backlog, overload, a long history, and a release."""
+"""The cases of benches/compare that put a cluster under pressure: a large backlog, overload, and a release."""
 
 import json
 import statistics
@@ -7,10 +7,11 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Protocol
 from urllib.error import HTTPError
 
-Line = dict[str, float]
+from bench import IN_FLIGHT, LOW_RATE, MANY_IN_FLIGHT, UNLIMITED, Bench, Round, Setup
+from figures import Failure
+from usage import peak_mib
 
 # The workload that creates each kind of backlog.
 BACKLOGS = {"retrying": "flaky", "sleeping": "wake", "delayed": "finish", "queued": "queued", "held": "finish"}
@@ -19,52 +20,17 @@ OVERLOADS = {"overload": "steps", "overload-echo": "echo", "overload-counter": "
 OVERLOAD_PERIODS = 5
 # Long enough to include compactions.
 DRAIN_SECONDS = 60
-# Each partition is compacted once in this time.
-HISTORY_SECONDS = 480
 JOURNALS = 10_000
 INCIDENTS = "/api/v1/incidents"
 HELD = "service:Bench/finish"
-IN_FLIGHT = ["--in-flight", "256"]
-# Larger batches can raise the rate.
-MANY_IN_FLIGHT = ["--in-flight", "1024"]
-HEALTHY = ["--rate", "50"]
-QUERIES: dict[str, tuple[str, str, object]] = {
-    "counts by status": ("GET", "/api/v1/invocations/summary", None),
-    "counts by status in SQL": ("POST", "/query", {"query": "select status, count(*) from sys_invocation group by status"}),
-    "newest invocations": ("POST", "/query", {"query": "select id from sys_invocation order by created_at desc limit 2"}),
-    "idempotency key": ("POST", "/query", {"query": "select id from sys_invocation where idempotency_key = 'needle'"}),
-}
+# With the default, all calls that the load generator can have in flight would wait, and none would be refused.
+REFUSING = Setup(settings={"ABIDE_WORKER__INVOKER__WAITING_CALLS_LIMIT": "512"})
 
 
-class Bench(Protocol):
-    """A running cluster with the services of abide-bench-endpoint."""
-
-    def load(self, workload: str, options: list[str], seconds: float, warmup: float) -> Line:
-        """Runs abide-load through all nodes that run."""
-
-    def load_with_kill(self, workload: str, options: list[str]) -> Line:
-        """Runs abide-load while a node is killed, and starts the node again."""
-
-    def call(self, handler: str, argument: object, key: str | None = None) -> int:
-        """Calls a handler of the service Bench, with an optional idempotency key."""
-
-    def restart(self) -> float:
-        """Kills all nodes and starts them again. Returns the seconds until a call has succeeded."""
-
-    def disk_mib(self) -> float:
-        """The size of the data of all nodes."""
-
-    def admin(self, method: str, path: str, body: object) -> bytes:
-        """Sends a request to the admin API."""
-
-    def epochs(self) -> int | None:
-        """The sum of the epochs of all partitions, if the server tells them."""
-
-    def peak_mib(self) -> float:
-        """The highest resident memory that a node has had."""
-
-    def note(self, what: str, unit: str, value: float) -> None:
-        """Records a figure."""
+def measure_backlog(measuring: Round, kind: str) -> None:
+    arguments = measuring.arguments
+    with measuring.bench() as bench:
+        Backlog(bench, kind, arguments.backlog, arguments.duration, arguments.input_bytes).measure()
 
 
 @dataclass
@@ -79,18 +45,19 @@ class Backlog:
 
     def measure(self) -> None:
         workload = BACKLOGS[self.kind]
-        self.bench.call("recover", True)
+        self.bench.call("Bench/recover", True)
         normal_rate = self.bench.load(workload, self.options(), self.seconds, 2)["rate"]
-        self.bench.call("recover", False)
-        alone = self.bench.load("steps", HEALTHY, self.seconds, 2)
+        self.bench.call("Bench/recover", False)
+        alone = self.bench.load("steps", LOW_RATE, self.seconds, 2)
         release = self.fill(workload)
-        beside = self.bench.load("steps", HEALTHY, self.seconds, 2)
+        beside = self.bench.load("steps", LOW_RATE, self.seconds, 2)
         self.note("median beside / alone", "", beside["p50_ms"] / alone["p50_ms"])
         self.note("p99 beside / alone", "", beside["p99_ms"] / alone["p99_ms"])
-        self.note("memory before the kill", "MiB", self.bench.peak_mib())
+        self.note("memory before the kill", "MiB", peak_mib(self.bench.cluster.running))
         if self.kind == "retrying":
             self.measure_incidents()
-        killed = self.bench.load_with_kill("steps", HEALTHY)
+        killed = self.bench.load_with_kill("steps", LOW_RATE)
+        self.bench.cluster.start()
         self.note("slowest call after a kill", "ms", killed["max_ms"])
         self.note("errors after a kill", "calls", killed["errors"] + killed["refused"])
         release()
@@ -98,11 +65,11 @@ class Backlog:
         self.note("normal rate", "per s", normal_rate)
         self.note("drain", "per s", drain_rate)
         self.note("drain / normal rate", "", drain_rate / normal_rate)
-        self.note("memory", "MiB", self.bench.peak_mib())
+        self.note("memory", "MiB", peak_mib(self.bench.cluster.running))
 
     def measure_incidents(self) -> None:
         try:
-            incidents = json.loads(self.bench.admin("GET", INCIDENTS, None))["incidents"]
+            incidents = json.loads(self.bench.admin("GET", INCIDENTS))["incidents"]
         except HTTPError as error:
             if error.code != HTTPStatus.NOT_FOUND:
                 raise
@@ -110,7 +77,7 @@ class Backlog:
             print(f"not measured: this server has no {INCIDENTS}", file=sys.stderr)
             return
         self.note("counted in incidents / backlog", "", sum(incident["count"] for incident in incidents) / self.size)
-        self.note("list of incidents", "ms", median_ms(self.bench, "GET", INCIDENTS, None))
+        self.note("list of incidents", "ms", self.bench.admin_ms("GET", INCIDENTS))
 
     def options(self) -> list[str]:
         return [*IN_FLIGHT, "--padding", str(self.input_bytes)]
@@ -130,34 +97,34 @@ class Backlog:
         due = time.time() + 23 * took + self.seconds + 40
         self.send(workload, self.size, until(due))
         if due < time.time() + self.seconds + 20:
-            raise SystemExit(f"{self.kind}: the backlog took too long to create; use a quieter machine")
+            raise Failure("the backlog took too long to create; use a quieter machine")
         return lambda: time.sleep(max(0, due - time.time()))
 
     def recover(self) -> None:
-        self.bench.call("recover", True)
+        self.bench.call("Bench/recover", True)
 
     def send(self, workload: str, count: int, options: list[str]) -> float:
         """Sends invocations. Returns the seconds until the cluster has done all that it can do for them."""
         start = time.monotonic()
-        line = self.bench.load(workload, [*self.options(), "--send", "--count", str(count), *options], 24 * 3600, 0)
+        line = self.bench.load_with_errors(workload, [*self.options(), "--send", "--count", str(count), *options], UNLIMITED, 0)
         if line["errors"]:
             self.note("errors of sends", "calls", line["errors"])
         # First attempts can be up to ten seconds behind.
-        while self.bench.load("echo", HEALTHY, 1, 0)["cpu_s"] > 0.5 and time.monotonic() < start + 2 * line["duration_s"]:
+        while self.bench.load_with_errors("echo", LOW_RATE, 1, 0)["cpu_s"] > 0.5 and time.monotonic() < start + 2 * line["duration_s"]:
             pass
         return time.monotonic() - start
 
     def drain_rate(self) -> float:
         """Waits until invocations end, and measures their rate until the time is over or half have ended."""
-        before = self.bench.call("finished", 0)
-        while (first := self.bench.call("finished", 0)) < before + self.size // 100:
+        before = self.bench.call("Bench/finished", 0)
+        while (first := self.bench.call("Bench/finished", 0)) < before + self.size // 100:
             time.sleep(0.1)
         start = time.monotonic()
-        while (last := self.bench.call("finished", 0)) < before + self.size // 2:
+        while (last := self.bench.call("Bench/finished", 0)) < before + self.size // 2:
             if time.monotonic() > start + DRAIN_SECONDS:
                 break
             time.sleep(0.5)
-        return (last - first) / (time.monotonic() - start)
+        return float(last - first) / (time.monotonic() - start)
 
     def note(self, what: str, unit: str, value: float) -> None:
         self.bench.note(f"{self.kind}: {what}", unit, value)
@@ -167,17 +134,22 @@ def until(seconds: float) -> list[str]:
     return ["--until", str(int(seconds * 1000))]
 
 
-def measure_overload(bench: Bench, workload: str, seconds: float) -> None:
+def measure_overload(measuring: Round, name: str) -> None:
+    with measuring.bench(REFUSING) as bench:
+        overload(bench, OVERLOADS[name], measuring.arguments.duration)
+
+
+def overload(bench: Bench, workload: str, seconds: float) -> None:
     """Offers three times the best rate of a workload. Both loads alternate, because the speed of a machine varies."""
 
     def rate(options: list[str]) -> float:
-        return bench.load(workload, options, seconds / 2, 1)["rate"]
+        return bench.load_with_errors(workload, options, seconds / 2, 1)["rate"]
 
     fastest = max(IN_FLIGHT, MANY_IN_FLIGHT, key=rate)
     rates, lines = [rate(fastest)], []
-    epochs = bench.epochs()
+    epochs = sum_of_epochs(bench)
     for _ in range(OVERLOAD_PERIODS):
-        lines.append(bench.load(workload, ["--rate", str(3 * statistics.mean(rates))], seconds, 5))
+        lines.append(bench.load_with_errors(workload, ["--rate", str(3 * statistics.mean(rates))], seconds, 5))
         rates.append(rate(fastest))
     case, best = f"overload of {workload}", statistics.mean(rates)
     bench.note(f"{case}: best rate", "per s", best)
@@ -186,28 +158,31 @@ def measure_overload(bench: Bench, workload: str, seconds: float) -> None:
     bench.note(f"{case}: median of completed calls", "ms", statistics.median(line["p50_ms"] for line in lines))
     bench.note(f"{case}: p99 of refusals, worst period", "ms", max(line["refused_p99_ms"] for line in lines))
     bench.note(f"{case}: errors", "calls", sum(line["errors"] for line in lines))
-    after = bench.epochs()
+    after = sum_of_epochs(bench)
     if epochs is not None and after is not None:
         bench.note(f"{case}: moved leaders", "", after - epochs)
 
 
-def median_ms(bench: Bench, method: str, path: str, body: object) -> float:
-    times = []
-    for _ in range(5):
-        start = time.monotonic()
-        bench.admin(method, path, body)
-        times.append(time.monotonic() - start)
-    return statistics.median(times) * 1000
+def sum_of_epochs(bench: Bench) -> int | None:
+    if not bench.cluster.side.is_abide:
+        return None
+    stats = json.loads(bench.admin("GET", "/api/v1/cluster/stats"))
+    return sum(int(partition["epoch"]) for partition in stats["partitions"])
 
 
-def measure_release(bench: Bench, stored: int) -> None:
+def measure_release(measuring: Round) -> None:
+    with measuring.bench() as bench:
+        check_and_search(bench, measuring.arguments.stored)
+
+
+def check_and_search(bench: Bench, stored: int) -> None:
     """Checks journals with three steps, in pages as `abide` does, and searches among many invocations."""
-    bench.load("steps", [*IN_FLIGHT, "--count", str(JOURNALS)], 24 * 3600, 0)
-    deployment = json.loads(bench.admin("GET", "/services/Bench", None))["deployment_id"]
+    bench.load("steps", [*IN_FLIGHT, "--count", str(JOURNALS)], UNLIMITED, 0)
+    deployment = json.loads(bench.admin("GET", "/services/Bench"))["deployment_id"]
     path, after, compatible = "/api/v1/invocations?handler=steps&order=id&limit=100", "", 0
     start = time.monotonic()
     while True:
-        page = json.loads(bench.admin("GET", path + after, None))
+        page = json.loads(bench.admin("GET", path + after))
         body = {"invocation_ids": [found["id"] for found in page["invocations"]]}
         results = json.loads(bench.admin("POST", f"/api/v1/deployments/{deployment}/replays", body))["results"]
         compatible += sum(result["verdict"] == "compatible" for result in results)
@@ -216,27 +191,10 @@ def measure_release(bench: Bench, stored: int) -> None:
         after = f"&after={page['next']}"
     bench.note("release: checked journals", "per s", compatible / (time.monotonic() - start))
     bench.note("release: compatible / all journals", "", compatible / JOURNALS)
-    bench.call("echo", 1, key="needle")
-    bench.load("counter", [*IN_FLIGHT, "--count", str(stored)], 24 * 3600, 0)
+    bench.call("Bench/echo", 1, key="needle")
+    bench.load("counter", [*IN_FLIGHT, "--count", str(stored)], UNLIMITED, 0)
     for what, name in {"an idempotency key": "needle", "one of 1,000 object keys": "key-7"}.items():
         path = f"/api/v1/invocations?q={name}"
-        if not json.loads(bench.admin("GET", path, None))["invocations"]:
-            raise SystemExit(f"release: the search for {what} found nothing")
-        bench.note(f"release: search for {what}", "ms", median_ms(bench, "GET", path, None))
-
-
-def measure_history(bench: Bench, stored: int, seconds: float) -> None:
-    """Compares an empty cluster with one that stores many invocations, and deletes others as fast as they arrive."""
-    empty = bench.load("steps", IN_FLIGHT, seconds, 2)["rate"]
-    bench.call("echo", 1, key="needle")
-    bench.load("echo", [*IN_FLIGHT, "--count", str(stored)], 24 * 3600, 0)
-    for what, (method, path, body) in QUERIES.items():
-        bench.note(f"history: {what}", "ms", median_ms(bench, method, path, body))
-    bench.admin("PATCH", "/services/Bench", {"idempotency_retention": "1s", "journal_retention": "1s"})
-    # Results are kept for at least a minute. Deletions keep up when about a fifth of all have expired.
-    bench.load("steps", IN_FLIGHT, 60 + stored / 4 / empty, 0)
-    before = bench.disk_mib()
-    rate = bench.load("steps", IN_FLIGHT, HISTORY_SECONDS, 0)["rate"]
-    bench.note("history: rate / empty cluster", "", rate / empty)
-    bench.note("history: disk after / before that load", "", bench.disk_mib() / before)
-    bench.note("history: first call after all nodes were killed", "s", bench.restart())
+        if not json.loads(bench.admin("GET", path))["invocations"]:
+            raise Failure(f"the search for {what} found nothing")
+        bench.note(f"release: search for {what}", "ms", bench.admin_ms("GET", path))

@@ -1,5 +1,16 @@
-// The handlers `echo` and `steps` of abide-bench-endpoint, written with the official TypeScript SDK.
+// Services for benches/compare, written with the official TypeScript SDK. `echo` and `steps` equal those of abide-bench-endpoint.
+import { createHash } from "node:crypto";
+import { createServer } from "node:http2";
 import * as restate from "@restatedev/restate-sdk";
+
+/** @param {restate.Context} ctx @param {number} number */
+async function steps(ctx, number) {
+  let sum = 0;
+  for (const step of [1, 2, 3]) {
+    sum += await ctx.run(() => number + step);
+  }
+  return sum;
+}
 
 const bench = restate.service({
   name: "Bench",
@@ -7,15 +18,49 @@ const bench = restate.service({
     /** @param {restate.Context} ctx @param {number} number */
     echo: async (ctx, number) => number,
 
-    /** @param {restate.Context} ctx @param {number} number */
-    steps: async (ctx, number) => {
-      let sum = 0;
-      for (const step of [1, 2, 3]) {
-        sum += await ctx.run(() => number + step);
-      }
-      return sum;
-    },
+    steps,
+
+    digest: restate.createServiceHandler({ input: restate.serde.binary }, async (ctx, bytes) =>
+      createHash("sha256").update(bytes).digest("hex"),
+    ),
   },
 });
 
-restate.serve({ services: [bench], port: Number(process.env.PORT) });
+const workflow = restate.workflow({ name: "BenchWorkflow", handlers: { run: steps } });
+
+const value = restate.object({
+  name: "BenchValue",
+  handlers: {
+    /** @param {restate.ObjectContext} ctx @param {string} text */
+    write: async (ctx, text) => {
+      ctx.set("value", text);
+      return text.length;
+    },
+
+    /** @param {restate.ObjectContext} ctx */
+    read: (ctx) => ctx.get("value"),
+  },
+});
+
+const chat = restate.object({
+  name: "BenchChat",
+  handlers: {
+    /**
+     * Inserts a message at `index`, and marks the message at `changed` with the number of the turn.
+     * @param {restate.ObjectContext} ctx @param {{text: string, index: number, changed: number | null}} turn
+     */
+    say: async (ctx, { text, index, changed }) => {
+      const history = (await ctx.get("history")) ?? [];
+      if (changed !== null) history[changed] = `${history.length}${history[changed]}`;
+      history.splice(index, 0, text);
+      ctx.set("history", history);
+      return history.length;
+    },
+
+    /** @param {restate.ObjectContext} ctx */
+    history: (ctx) => ctx.get("history"),
+  },
+});
+
+const handler = restate.createEndpointHandler({ services: [bench, workflow, value, chat] });
+createServer(handler).listen(Number(process.env.PORT), "127.0.0.1");

@@ -1,0 +1,115 @@
+"""The cases of benches/compare with many completed invocations, and others that expire."""
+
+import json
+import time
+from collections.abc import Iterator
+
+from bench import IN_FLIGHT, WARMUP, Bench, Round, result_of, wait_for, without_errors
+from figures import Failure, quotient
+from usage import Metrics
+
+EXPIRED = "abide_partition_expired_invocations_total"
+EXPIRY_ROWS = "abide_partition_expiry_rows_read_total"
+EXPIRY_LAG = "abide_partition_expiry_lag_seconds"
+COUNTS_ROWS = "abide_partition_counts_rows_read_total"
+SHORT_RETENTION = {"idempotency_retention": "1s", "journal_retention": "1s"}
+# Results are kept for at least a minute.
+RETENTION_SECONDS = 60
+# The number of invocations that `expiry` deletes, by workload. All calls of `hot` have one key.
+EXPIRING = {"counter": 2000, "hot": 1000}
+PERIODS = 8
+SUMMARY = "/api/v1/invocations/summary"
+QUERIES: dict[str, tuple[str, str, object]] = {
+    "counts by status": ("GET", SUMMARY, None),
+    "counts by status in SQL": ("POST", "/query", {"query": "select status, count(*) from sys_invocation group by status"}),
+    "newest invocations": ("POST", "/query", {"query": "select id from sys_invocation order by created_at desc limit 2"}),
+    "idempotency key": ("POST", "/query", {"query": "select id from sys_invocation where idempotency_key = 'needle'"}),
+    "search for an idempotency key": ("GET", "/api/v1/invocations?q=needle", None),
+}
+
+
+def measure_expiry(measuring: Round) -> None:
+    """Counts the rows that deletions and new leaders read, beside a tenth of the stored invocations and beside all."""
+    tenth = measuring.arguments.stored // 10
+    with measuring.bench() as bench:
+        bench.admin("PATCH", "/services/BenchCounter", SHORT_RETENTION)
+        for added, stored in ((tenth, tenth), (9 * tenth, 10 * tenth)):
+            case = f"expiry beside {stored:,}"
+            bench.fill("echo", added)
+            bench.note(f"{case}: rows read for a deletion", "", rows_for_a_deletion(bench))
+            bench.cluster.restart()
+            note_counts(bench, case, stored)
+
+
+def rows_for_a_deletion(bench: Bench) -> float | None:
+    before = bench.cluster.metrics()
+    if before.total(EXPIRY_LAG) is None:
+        return None
+    for workload, count in EXPIRING.items():
+        bench.load(workload, [*IN_FLIGHT, "--count", str(count)], 3600, 0)
+    time.sleep(RETENTION_SECONDS)
+    count = sum(EXPIRING.values())
+    wait_for("the deletions", lambda: (bench.cluster.metrics().since(before, EXPIRED) or 0) >= count, 120)
+    after = bench.cluster.metrics()
+    return quotient(after.since(before, EXPIRY_ROWS), after.since(before, EXPIRED))
+
+
+def note_counts(bench: Bench, case: str, stored: int) -> None:
+    """Records what the leaders have read for their counts since the nodes started."""
+    wait_for("complete counts", lambda: json.loads(bench.admin("GET", SUMMARY))["complete"], 600)
+    counted = sum(entry["count"] for entry in json.loads(bench.admin("GET", SUMMARY))["counts"])
+    if counted < stored:
+        raise Failure(f"the leaders count {counted} invocations, but at least {stored} are stored")
+    metrics = bench.cluster.metrics()
+    leaders = metrics.total("abide_partition_takeovers_total", 'outcome="done"')
+    bench.note(f"{case}: rows that a new leader reads for its counts", "", quotient(metrics.total(COUNTS_ROWS), leaders))
+
+
+def measure_history(measuring: Round) -> None:
+    """Compares an empty cluster with one that stores many invocations, and deletes others as fast as they arrive.
+
+    The speed of a machine varies, so an empty cluster runs both before and after the other one."""
+    stored, seconds = measuring.arguments.stored, measuring.arguments.duration
+    with measuring.bench() as bench:
+        first = bench.load("steps", IN_FLIGHT, seconds, WARMUP)["rate"]
+        bench.note("history: rate of an empty cluster before", "per s", first)
+        bench.call("Bench/echo", 1, key="needle")
+        bench.fill("echo", stored)
+        for what, (method, path, body) in QUERIES.items() if measuring.side.is_abide else ():
+            bench.note(f"history: {what}", "ms", bench.admin_ms(method, path, body))
+        bench.admin("PATCH", "/services/Bench", SHORT_RETENTION)
+        rate = rate_while_expiring(bench, measuring.arguments.history_seconds)
+        bench.note("history: rate", "per s", rate)
+        bench.note("history: first call after all nodes were killed", "s", bench.cluster.restart())
+        if measuring.side.is_abide:
+            note_counts(bench, "history", stored)
+    with measuring.bench() as bench:
+        last = bench.load("steps", IN_FLIGHT, seconds, WARMUP)["rate"]
+    measuring.note("history: rate of an empty cluster after", "per s", last)
+    measuring.note("history: rate / empty cluster", "", rate / ((first + last) / 2))
+
+
+def rate_while_expiring(bench: Bench, seconds: float) -> float:
+    warmup = RETENTION_SECONDS + 10
+    samples: list[Metrics] = []
+    with bench.start_load("steps", IN_FLIGHT, seconds, warmup) as load:
+        for elapsed in times(warmup, seconds):
+            samples.append(bench.cluster.metrics())
+            bench.note(f"history: disk of all nodes after {elapsed:.0f} s", "MiB", bench.cluster.disk_mib())
+        line = without_errors(result_of(load))
+    before, after = samples[0], samples[-1]
+    expired = after.since(before, EXPIRED)
+    lags = [lag for sample in samples if (lag := sample.highest(EXPIRY_LAG)) is not None]
+    bench.note("history: deleted / completed invocations", "", quotient(expired, line["requests"]))
+    bench.note("history: rows read for a deletion", "", quotient(after.since(before, EXPIRY_ROWS), expired))
+    bench.note("history: highest lag of deletions", "s", max(lags, default=None))
+    return line["rate"]
+
+
+def times(warmup: float, seconds: float) -> Iterator[float]:
+    """Yields the measured seconds of a load that has just started, at the start and after each period."""
+    start = time.monotonic() + warmup
+    for period in range(PERIODS + 1):
+        elapsed = seconds * period / PERIODS
+        time.sleep(max(0, start + elapsed - time.monotonic()))
+        yield elapsed
