@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +46,7 @@ struct State {
     faults: Faults,
 }
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct File {
     content: Vec<u8>,
     is_synced: bool,
@@ -77,6 +78,10 @@ pub struct Faults {
     pub slow: Duration,
     /// No space is left.
     pub is_full: bool,
+    /// Little space is left.
+    pub is_nearly_full: bool,
+    /// Reads from sealed files of the log return a wrong bit.
+    pub garbles_sealed: bool,
     /// Writes return before they are durable. Real disks that do this lose data.
     pub acknowledges_early: bool,
 }
@@ -109,10 +114,34 @@ impl Disk {
 
     /// Free space in bytes.
     pub fn free_bytes(&self) -> u64 {
-        match self.0.state.lock().faults.is_full {
-            true => 0,
-            false => 1 << 40,
+        match self.0.state.lock().faults {
+            Faults { is_full: true, .. } => 0,
+            Faults {
+                is_nearly_full: true,
+                ..
+            } => 1 << 20,
+            _ => 1 << 40,
         }
+    }
+
+    /// Changes a bit of one sealed file of the log, cuts it short, or deletes it. Returns false if there is none.
+    pub fn damage_sealed(&self) -> bool {
+        let (random, mut state) = (&self.0.random, self.0.state.lock());
+        let sealed: Vec<PathBuf> = state
+            .files
+            .keys()
+            .filter(|it| is_sealed(it))
+            .cloned()
+            .collect();
+        let Some(path) = random.pick(&sealed) else {
+            return false;
+        };
+        match (random.index(4), state.files.get_mut(path)) {
+            (0, Some(file)) => file.content.truncate(random.index(file.content.len() + 1)),
+            (1 | 2, Some(file)) => flip(&mut file.content, random),
+            _ => drop(state.files.remove(path)),
+        }
+        true
     }
 
     /// Replaces the disk with an empty one.
@@ -171,6 +200,16 @@ impl Disk {
         for tables in state.databases.values() {
             tables.crash(random);
         }
+    }
+}
+
+fn is_sealed(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it == "sealed")
+}
+
+fn flip(content: &mut [u8], random: &Random) {
+    if !content.is_empty() {
+        content[random.index(content.len())] ^= 1;
     }
 }
 
@@ -299,12 +338,30 @@ impl abide_log_server::Disk for Mounted {
         })
     }
 
-    fn create(&self, file: &Path) -> io::Result<Box<dyn DiskFile>> {
+    fn read_range(&self, file: &Path, bytes: Range<u64>) -> io::Result<Vec<u8>> {
+        self.access(|state| {
+            let content = state
+                .file(file)?
+                .content
+                .get(bytes.start as usize..bytes.end as usize);
+            let mut content = content.ok_or(io::ErrorKind::UnexpectedEof)?.to_vec();
+            if state.faults.garbles_sealed && is_sealed(file) {
+                flip(&mut content, &self.disk.0.random);
+            }
+            Ok(content)
+        })
+    }
+
+    fn create(&self, file: &Path, bytes: u64) -> io::Result<Box<dyn DiskFile>> {
         self.access(|state| {
             if state.faults.is_full {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            state.replace(file, Some(File::default()));
+            let zeros = File {
+                content: vec![0; bytes as usize],
+                is_synced: false,
+            };
+            state.replace(file, Some(zeros));
             Ok(())
         })?;
         Ok(Box::new(OpenFile {

@@ -59,6 +59,16 @@ probes! {
     LogDiskFull,
     /// A log server no longer had the requested records in memory.
     LogReadFromDisk,
+    /// A log server has kept a full journal file, and stored its index.
+    LogFileSealed,
+    /// A log server has looked up records in the index of a sealed file.
+    SealedFileRead,
+    /// A log server has copied the last records of a sealed file.
+    SealedFileCopied,
+    /// A log server has found sealed files at its start.
+    StartedWithSealedFiles,
+    /// A log server could not read a record from its journal.
+    LogFileDamaged,
     /// A partition store was replaced with the rows of another replica.
     RebuiltFromPeer,
     /// A partition store was replaced with a snapshot or a backup.

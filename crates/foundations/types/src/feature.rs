@@ -80,6 +80,8 @@ features! {
     MetadataBincode = Announced("metadata-format-2"),
     /// The journals of log servers have salted checksums.
     SaltedJournal = Announced("log-journal-2"),
+    /// Log servers keep records in sealed journal files, instead of copying them to their databases.
+    SealedJournal = Announced("log-journal-3"),
     /// Secret headers are encrypted. Older nodes would send sealed values to handlers.
     SealedHeaders = Announced("sealed-headers"),
     /// So are those of calls between handlers. Older nodes do not open them, so that a replay would differ.

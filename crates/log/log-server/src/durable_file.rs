@@ -5,39 +5,30 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 #[cfg(target_os = "linux")]
 use rustix::fs::{Advice, OFlags, fadvise};
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 
 /// Whether each write to a file from [`open`] needs [`File::sync_data`].
 pub(crate) const WRITES_NEED_SYNC: bool = !cfg!(target_os = "linux");
 
-/// Opens a file for aligned, durable writes.
+/// Creates a file of `bytes` zeros without writing them. Reserves the space if the file system supports that.
+pub(crate) fn create(path: &Path, bytes: u64) -> io::Result<File> {
+    let file = File::create(path)?;
+    match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => file.set_len(bytes)?,
+        reserved => reserved?,
+    }
+    Ok(file)
+}
+
+/// Opens a file for aligned, durable writes. Uses direct I/O if the file system supports it, otherwise the page cache.
 #[cfg(target_os = "linux")]
 pub(crate) fn open(path: &Path) -> io::Result<File> {
-    open_direct(path, OFlags::DSYNC)
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn open(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).write(true).open(path)
-}
-
-/// Creates an empty file for aligned writes, which are durable only after a sync.
-#[cfg(target_os = "linux")]
-pub(crate) fn create(path: &Path) -> io::Result<File> {
-    open_direct(path, OFlags::CREATE | OFlags::TRUNC)
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn create(path: &Path) -> io::Result<File> {
-    File::create(path)
-}
-
-/// Uses direct I/O if the file system supports it, otherwise the page cache.
-#[cfg(target_os = "linux")]
-fn open_direct(path: &Path, flags: OFlags) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt as _;
     let open = |flags: OFlags| {
         let mut options = OpenOptions::new();
@@ -47,24 +38,35 @@ fn open_direct(path: &Path, flags: OFlags) -> io::Result<File> {
             .custom_flags(flags.bits().cast_signed())
             .open(path)
     };
-    match open(flags | OFlags::DIRECT) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => open(flags),
+    let file = match open(OFlags::DSYNC | OFlags::DIRECT) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => open(OFlags::DSYNC),
         opened => opened,
-    }
-}
-
-/// Runs `read` on what the disk has, and leaves nothing in the page cache.
-#[cfg(target_os = "linux")]
-pub(crate) fn uncached(file: &File, read: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-    // Pages that were read during a direct write can be outdated.
-    fadvise(file, 0, None, Advice::DontNeed)?;
-    fadvise(file, 0, None, Advice::Random)?;
-    read()?;
-    // Cached pages slow down direct writes.
-    Ok(fadvise(file, 0, None, Advice::DontNeed)?)
+    }?;
+    // Each direct write would have to evict the pages of the file's previous use.
+    fadvise(&file, 0, None, Advice::DontNeed)?;
+    Ok(file)
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn uncached(_: &File, read: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-    read()
+pub(crate) fn open(path: &Path) -> io::Result<File> {
+    OpenOptions::new().read(true).write(true).open(path)
+}
+
+/// Reads through the page cache, but not ahead into blocks that are about to be written.
+pub(crate) fn read_cached(file: &File, content: &mut [u8], at: u64) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    fadvise(file, 0, None, Advice::Random)?;
+    file.read_exact_at(content, at)
+}
+
+/// Reads what the disk has, and leaves nothing in the page cache.
+pub(crate) fn read_uncached(file: &File, content: &mut [u8], at: u64) -> io::Result<()> {
+    // Pages that were read during a direct write can be outdated.
+    #[cfg(target_os = "linux")]
+    fadvise(file, 0, None, Advice::DontNeed)?;
+    read_cached(file, content, at)?;
+    // Cached pages slow down direct writes.
+    #[cfg(target_os = "linux")]
+    fadvise(file, 0, None, Advice::DontNeed)?;
+    Ok(())
 }

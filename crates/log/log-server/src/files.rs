@@ -1,4 +1,4 @@
-//! The task that frees journal files and prepares new ones. Start at [`Files::run`].
+//! The task that seals and frees journal files, and prepares new ones. Start at [`Files::run`].
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,30 +9,34 @@ use abide_log::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::journal::{JournalError, JournalFile};
+use crate::journal::{JournalError, JournalFile, JournalOptions};
 use crate::metrics::Metrics;
 use crate::platform::{Database, Disk};
-use crate::retained::Retained;
+use crate::retained::{FEW_DIVISOR, Retained, Retired};
 use crate::space::FreeSpace;
 
-/// The number of full files that are retained.
-pub(crate) const RETAINED_FILES_MAX: usize = 8;
-/// None is retained on a disk without room for this many files.
+/// Without room for this many files, space counts more than writes: new records go to the database, which compresses them,
+/// half-empty files are copied, and no spare files are kept.
 const ROOM_FILES_MIN: u64 = 128;
-/// The number of free files that are kept. Further ones are deleted, except while files are filled within [`BUSY_WITHIN`].
+/// Without room for this many files, no records of sealed files are copied, because the flush could fail.
+const COPY_FILES_MIN: u64 = 4;
+/// The number of files that are kept open for the writer.
 const FREE_FILES_MAX: usize = 2;
+/// Up to one spare file is kept for each sealed file, because a log grows again by what a trim has freed. While files are
+/// filled within [`BUSY_WITHIN`], at least this many are kept.
+const BUSY_SPARE_FILES: usize = 8;
 const BUSY_WITHIN: Duration = Duration::from_secs(2);
 
 /// Work for the task.
 pub(crate) enum FileTask {
-    /// Flush the database, then free these files.
-    Flush(Vec<JournalFile>),
+    /// Flush the database, then finish with this file.
+    Flush(Retired),
     /// Prepare the next file.
     Make(BoxFuture<'static, Result<JournalFile, JournalError>>),
     /// A file has become full.
     Rotated,
-    /// Records were trimmed.
-    Trimmed,
+    /// Look for files that can be freed.
+    Review,
 }
 
 /// The state of the task.
@@ -41,9 +45,10 @@ pub(crate) struct Files {
     pub disk: Arc<dyn Disk>,
     pub retained: Arc<Retained>,
     pub free: Arc<Mutex<Vec<JournalFile>>>,
+    /// The directory of the journal.
     pub directory: PathBuf,
     pub free_space: FreeSpace,
-    pub file_bytes: u64,
+    pub journal: JournalOptions,
     pub metrics: Arc<Metrics>,
 }
 
@@ -51,71 +56,145 @@ impl Files {
     /// Works until the sender is dropped.
     pub(crate) async fn run(self, mut work: UnboundedReceiver<FileTask>) {
         let mut rotated_at: Option<Instant> = None;
-        while let Some(task) = work.recv().await {
-            let mut copied = Vec::new();
-            match task {
-                FileTask::Flush(files) => copied = files,
-                FileTask::Make(make) => match make.await {
-                    Ok(file) => self.free.lock().push(file),
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot prepare the next log journal file")
-                    }
-                },
-                FileTask::Rotated => rotated_at = Some(now()),
-                FileTask::Trimmed => {}
+        let mut has_more = false;
+        loop {
+            let mut tasks = Vec::new();
+            let continues = has_more && work.is_empty() && !work.is_closed();
+            if !continues && work.recv_many(&mut tasks, usize::MAX).await == 0 {
+                return;
             }
-            let free = (self.free_space)(&self.directory);
-            let has_room = free.is_ok_and(|free| ROOM_FILES_MIN <= free / self.file_bytes);
-            let files_max = if has_room { RETAINED_FILES_MAX } else { 0 };
-            self.retire(files_max, &mut copied);
-            self.flush(copied).await;
+            let mut retired = Vec::new();
+            for task in tasks {
+                match task {
+                    FileTask::Flush(file) => retired.push(file),
+                    FileTask::Make(make) => match make.await {
+                        Ok(file) => self.free.lock().push(file),
+                        Err(error) => {
+                            tracing::warn!(%error, "cannot prepare the next log journal file")
+                        }
+                    },
+                    FileTask::Rotated => rotated_at = Some(now()),
+                    FileTask::Review => {}
+                }
+            }
+            if self.room() < ROOM_FILES_MIN {
+                self.remove_spare(0);
+            }
+            let room = self.room();
+            self.retire_full(room, &mut retired);
+            has_more = self.empty_sparse(room, &mut retired);
+            self.flush(retired).await;
             // Files can have filled up during a slow flush.
             let is_busy = !work.is_empty() || rotated_at.is_some_and(|at| now() < at + BUSY_WITHIN);
-            self.remove_spare(FREE_FILES_MAX + if is_busy { files_max } else { 0 });
+            let sealed = self.retained.sealed.lock().len();
+            self.metrics.sealed_files.set(sealed as f64);
+            self.remove_spare(match (ROOM_FILES_MIN <= room, is_busy) {
+                (false, _) => 0,
+                (true, false) => sealed,
+                (true, true) => sealed.max(BUSY_SPARE_FILES),
+            });
         }
     }
 
-    fn retire(&self, files_max: usize, copied: &mut Vec<JournalFile>) {
+    /// The number of files that fit on the disk.
+    fn room(&self) -> u64 {
+        let free = (self.free_space)(&self.directory);
+        free.map_or(COPY_FILES_MIN, |free| free / self.journal.file_bytes)
+    }
+
+    fn retire_full(&self, room: u64, retired: &mut Vec<Retired>) {
+        let may_seal = self.journal.may_seal() && ROOM_FILES_MIN <= room;
         // Not those that fill up meanwhile, so that the flush is not postponed forever.
-        for _ in 1..self.retained.len() {
-            match self.retained.retire(files_max) {
-                Ok(Some(file)) => copied.push(file),
-                Ok(None) => break,
+        let count = self.retained.unsealed.lock().full.len();
+        for _ in 0..count {
+            match self.retained.retire(may_seal) {
+                Ok(file) => retired.extend(file),
                 // The next task tries again. The writer stops if too many files remain.
                 Err(error) => {
-                    return tracing::error!(%error, "cannot copy records to the log database");
+                    return tracing::error!(%error, "cannot move a log journal file to the database");
                 }
             }
         }
     }
 
-    async fn flush(&self, copied: Vec<JournalFile>) {
-        if copied.is_empty() {
+    /// Empties the sealed files with few records, until it has copied the size of a file. Returns whether more are left.
+    fn empty_sparse(&self, room: u64, retired: &mut Vec<Retired>) -> bool {
+        let bytes_max = match room {
+            ..COPY_FILES_MIN => 0,
+            COPY_FILES_MIN..ROOM_FILES_MIN => self.journal.file_bytes / 2,
+            ROOM_FILES_MIN.. => self.journal.file_bytes / FEW_DIVISOR,
+        };
+        let mut copied = 0;
+        for (bytes, file) in self.retained.sparse(bytes_max) {
+            if self.journal.file_bytes <= copied {
+                return true;
+            }
+            if 0 < bytes {
+                // Few records can be spread over the whole file, so each file counts as nearly empty at least.
+                copied += bytes.max(self.journal.file_bytes / FEW_DIVISOR);
+            }
+            match self.retained.empty(file) {
+                Ok(file) => retired.push(file),
+                Err(error) => {
+                    self.retained.sealed.lock().mark_damaged(file);
+                    tracing::error!(file, %error, "cannot copy the records of a sealed log file; keeping it until they are trimmed");
+                }
+            }
+        }
+        false
+    }
+
+    async fn flush(&self, retired: Vec<Retired>) {
+        if retired.is_empty() {
             return;
         }
-        match self.db.flush().await {
-            Ok(()) => {
-                self.metrics.flushes.increment(1);
-                self.free.lock().extend(copied);
-            }
-            Err(error) => {
-                self.metrics.flush_failures.increment(1);
-                // The journal files are kept, and the next start replays them.
-                tracing::error!(%error, "cannot flush the log database");
+        if let Err(error) = self.db.flush().await {
+            self.metrics.flush_failures.increment(1);
+            // The journal files are kept, and the next start finds them.
+            return tracing::error!(%error, "cannot flush the log database");
+        }
+        self.metrics.flushes.increment(1);
+        for file in retired {
+            match file {
+                Retired::Copied(file) => self.free.lock().push(file),
+                Retired::Sealed(file) => self.rename(file),
+                Retired::Emptied(path) => match self.disk.size(&path) {
+                    Ok(bytes) if bytes == self.journal.file_bytes => {
+                        self.journal.spare.lock().push(path);
+                    }
+                    _ => self.remove(path),
+                },
             }
         }
     }
 
-    fn remove_spare(&self, free_max: usize) {
-        let spare = {
-            let mut free = self.free.lock();
-            let kept = free.len().min(free_max);
-            free.split_off(kept)
-        };
-        for file in spare {
-            if let Err(error) = file.remove(&*self.disk) {
-                tracing::warn!(%error, "cannot remove a spare log journal file");
-            }
+    fn rename(&self, file: u32) {
+        let renamed = self.retained.rename(file);
+        if let Err(error) = renamed.and_then(|()| self.disk.sync_directory(&self.directory)) {
+            // The file stays readable, and the next start renames it.
+            tracing::warn!(file, %error, "cannot rename a sealed log file");
         }
     }
+
+    fn remove_spare(&self, spare_max: usize) {
+        for file in excess(&self.free, FREE_FILES_MAX) {
+            self.remove(file.into_path());
+        }
+        for path in excess(&self.journal.spare, spare_max) {
+            self.remove(path);
+        }
+    }
+
+    fn remove(&self, path: PathBuf) {
+        if let Err(error) = self.disk.remove(&path) {
+            tracing::warn!(file = %path.display(), %error, "cannot remove a spare log journal file");
+        }
+    }
+}
+
+/// Removes the items after the first `count`.
+fn excess<T>(items: &Mutex<Vec<T>>, count: usize) -> Vec<T> {
+    let mut items = items.lock();
+    let kept = items.len().min(count);
+    items.split_off(kept)
 }

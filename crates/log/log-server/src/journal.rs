@@ -1,11 +1,12 @@
 //! The write-ahead journal of a log server, and the only place where requests wait for a disk sync.
 //!
-//! Journal files have a fixed size. They are filled with zeros when they are created, then
-//! overwritten with direct, synchronous writes. Appending to a growing file would force the file
-//! system to commit its own journal with each sync: on ext4, 1.6–4 ms and 5.6 kB per commit instead
-//! of 0.2 ms and the size of the data. RocksDB's own log is disabled for the same reason. A frame
-//! contains the writes of one group commit and has a number. A file can be reused when the database
-//! files contain all its frames. Start at [`Journal::append`].
+//! Journal files have a fixed size, and get direct, synchronous writes. A frame contains the writes
+//! of one group commit and has a number. Start at [`Journal::append`].
+//!
+//! The first write to a block forces the file system to commit its own journal with the sync: on
+//! ext4, 1.6–4 ms and 5.6 kB per commit instead of 0.2 ms and the size of the data. RocksDB's own log
+//! is disabled for that reason, and files are reused. In a new file, small frames overwrite zeros that
+//! were written ahead of them. Large frames do not, because the zeros would double their bytes.
 //!
 //! A reused file still contains old bytes, and clients choose some of them. Each use of a file
 //! therefore has a random salt, which is part of the checksum of each frame. Without it, bytes of a
@@ -20,6 +21,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
 
 use crate::platform::{Disk, DiskFile, Platform};
 
@@ -55,8 +58,14 @@ pub(crate) struct JournalOptions {
     pub file_bytes: u64,
     /// Whether files are salted from now on. Earlier versions cannot read salted files.
     pub is_salted: Arc<AtomicBool>,
+    /// Whether full files can be sealed from now on. Earlier versions cannot read sealed files.
+    pub is_sealing: Arc<AtomicBool>,
+    /// Files of `file_bytes` that were sealed and are no longer needed. They are used before new ones are created.
+    pub spare: Arc<Mutex<Vec<PathBuf>>>,
 }
 
+/// The extension of the files that a start examines.
+pub(crate) const EXTENSION: &str = "journal";
 /// Size of a file's header. Frames follow it.
 const HEAD: usize = 4096;
 const HEAD_MAGIC: &[u8; 8] = b"ABIDEJR1";
@@ -66,19 +75,32 @@ const HEAD_USED: usize = 36;
 const FRAME_MAGIC: u32 = 0x4652_4241;
 /// Magic (4), checksum (4), length (4), zero (4), number (8). The checksum covers salt, length, number, payload.
 const FRAME_HEAD: usize = 24;
-/// The zeros of a new file are written in pieces of this size. A commit can wait for one of them.
-const FILL_BYTES: usize = 1 << 20;
+/// The zeros that a frame writes ahead.
+const FILL_BYTES: u64 = 1 << 20;
+/// No zeros are written while the mean of about [`MEAN_FRAMES`] recent frames has this size.
+const LARGE_FRAME_BYTES: u64 = 16 << 10;
+const MEAN_FRAMES: u64 = 64;
 /// Buffers of direct writes must be aligned to this.
 const MEMORY_ALIGNMENT: usize = 4096;
 
 /// A journal file that is open for writing.
 pub(crate) struct JournalFile {
+    number: u32,
     path: PathBuf,
     file: Box<dyn DiskFile>,
     bytes: u64,
+    /// The end of the blocks that were written in any use of the file.
+    written: u64,
     /// Frames are aligned to this size.
     block: usize,
     salt: Salt,
+}
+
+/// A file that the journal has left.
+pub(crate) struct FullFile {
+    pub file: JournalFile,
+    /// The number of the last frame before the next file.
+    pub last: u64,
 }
 
 /// The random bytes of one use of a file; `None` in the format of earlier versions.
@@ -94,13 +116,27 @@ pub(crate) struct Journal {
     /// The number of the next frame.
     next: u64,
     file_next: u32,
+    /// A moving average of the size of frames.
+    mean_bytes: u64,
     buffer: AlignedBuffer,
 }
 
-/// A frame read from the journal.
+/// A durable frame.
 pub(crate) struct Frame<'a> {
     pub number: u64,
+    /// The number of its file, and the position of the payload there.
+    pub file: u32,
+    pub position: u64,
     pub payload: &'a [u8],
+}
+
+/// What the database knows about the journal.
+#[derive(Clone, Copy)]
+pub(crate) struct Start {
+    /// The last frame that needs no replay.
+    pub applied: u64,
+    /// Lower numbers can belong to sealed files.
+    pub file_min: u32,
 }
 
 /// A journal that was opened, and its other files.
@@ -108,9 +144,8 @@ pub(crate) struct OpenedJournal {
     pub journal: Journal,
     /// Files that can be reused.
     pub free: Vec<JournalFile>,
-    /// Files whose frames were replayed. They are the only durable copy of these frames until the
-    /// database is flushed.
-    pub replayed: Vec<JournalFile>,
+    /// Full files whose frames were replayed, the oldest first.
+    pub replayed: Vec<FullFile>,
 }
 
 impl Journal {
@@ -119,13 +154,12 @@ impl Journal {
         platform: &Platform,
         directory: &Path,
         options: JournalOptions,
-        applied: u64,
+        Start { applied, file_min }: Start,
         mut replay: impl FnMut(Frame<'_>) -> Result<(), E>,
     ) -> Result<OpenedJournal, E> {
         let disk = &platform.disk;
-        disk.create_directory(directory)
-            .map_err(|source| error("create", directory, source))?;
         let (files, file_next) = Found::all(&**disk, directory)?;
+        let file_next = file_next.max(file_min);
         let Some(end) = replay_all(&**disk, &files, applied, &mut replay)? else {
             if applied != 0 {
                 let problem =
@@ -140,12 +174,13 @@ impl Journal {
         for (index, found) in files.into_iter().enumerate() {
             let file = found.open(&**disk)?;
             // The frames of a file end where the next file begins.
-            let following = firsts.get(index + 1).copied();
-            let is_applied = following.is_some_and(|following| following <= applied + 1);
-            match index == end.file {
-                true => current = Some(file),
-                false if is_applied || firsts[index] == 0 => free.push(file),
-                false => replayed.push(file),
+            let last = firsts.get(index + 1).and_then(|next| next.checked_sub(1));
+            match last {
+                _ if index == end.file => current = Some(file),
+                Some(last) if applied < last && 0 < firsts[index] => {
+                    replayed.push(FullFile { file, last });
+                }
+                _ => free.push(file),
             }
         }
         let Some(current) = current else {
@@ -159,6 +194,7 @@ impl Journal {
             position: end.position,
             next: end.next,
             file_next,
+            mean_bytes: 0,
             buffer: AlignedBuffer::default(),
         };
         Ok(OpenedJournal {
@@ -183,7 +219,10 @@ impl Journal {
         }
         let mut current = match free.pop() {
             Some(file) => file,
-            None => JournalFile::make(&**disk, directory, file_next, options.first_bytes).await?,
+            None => {
+                JournalFile::make(&**disk, directory, file_next, options.first_bytes, &options)
+                    .await?
+            }
         };
         current.begin(1, options.salt(platform)).await?;
         let journal = Self {
@@ -194,6 +233,7 @@ impl Journal {
             position: HEAD as u64,
             next: 1,
             file_next: file_next + 1,
+            mean_bytes: 0,
             buffer: AlignedBuffer::default(),
         };
         Ok(OpenedJournal {
@@ -201,16 +241,6 @@ impl Journal {
             free,
             replayed: Vec::new(),
         })
-    }
-
-    /// The number of the next frame.
-    pub(crate) fn next(&self) -> u64 {
-        self.next
-    }
-
-    /// The current file.
-    pub(crate) fn path(&self) -> &Path {
-        &self.current.path
     }
 
     /// Whether a payload of this size requires another file.
@@ -228,49 +258,63 @@ impl Journal {
         self.current.bytes / 2 < self.position
     }
 
-    /// Continues in `file`, or in a new one. Returns the previous file, which can be reused when
-    /// the database files contain all its frames.
+    /// Continues in `file`, or in a new one. Returns the previous file.
     pub(crate) async fn rotate(
         &mut self,
         file: Option<JournalFile>,
         payload: usize,
-    ) -> Result<JournalFile, JournalError> {
+    ) -> Result<FullFile, JournalError> {
         let needed = HEAD as u64 + self.frame_bytes(payload);
         let mut file = match file {
             Some(file) if needed <= file.bytes => file,
             too_small => {
-                if let Some(Err(error)) = too_small.map(|file| file.remove(&*self.platform.disk)) {
+                let remove = |file: JournalFile| self.platform.disk.remove(&file.into_path());
+                if let Some(Err(error)) = too_small.map(remove) {
                     tracing::warn!(%error, "cannot remove a spare log journal file");
                 }
-                self.file_next += 1;
-                let bytes = self.options.file_bytes.max(needed);
-                let number = self.file_next - 1;
-                JournalFile::make(&*self.platform.disk, &self.directory, number, bytes).await?
+                self.make_file(self.options.file_bytes.max(needed)).await?
             }
         };
         file.begin(self.next, self.options.salt(&self.platform))
             .await?;
         self.position = HEAD as u64;
-        Ok(std::mem::replace(&mut self.current, file))
+        Ok(FullFile {
+            file: std::mem::replace(&mut self.current, file),
+            last: self.next - 1,
+        })
     }
 
-    /// Creates the next file. The future is independent of the journal and can run on another
-    /// thread.
-    pub(crate) fn make_next_file(
+    /// Creates a file. The future is independent of the journal and can run on another thread.
+    pub(crate) fn make_file(
         &mut self,
+        bytes: u64,
     ) -> impl Future<Output = Result<JournalFile, JournalError>> + Send + use<> {
         self.file_next += 1;
         let (disk, directory) = (self.platform.disk.clone(), self.directory.clone());
-        let (number, bytes) = (self.file_next - 1, self.options.file_bytes);
-        async move { JournalFile::make(&*disk, &directory, number, bytes).await }
+        let (number, options) = (self.file_next - 1, self.options.clone());
+        async move { JournalFile::make(&*disk, &directory, number, bytes, &options).await }
     }
 
-    /// Writes a frame durably, and returns the position of its payload in the current file. After an
-    /// error, the content of the disk is unknown and the journal must not be used again.
-    pub(crate) async fn append(&mut self, payload: &[u8]) -> Result<u64, JournalError> {
+    pub(crate) fn options(&self) -> &JournalOptions {
+        &self.options
+    }
+
+    /// Writes a frame durably. After an error, the content of the disk is unknown and the journal must
+    /// not be used again.
+    pub(crate) async fn append<'a>(
+        &mut self,
+        payload: &'a [u8],
+    ) -> Result<Frame<'a>, JournalError> {
         assert!(!self.is_full(payload.len()), "the writer must rotate first");
-        let bytes = self.frame_bytes(payload.len()) as usize;
-        let frame = self.buffer.take(bytes);
+        let bytes = self.frame_bytes(payload.len());
+        self.mean_bytes = (self.mean_bytes * (MEAN_FRAMES - 1) + bytes) / MEAN_FRAMES;
+        let mut end = self.position + bytes;
+        if self.current.written < end && self.mean_bytes < LARGE_FRAME_BYTES {
+            end = (end + FILL_BYTES)
+                .next_multiple_of(HEAD as u64)
+                .min(self.current.bytes);
+        }
+        let frame = self.buffer.take((end - self.position) as usize);
         let length = (payload.len() as u32).to_le_bytes();
         let number = self.next.to_le_bytes();
         let checksum = frame_checksum(self.current.salt, length, number, payload);
@@ -282,10 +326,15 @@ impl Journal {
         frame[FRAME_HEAD..][..payload.len()].copy_from_slice(payload);
         frame[FRAME_HEAD + payload.len()..].fill(0);
         self.current.write(frame, self.position).await?;
-        let position = self.position + FRAME_HEAD as u64;
-        self.position += bytes as u64;
+        let frame = Frame {
+            number: self.next,
+            file: self.current.number,
+            position: self.position + FRAME_HEAD as u64,
+            payload,
+        };
+        self.position += bytes;
         self.next += 1;
-        Ok(position)
+        Ok(frame)
     }
 
     fn frame_bytes(&self, payload: usize) -> u64 {
@@ -294,6 +343,16 @@ impl Journal {
 }
 
 impl JournalOptions {
+    /// Allows sealed files from now on. Each version that reads them also reads salted files.
+    pub(crate) fn allow_sealing(&self) {
+        self.is_salted.store(true, Ordering::Relaxed);
+        self.is_sealing.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn may_seal(&self) -> bool {
+        self.is_sealing.load(Ordering::Relaxed)
+    }
+
     /// The salt of the next use of a file.
     fn salt(&self, platform: &Platform) -> Salt {
         let is_salted = self.is_salted.load(Ordering::Relaxed);
@@ -308,7 +367,7 @@ fn frame_checksum(salt: Salt, length: [u8; 4], number: [u8; 8], payload: &[u8]) 
     crc32c::crc32c_append(checksum, payload)
 }
 
-fn error(doing: &'static str, file: &Path, source: io::Error) -> JournalError {
+pub(crate) fn error(doing: &'static str, file: &Path, source: io::Error) -> JournalError {
     JournalError::Io {
         doing,
         file: file.to_path_buf(),
@@ -323,64 +382,58 @@ fn damaged(file: &Path, problem: String) -> JournalError {
     }
 }
 
-fn number_of(path: &Path) -> Option<u32> {
-    let name = path.file_name()?.to_str()?;
-    name.strip_suffix(".journal")?.parse().ok()
+pub(crate) fn path_of(directory: &Path, number: u32) -> PathBuf {
+    directory.join(format!("{number:08}.{EXTENSION}"))
+}
+
+/// The number of a file, if it has this extension.
+pub(crate) fn number_of(path: &Path, extension: &str) -> Option<u32> {
+    let (number, found) = path.file_name()?.to_str()?.split_once('.')?;
+    number.parse().ok().filter(|_| found == extension)
 }
 
 impl JournalFile {
-    /// Creates a file filled with zeros.
+    /// Creates an unused file, from a spare one if possible.
     async fn make(
         disk: &dyn Disk,
         directory: &Path,
         number: u32,
         bytes: u64,
+        options: &JournalOptions,
     ) -> Result<Self, JournalError> {
-        let path = directory.join(format!("{number:08}.journal"));
-        let unfinished = path.with_extension("new");
+        let path = path_of(directory, number);
+        let fits = bytes == options.file_bytes;
+        let spare = options.spare.lock().pop_if(|_| fits);
         let bytes = bytes.next_multiple_of(HEAD as u64);
         let mut buffer = AlignedBuffer::default();
-        let fill = async {
-            let mut file = disk.create(&unfinished)?;
-            let zeros = buffer.take_zeroed(FILL_BYTES);
-            let mut at = 0;
-            while at < bytes {
-                let count =
-                    usize::try_from(bytes - at).map_or(zeros.len(), |rest| rest.min(zeros.len()));
-                file.write(&zeros[..count], at).await?;
-                at += count as u64;
+        let create = async {
+            let unfinished = path.with_extension("new");
+            match &spare {
+                Some(spare) => disk.open(spare)?.write(buffer.take_zeroed(HEAD), 0).await?,
+                None => disk.create(&unfinished, bytes)?.sync().await?,
             }
-            file.sync().await?;
-            disk.rename(&unfinished, &path)?;
+            disk.rename(spare.as_ref().unwrap_or(&unfinished), &path)?;
             disk.sync_directory(directory)
         };
-        fill.await
-            .map_err(|source| error("create", &path, source))?;
-        let mut file = Self::open(disk, path, bytes, 512, None)?;
+        (create.await).map_err(|source| error("create", &path, source))?;
+        let found = Found {
+            number,
+            path,
+            bytes,
+            block: 512,
+            salt: None,
+            first: 0,
+        };
+        let mut file = found.open(disk)?;
+        if spare.is_none() {
+            // Some file systems do not report unwritten blocks.
+            file.written = 0;
+        }
         // Disks with 4096-byte blocks reject smaller direct writes.
         if file.write(buffer.take_zeroed(512), 512).await.is_err() {
             file.block = 4096;
         }
         Ok(file)
-    }
-
-    fn open(
-        disk: &dyn Disk,
-        path: PathBuf,
-        bytes: u64,
-        block: usize,
-        salt: Salt,
-    ) -> Result<Self, JournalError> {
-        let file = disk
-            .open(&path)
-            .map_err(|source| error("open", &path, source))?;
-        Ok(Self {
-            path,
-            file,
-            bytes,
-            block,
-            salt,
-        })
     }
 
     /// Starts to reuse the file with frame `first`. Frames left from its previous use have lower
@@ -411,6 +464,7 @@ impl JournalFile {
     }
 
     async fn write(&mut self, bytes: &[u8], at: u64) -> Result<(), JournalError> {
+        self.written = self.written.max(at + bytes.len() as u64);
         let written = self.file.write(bytes, at).await;
         written.map_err(|source| error("write", &self.path, source))
     }
@@ -419,15 +473,19 @@ impl JournalFile {
         self.bytes
     }
 
-    /// Deletes the file.
-    pub(crate) fn remove(self, disk: &dyn Disk) -> Result<(), JournalError> {
-        let removed = disk.remove(&self.path);
-        removed.map_err(|source| error("remove", &self.path, source))
+    pub(crate) fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// Closes the file.
+    pub(crate) fn into_path(self) -> PathBuf {
+        self.path
     }
 }
 
 /// A file found at startup.
 struct Found {
+    number: u32,
     path: PathBuf,
     bytes: u64,
     block: usize,
@@ -494,9 +552,9 @@ impl Found {
                 // The process ended before the file was completely initialized.
                 disk.remove(&path)
                     .map_err(|source| error("remove", &path, source))?;
-            } else if let Some(number) = number_of(&path) {
+            } else if let Some(number) = number_of(&path, EXTENSION) {
                 file_next = file_next.max(number + 1);
-                files.push(Self::read(disk, path)?);
+                files.push(Self::read(disk, number, path)?);
             }
         }
         files.sort_by_key(|found| found.first);
@@ -513,11 +571,11 @@ impl Found {
     fn has_frames(&self, disk: &dyn Disk) -> Result<bool, JournalError> {
         let contents = disk.read(&self.path, self.bytes);
         let contents = contents.map_err(|source| error("read", &self.path, source))?;
-        let first = frame_at(&contents, HEAD, self.salt);
+        let first = self.frame_at(&contents, HEAD);
         Ok(0 < self.first && first.is_some_and(|frame| frame.number == self.first))
     }
 
-    fn read(disk: &dyn Disk, path: PathBuf) -> Result<Self, JournalError> {
+    fn read(disk: &dyn Disk, number: u32, path: PathBuf) -> Result<Self, JournalError> {
         let failed = |source| error("read", &path, source);
         let bytes = disk.size(&path).map_err(failed)?;
         let content = disk.read(&path, HEAD_USED as u64).map_err(failed)?;
@@ -527,6 +585,7 @@ impl Found {
         }
         if head == [0; HEAD_USED] {
             return Ok(Self {
+                number,
                 path,
                 bytes,
                 block: 4096,
@@ -554,6 +613,7 @@ impl Found {
             return Err(damaged(&path, problem));
         }
         Ok(Self {
+            number,
             first: number_at(20),
             path,
             bytes,
@@ -573,9 +633,9 @@ impl Found {
         let contents = contents.map_err(|source| error("read", &self.path, source))?;
         let mut position = HEAD;
         let mut number = self.first;
-        let salt = self.salt;
-        while let Some(frame) =
-            frame_at(&contents, position, salt).filter(|frame| frame.number == number)
+        while let Some(frame) = self
+            .frame_at(&contents, position)
+            .filter(|frame| frame.number == number)
         {
             position += (FRAME_HEAD + frame.payload.len()).next_multiple_of(self.block);
             number += 1;
@@ -584,8 +644,10 @@ impl Found {
             }
         }
         let mut behind = (position..contents.len()).step_by(self.block).skip(1);
-        let later = behind
-            .find_map(|at| frame_at(&contents, at, salt).filter(|frame| number < frame.number));
+        let later = behind.find_map(|at| {
+            self.frame_at(&contents, at)
+                .filter(|frame| number < frame.number)
+        });
         if let Some(later) = later {
             let problem = format!(
                 "frame {number} at byte {position} is invalid, but frame {} follows",
@@ -601,25 +663,37 @@ impl Found {
     }
 
     fn open(self, disk: &dyn Disk) -> Result<JournalFile, JournalError> {
-        JournalFile::open(disk, self.path, self.bytes, self.block, self.salt)
+        let file = disk.open(&self.path);
+        let file = file.map_err(|source| error("open", &self.path, source))?;
+        Ok(JournalFile {
+            number: self.number,
+            path: self.path,
+            written: file.written(),
+            file,
+            bytes: self.bytes,
+            block: self.block,
+            salt: self.salt,
+        })
     }
-}
 
-fn frame_at(contents: &[u8], position: usize, salt: Salt) -> Option<Frame<'_>> {
-    let bytes = contents.get(position..)?;
-    let head = bytes.get(..FRAME_HEAD)?;
-    if head[..4] != FRAME_MAGIC.to_le_bytes() {
-        return None;
+    fn frame_at<'a>(&self, contents: &'a [u8], position: usize) -> Option<Frame<'a>> {
+        let bytes = contents.get(position..)?;
+        let head = bytes.get(..FRAME_HEAD)?;
+        if head[..4] != FRAME_MAGIC.to_le_bytes() {
+            return None;
+        }
+        let (checksum, length, number) = (&head[4..8], &head[8..12], &head[16..24]);
+        let length: [u8; 4] = length.try_into().ok()?;
+        let number: [u8; 8] = number.try_into().ok()?;
+        let payload = bytes[FRAME_HEAD..].get(..u32::from_le_bytes(length) as usize)?;
+        let fits = frame_checksum(self.salt, length, number, payload).to_le_bytes() == checksum;
+        fits.then_some(Frame {
+            number: u64::from_le_bytes(number),
+            file: self.number,
+            position: (position + FRAME_HEAD) as u64,
+            payload,
+        })
     }
-    let (checksum, length, number) = (&head[4..8], &head[8..12], &head[16..24]);
-    let length: [u8; 4] = length.try_into().ok()?;
-    let number: [u8; 8] = number.try_into().ok()?;
-    let payload = bytes[FRAME_HEAD..].get(..u32::from_le_bytes(length) as usize)?;
-    let fits = frame_checksum(salt, length, number, payload).to_le_bytes() == checksum;
-    fits.then_some(Frame {
-        number: u64::from_le_bytes(number),
-        payload,
-    })
 }
 
 /// A buffer that is aligned to [`MEMORY_ALIGNMENT`], as direct writes require.

@@ -12,6 +12,8 @@ fn options(is_salted: bool) -> JournalOptions {
         first_bytes: 16 << 10,
         file_bytes: 32 << 10,
         is_salted: Arc::new(AtomicBool::new(is_salted)),
+        is_sealing: Arc::default(),
+        spare: Arc::default(),
     }
 }
 
@@ -30,13 +32,17 @@ fn open_with(
         Ok(())
     };
     let platform = Platform::default();
-    let opened = Journal::open(&platform, directory, options(is_salted), applied, replay);
+    let start = Start {
+        applied,
+        file_min: 1,
+    };
+    let opened = Journal::open(&platform, directory, options(is_salted), start, replay);
     Ok((block_on(opened)?.journal, frames))
 }
 
 fn append(journal: &mut Journal, payload: &[u8]) -> Option<JournalFile> {
     let full = journal.is_full(payload.len());
-    let old = full.then(|| block_on(journal.rotate(None, payload.len())).unwrap());
+    let old = full.then(|| block_on(journal.rotate(None, payload.len())).unwrap().file);
     block_on(journal.append(payload)).unwrap();
     old
 }
@@ -74,7 +80,7 @@ fn frames_survive_rotation_and_restarts() {
     drop(journal);
     let (journal, frames) = open(directory.path(), 49).unwrap();
     assert_eq!(frames, [payload(49), b"more".to_vec()]);
-    assert_eq!(journal.next(), 52);
+    assert_eq!(journal.next, 52);
 }
 
 #[test]
@@ -98,7 +104,7 @@ fn free_files_are_reused() {
         let payload = [index as u8; 600];
         if journal.is_full(payload.len()) {
             let ready = (free.len() == 2).then(|| free.remove(0));
-            free.push(block_on(journal.rotate(ready, payload.len())).unwrap());
+            free.push(block_on(journal.rotate(ready, payload.len())).unwrap().file);
         }
         block_on(journal.append(&payload)).unwrap();
     }
@@ -107,7 +113,7 @@ fn free_files_are_reused() {
     // The overwritten frames had been applied.
     let (journal, frames) = open(directory.path(), 390).unwrap();
     assert_eq!(frames.len(), 10);
-    assert_eq!(journal.next(), 401);
+    assert_eq!(journal.next, 401);
     drop(journal);
     let error = open(directory.path(), 3).err().unwrap().to_string();
     assert!(error.contains("frame 4 is missing"), "{error}");
@@ -120,13 +126,13 @@ fn an_empty_file_can_be_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let (mut journal, _) = open(directory.path(), 0).unwrap();
         append(&mut journal, b"one");
-        let first = block_on(journal.rotate(None, 1)).unwrap();
+        let first = block_on(journal.rotate(None, 1)).unwrap().file;
         block_on(journal.rotate(Some(first).filter(|_| reuses_first), 1)).unwrap();
         append(&mut journal, b"two");
         drop(journal);
         for (applied, left) in [(1, vec![b"two".to_vec()]), (2, Vec::new())] {
             let (journal, frames) = open(directory.path(), applied).unwrap();
-            assert_eq!((frames, journal.next()), (left, 3));
+            assert_eq!((frames, journal.next), (left, 3));
         }
     }
 }

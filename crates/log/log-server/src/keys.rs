@@ -8,11 +8,15 @@ use abide_log::{LogChain, PublishedChain, Record, StorageId};
 use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::{BufMut, Bytes};
 
-/// Version of the disk format. Directories with another version are rejected.
-pub(crate) const FORMAT: u32 = 1;
+/// Versions of the disk format. Directories with another version are rejected. A directory has the first one until a file
+/// is sealed, so that earlier versions can open it.
+pub(crate) const FORMAT_PLAIN: u32 = 1;
+pub(crate) const FORMAT_SEALED: u32 = 2;
 
 /// Size of the header of a stored payload: checksum (4), commit position (8).
 pub(crate) const RECORD_HEAD: usize = 12;
+
+const KEY_BYTES_MAX: usize = 20;
 
 /// A stored key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +24,7 @@ pub(crate) const RECORD_HEAD: usize = 12;
 pub(crate) enum Key {
     /// `1` → storage id (8), format (4).
     Storage = 1,
-    /// `2` → number of the last journal frame whose writes are in the database (8).
+    /// `2` → number of the last journal frame whose records are in the database or in sealed files (8).
     Applied = 2,
     /// `3 partition(2)` → promised epoch (8).
     Promised(PartitionId) = 3,
@@ -34,6 +38,11 @@ pub(crate) enum Key {
     Record(PartitionId, Epoch, Lsn) = 6,
     /// `7 partition(2)` → version (8), chain as JSON.
     Chain(PartitionId) = 7,
+    /// `8 file(4)` → the extents of a sealed file, see [`crate::index`].
+    Sealed(u32) = 8,
+    /// `6 partition(2) epoch(8) lsn(8) 0` → where the records up to this one are in a sealed file, see [`crate::index`].
+    /// It is among the records, so that one scan finds both, and one trim deletes both.
+    Run(PartitionId, Epoch, Lsn),
 }
 
 /// The first byte of each kind of key.
@@ -43,12 +52,13 @@ pub(crate) mod kind {
     pub(crate) const TRIMMED: u8 = 5;
     pub(crate) const RECORD: u8 = 6;
     pub(crate) const CHAIN: u8 = 7;
+    pub(crate) const SEALED: u8 = 8;
 }
 
 /// An encoded key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyBytes {
-    bytes: [u8; 19],
+    bytes: [u8; KEY_BYTES_MAX],
     length: usize,
 }
 
@@ -60,7 +70,7 @@ impl AsRef<[u8]> for KeyBytes {
 
 impl Key {
     pub(crate) fn encode(self) -> KeyBytes {
-        let mut bytes = [0; 19];
+        let mut bytes = [0; KEY_BYTES_MAX];
         let mut rest = &mut bytes[..];
         match self {
             Self::Storage => rest.put_u8(1),
@@ -78,18 +88,25 @@ impl Key {
                 rest.put_u8(kind::TRIMMED);
                 rest.put_u16(partition.0);
             }
-            Self::Record(partition, epoch, lsn) => {
+            Self::Record(partition, epoch, lsn) | Self::Run(partition, epoch, lsn) => {
                 rest.put_u8(kind::RECORD);
                 rest.put_u16(partition.0);
                 rest.put_u64(epoch.0);
                 rest.put_u64(lsn.0);
+                if matches!(self, Self::Run(..)) {
+                    rest.put_u8(0);
+                }
             }
             Self::Chain(partition) => {
                 rest.put_u8(kind::CHAIN);
                 rest.put_u16(partition.0);
             }
+            Self::Sealed(file) => {
+                rest.put_u8(kind::SEALED);
+                rest.put_u32(file);
+            }
         }
-        let length = 19 - rest.len();
+        let length = KEY_BYTES_MAX - rest.len();
         KeyBytes { bytes, length }
     }
 
@@ -105,7 +122,9 @@ impl Key {
             (kind::SEGMENT, 10) => Self::Segment(partition()?, Epoch(number(2)?)),
             (kind::TRIMMED, 2) => Self::Trimmed(partition()?),
             (kind::RECORD, 18) => Self::Record(partition()?, Epoch(number(2)?), Lsn(number(10)?)),
+            (kind::RECORD, 19) => Self::Run(partition()?, Epoch(number(2)?), Lsn(number(10)?)),
             (kind::CHAIN, 2) => Self::Chain(partition()?),
+            (kind::SEALED, 4) => Self::Sealed(u32::from_be_bytes(*rest.first_chunk()?)),
             _ => return None,
         };
         Some(key)
@@ -113,10 +132,10 @@ impl Key {
 }
 
 /// The value of [`Key::Storage`].
-pub(crate) fn storage_value(storage: StorageId) -> [u8; 12] {
+pub(crate) fn storage_value(storage: StorageId, format: u32) -> [u8; 12] {
     let mut value = [0; 12];
     value[..8].copy_from_slice(&storage.0.to_le_bytes());
-    value[8..].copy_from_slice(&FORMAT.to_le_bytes());
+    value[8..].copy_from_slice(&format.to_le_bytes());
     value
 }
 
@@ -156,6 +175,11 @@ pub(crate) fn put_record(value: &mut Vec<u8>, record: &Record, committed: Lsn) {
     value.put_slice(record.payload());
 }
 
+/// The commit position in the value of [`Key::Record`], without verifying its checksum.
+pub(crate) fn read_committed(value: &[u8]) -> Option<Lsn> {
+    read_number(value.get(4..RECORD_HEAD)?).map(Lsn)
+}
+
 /// Decodes the value of [`Key::Record`]: the record and the commit position stored with it. `None`
 /// if it is corrupt.
 pub(crate) fn read_record(
@@ -168,8 +192,7 @@ pub(crate) fn read_record(
     let (checksum, committed) = head.split_first_chunk()?;
     let record = Record::new(partition, epoch, lsn, Bytes::copy_from_slice(payload));
     let fits = crc32c::crc32c_append(record.checksum(), committed) == u32::from_le_bytes(*checksum);
-    let committed = Lsn(u64::from_le_bytes(committed.try_into().ok()?));
-    fits.then_some((record, committed))
+    fits.then_some((record, read_committed(value)?))
 }
 
 #[cfg(test)]
@@ -200,9 +223,11 @@ mod tests {
             Key::Trimmed(partition),
             Key::Record(partition, epoch, lsn),
             Key::Chain(partition),
+            Key::Sealed(0x0708),
+            Key::Run(partition, epoch, lsn),
         ];
         let mut lines: Vec<String> = keys.iter().map(|key| hex(key.encode())).collect();
-        lines.push(hex(storage_value(StorageId(0x0708))));
+        lines.push(hex(storage_value(StorageId(0x0708), FORMAT_PLAIN)));
         lines.push(hex(&value));
         expect![[r#"
             01
@@ -212,10 +237,12 @@ mod tests {
             050102
             06010200000000000003040000000000000506
             070102
+            0800000708
+            0601020000000000000304000000000000050600
             080700000000000001000000
             "#]]
-        .assert_eq(&(lines[..8].join("\n") + "\n"));
-        assert_eq!(lines[8], "66efddb90505000000000000706179");
+        .assert_eq(&(lines[..10].join("\n") + "\n"));
+        assert_eq!(lines[10], "66efddb90505000000000000706179");
         let published = PublishedChain {
             version: 0x0708,
             chain: LogChain::default(),

@@ -1,6 +1,6 @@
 //! Stores log replicas and fences former leaders.
 //!
-//! All logs of a node share one database and one writer thread, which combines all waiting requests
+//! All logs of a node share one journal and one writer thread, which combines all waiting requests
 //! into one write and one disk sync. [`abide_log::ReplicaLog`] decides about each request, and this
 //! crate makes the decision durable before it replies. Recent records stay in memory for followers
 //! and slow replicas. Start at [`LogServer::open`]. [`LogService`] connects the server to the
@@ -8,21 +8,27 @@
 //!
 //! A failed write or sync ends the process, because the content of the disk is then unknown.
 
+mod changes;
 mod durable_file;
 mod files;
+mod index;
 mod journal;
 mod keys;
 mod metrics;
 mod platform;
+mod reader;
 mod reclaim;
 mod record_sizes;
 mod request_check;
 mod retained;
+mod sealed;
 mod server;
 mod service;
 mod space;
+mod span;
 mod store;
 mod system;
+mod unsealed;
 mod view;
 mod writer;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use metrics::{Counter, Histogram, counter, histogram};
+use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
 const REFUSED: &str = "abide_log_server_refused_total";
 const READS: &str = "abide_log_server_reads_total";
@@ -15,6 +15,8 @@ pub(crate) struct Metrics {
     records: Counter,
     batch_records: Histogram,
     pub(crate) rotations: Counter,
+    pub(crate) sealed_files: Gauge,
+    pub(crate) copied_bytes: Counter,
     pub(crate) flushes: Counter,
     pub(crate) flush_failures: Counter,
     pub(crate) disk_full: Counter,
@@ -35,6 +37,8 @@ impl Metrics {
             records: counter!("abide_log_server_records_total"),
             batch_records: histogram!("abide_log_server_commit_records"),
             rotations: counter!("abide_log_server_journal_rotations_total"),
+            sealed_files: gauge!("abide_log_server_sealed_files"),
+            copied_bytes: counter!("abide_log_server_copied_bytes_total"),
             flushes: counter!("abide_log_server_flushes_total", "outcome" => "done"),
             flush_failures: counter!("abide_log_server_flushes_total", "outcome" => "failed"),
             disk_full: counter!(REFUSED, "reason" => "disk-full"),

@@ -49,8 +49,15 @@ pub trait Disk: Send + Sync + 'static {
         Ok(content.split_off(bytes.start as usize))
     }
 
-    /// Creates an empty file. Its content is durable after [`DiskFile::sync`].
-    fn create(&self, file: &Path) -> io::Result<Box<dyn DiskFile>>;
+    /// As [`Self::read_range`], through a cache that the readers of all logs share. The result can be outdated if the
+    /// file is being written.
+    fn read_cached(&self, file: &Path, bytes: Range<u64>) -> io::Result<Vec<u8>> {
+        self.read_range(file, bytes)
+    }
+
+    /// Creates a file of `bytes` zeros. It reserves their space, but need not write them. The file is durable after
+    /// [`DiskFile::sync`].
+    fn create(&self, file: &Path, bytes: u64) -> io::Result<Box<dyn DiskFile>>;
 
     /// Opens a file whose writes are durable when they return.
     fn open(&self, file: &Path) -> io::Result<Box<dyn DiskFile>>;
@@ -76,6 +83,11 @@ pub trait Disk: Send + Sync + 'static {
 pub trait DiskFile: Send + Sync {
     /// Writes all `bytes` at the position `at`.
     fn write<'a>(&'a mut self, bytes: &'a [u8], at: u64) -> BoxFuture<'a, io::Result<()>>;
+
+    /// The position of the first block that was never written, or any larger number if there is none.
+    fn written(&self) -> u64 {
+        u64::MAX
+    }
 
     /// Makes all writes durable.
     fn sync(&mut self) -> BoxFuture<'_, io::Result<()>>;

@@ -1,4 +1,4 @@
-//! Frees the disk space of trimmed records.
+//! Frees the disk space of trimmed records in the database.
 //!
 //! A trim only marks records as deleted. RocksDB removes them in a compaction, which it starts only after further writes.
 //! The [`Reclaimer`] starts one when half of the files are garbage, so it never writes more than it frees.
@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use abide_types::{Epoch, Lsn, PartitionId};
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use crate::reader::Reader;
 use crate::space::FreeSpace;
-use crate::store::Reader;
 use crate::view::Views;
 
 /// Compacts the database after trims. It has its own task, because a compaction can take long.

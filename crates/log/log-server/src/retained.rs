@@ -1,261 +1,304 @@
-//! The records that are only in the journal.
+//! The records that are in journal files.
 //!
-//! Most records are trimmed seconds after they were written, without a read from disk. A full journal file is therefore
-//! retained, and only what is left of it is copied to the database: when that is little, when too much is retained, or when
-//! a reader needs many small records. Start at [`Retained::retire`].
+//! A record stays where it was written until it is trimmed. Its position is in memory ([`crate::unsealed`]) until its
+//! file is full, and then in the database ([`crate::sealed`]). The last records of a nearly empty file are copied to the
+//! database, so that one quiet log cannot keep all files. Start at [`Retained::apply`] and [`Retained::retire`].
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use abide_log::Record;
-use abide_types::{Epoch, Lsn, PartitionId};
-use parking_lot::{Mutex, MutexGuard};
+use abide_probe::{self as probe, Probe};
+use abide_types::{Lsn, PartitionId};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use rocksdb::WriteBatch;
 
-use crate::journal::JournalFile;
-use crate::keys::{Key, read_record};
+use crate::changes::{self, Change};
+use crate::index::{Extent, Location, Run};
+use crate::journal::{Frame, FullFile, JournalFile};
+use crate::keys::{FORMAT_SEALED, Key, read_committed, read_number, read_storage, storage_value};
+use crate::metrics::Metrics;
 use crate::platform::{Database, DatabaseError, Disk};
+use crate::sealed::SealedFiles;
+use crate::span::Span;
+use crate::unsealed::Unsealed;
 
-/// The number of retained records. A restart writes all of them to the database.
-const RECORDS_MAX: usize = 100_000;
-/// A file is not retained for less than this fraction of its size.
-const FEW_DIVISOR: u64 = 16;
-/// The size of one read, and the bytes between two records that it includes.
-const READ_BYTES_MAX: u64 = 1 << 20;
-const GAP_BYTES_MAX: u64 = 128 << 10;
-/// The records that a reader gets from the journal at a time. Each can cost a read from disk, so copying more is cheaper.
-const READ_RECORDS_MAX: usize = 64;
-/// From this mean size of its records on, copying a file costs more than reading each of them.
-const LARGE_RECORD_BYTES: u64 = 8 << 10;
+/// A file is nearly empty if its records have at most this fraction of its size.
+pub(crate) const FEW_DIVISOR: u64 = 16;
+/// The reads from disk for one request. A log whose records are far apart gets shorter replies instead of late ones.
+const SPANS_MAX: usize = 64;
 
-/// Where the value of a record is in a journal file, or in the payload of a frame.
-#[derive(Debug, Clone)]
-pub(crate) struct Location {
-    pub partition: PartitionId,
-    pub epoch: Epoch,
-    pub lsn: Lsn,
-    pub bytes: Range<u64>,
-}
-
-/// The journal files whose records are not all in the database. Shared by the writer, the readers and the task for files.
+/// The journal files with records that the database lacks. Shared by the writer, the readers and the task for files.
+///
+/// Locks are taken in the order of the fields.
 pub(crate) struct Retained {
     disk: Arc<dyn Disk>,
     db: Arc<dyn Database>,
-    /// The oldest first. Invariant: only the last one is being written.
-    files: Mutex<VecDeque<File>>,
-    /// Held while records are copied. Only its holder removes anything from `files`.
-    copying: Mutex<()>,
-    /// Held while a file is read, so that it is not reused, and no other read caches outdated pages of it.
-    reading: Mutex<()>,
-    /// The trim points on disk. Held while records are written, so that none follows its deletion.
+    metrics: Arc<Metrics>,
+    /// Held while a file is sealed or copied.
+    retiring: Mutex<()>,
+    /// Shared from the lookup of a record until it is read. Exclusive while a file is renamed or released.
+    reading: RwLock<()>,
+    /// The trim points on disk. Held while rows are written, so that none follows its deletion.
     trimmed: Mutex<BTreeMap<PartitionId, Lsn>>,
+    pub unsealed: Mutex<Unsealed>,
+    pub sealed: Mutex<SealedFiles>,
 }
 
-struct File {
-    path: PathBuf,
-    /// Those that are not copied, in the order of their positions.
-    records: Vec<Location>,
-    /// Set when it is full, with the number of its last frame.
-    full: Option<(JournalFile, u64)>,
+/// What has happened to a file. It takes effect with the next flush of the database.
+pub(crate) enum Retired {
+    /// The database has its records.
+    Copied(JournalFile),
+    /// The database has its index.
+    Sealed(u32),
+    /// It was sealed, and the database has the records that are not trimmed.
+    Emptied(PathBuf),
 }
 
 impl Retained {
-    /// `current` is the file that the journal continues. The database has the frames that it contains.
-    pub(crate) fn new(disk: Arc<dyn Disk>, db: Arc<dyn Database>, current: &Path) -> Self {
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        db: Arc<dyn Database>,
+        sealed: SealedFiles,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         Self {
             disk,
             db,
-            files: Mutex::new([File::new(current)].into()),
-            copying: Mutex::default(),
-            reading: Mutex::default(),
+            metrics,
+            retiring: Mutex::default(),
+            reading: RwLock::default(),
             trimmed: Mutex::default(),
+            unsealed: Mutex::default(),
+            sealed: Mutex::new(sealed),
         }
     }
 
-    /// Adds the records of a durable frame, whose payload begins at `position` of the current file.
-    pub(crate) fn add(&self, position: u64, records: impl Iterator<Item = Location>) {
-        let mut files = self.files.lock();
-        let current = files.back_mut().expect("the current file is retained");
-        current.records.extend(records.map(|record| Location {
-            bytes: position + record.bytes.start..position + record.bytes.end,
-            ..record
-        }));
+    /// Notes the records of a durable frame, and writes its other changes to the database. Returns whether it trims a log.
+    pub(crate) fn apply(&self, frame: &Frame<'_>) -> Result<bool, DatabaseError> {
+        let invalid = || format!("invalid content in frame {} of the journal", frame.number);
+        let (mut batch, mut trims) = (None::<WriteBatch>, false);
+        for change in changes::decode(frame.payload).ok_or_else(invalid)? {
+            match change {
+                Change::Put(key, bytes) => {
+                    let value = &frame.payload[bytes.clone()];
+                    let decoded = Key::decode(key);
+                    if let Some(Key::Record(partition, epoch, lsn)) = decoded {
+                        let at = |offset: usize| frame.position + offset as u64;
+                        let record = Location {
+                            segment: (partition, epoch),
+                            lsn,
+                            file: frame.file,
+                            bytes: at(bytes.start)..at(bytes.end),
+                        };
+                        let committed = read_committed(value).ok_or_else(invalid)?;
+                        self.unsealed.lock().add(record, committed);
+                        continue;
+                    }
+                    if let Some(Key::Trimmed(log)) = decoded {
+                        self.trim(log, Lsn(read_number(value).ok_or_else(invalid)?));
+                        trims = true;
+                    }
+                    batch.get_or_insert_default().put(key, value);
+                }
+                Change::Delete(key) => batch.get_or_insert_default().delete(key),
+                Change::DeleteRange(from, to) => {
+                    batch.get_or_insert_default().delete_range(from, to);
+                }
+            }
+        }
+        batch.map_or(Ok(()), |batch| self.db.write(batch))?;
+        Ok(trims)
     }
 
     /// Notes a durable trim. Call it before the records are deleted in the database.
-    pub(crate) fn trim(&self, partition: PartitionId, trimmed: Lsn) {
-        self.trimmed.lock().insert(partition, trimmed);
+    pub(crate) fn trim(&self, log: PartitionId, first: Lsn) {
+        let mut trimmed = self.trimmed.lock();
+        trimmed.insert(log, first);
+        self.unsealed.lock().trim(log, first);
     }
 
-    /// The journal has left `full` after the frame `last`, and continues in `next`. Returns the number of full files.
-    pub(crate) fn rotate(&self, full: JournalFile, last: u64, next: &Path) -> usize {
-        let mut files = self.files.lock();
-        let current = files.back_mut().expect("the current file is retained");
-        current.full = Some((full, last));
-        files.push_back(File::new(next));
-        files.len() - 1
+    /// Keeps all files in place. Hold it from the lookup of records until [`Self::read`] returns.
+    pub(crate) fn pin(&self) -> RwLockReadGuard<'_, ()> {
+        self.reading.read()
     }
 
-    /// Copies the oldest full file to the database, unless it is worth retaining as one of `files_max`. It can be reused after the
-    /// next flush.
-    pub(crate) fn retire(&self, files_max: usize) -> Result<Option<JournalFile>, DatabaseError> {
-        let copying = self.copying.lock();
-        if !self.should_retire(files_max) {
-            return Ok(None);
+    /// Reads the first of `records`, and stops at a damaged one.
+    pub(crate) fn read(&self, records: &[Location]) -> Vec<Record> {
+        let mut found = Vec::new();
+        for span in Span::split(records).take(SPANS_MAX) {
+            let path = self.sealed.lock().path(span.file());
+            let cached = self.disk.read_cached(&path, span.bytes());
+            let mut intact = cached.map_or_else(|_| Vec::new(), |it| span.records(&it));
+            if intact.len() < span.len() {
+                match self.disk.read_range(&path, span.bytes()) {
+                    Ok(content) => intact = span.records(&content),
+                    Err(error) => {
+                        tracing::error!(file = %path.display(), %error, "cannot read the log journal");
+                    }
+                }
+            }
+            let is_complete = intact.len() == span.len();
+            found.append(&mut intact);
+            if !is_complete {
+                probe::reached(Probe::LogFileDamaged);
+                break;
+            }
         }
-        self.copy(0, &copying)?;
-        let reading = self.reading.lock();
-        let oldest = self.files.lock().pop_front();
-        drop(reading);
-        let (file, last) = oldest.and_then(|it| it.full).expect("the file is full");
+        found
+    }
+
+    /// The approximate size of some records of a log.
+    pub(crate) fn bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
+        let size = |run: &Run| -> u64 { run.locations(records.clone()).map(|it| it.size()).sum() };
+        let unsealed: u64 = self.unsealed.lock().of_log(log).map(size).sum();
+        unsealed + self.sealed.lock().bytes(log, records)
+    }
+
+    /// Seals the oldest full file, or copies its records if it is nearly empty or `may_seal` is false.
+    pub(crate) fn retire(&self, may_seal: bool) -> Result<Option<Retired>, DatabaseError> {
+        let _retiring = self.retiring.lock();
+        let trimmed = self.trimmed.lock();
+        let unsealed = self.unsealed.lock();
+        let Some(FullFile { file, last }) = unsealed.full.front() else {
+            return Ok(None);
+        };
+        let (number, few_bytes) = (file.number(), file.bytes() / FEW_DIVISOR);
         let mut batch = WriteBatch::default();
         batch.put(Key::Applied.encode(), last.to_le_bytes());
+        let runs: Vec<Run> = unsealed.of_file(number).cloned().collect();
+        drop(unsealed);
+        let extents: Vec<Extent> = runs.iter().map(Run::extent).collect();
+        let seals = may_seal && few_bytes < extents.iter().map(|it| it.bytes).sum();
+        if seals {
+            self.seal(number, &runs, extents, batch)?;
+            drop(trimmed);
+        } else {
+            drop(trimmed);
+            self.copy(&runs, Damage::Copy)?;
+            self.db.write(batch)?;
+        }
+        let _reading = self.reading.write();
+        let full = self.unsealed.lock().pop();
+        Ok(full.map(|full| match seals {
+            true => Retired::Sealed(number),
+            false => Retired::Copied(full.file),
+        }))
+    }
+
+    /// Gives a sealed file its name, after the flush.
+    pub(crate) fn rename(&self, file: u32) -> std::io::Result<()> {
+        let _reading = self.reading.write();
+        self.sealed.lock().rename(&*self.disk, file)
+    }
+
+    /// See [`SealedFiles::sparse`].
+    pub(crate) fn sparse(&self, bytes_max: u64) -> Vec<(u64, u32)> {
+        let trimmed = self.trimmed.lock().clone();
+        self.sealed.lock().sparse(&trimmed, bytes_max)
+    }
+
+    /// Copies the remaining records of a sealed file, and deletes its index.
+    pub(crate) fn empty(&self, file: u32) -> Result<Retired, DatabaseError> {
+        let _retiring = self.retiring.lock();
+        let extents = self.sealed.lock().extents(file);
+        let mut runs = Vec::new();
+        for extent in extents {
+            runs.extend(self.runs_of(file, &extent)?);
+        }
+        self.copy(&runs, Damage::Fail)?;
+        let mut batch = WriteBatch::default();
+        for run in &runs {
+            probe::reached(Probe::SealedFileCopied);
+            batch.delete(Key::Run(run.segment.0, run.segment.1, run.end().previous()).encode());
+        }
+        batch.delete(Key::Sealed(file).encode());
         self.db.write(batch)?;
-        Ok(Some(file))
+        let _reading = self.reading.write();
+        Ok(Retired::Emptied(self.sealed.lock().remove(file)))
     }
 
-    /// Reads the first of the `wanted` records of a segment without copying them, until their size exceeds `bytes_max`. Returns
-    /// none if they are damaged or already copied, or if a copy is cheaper.
-    pub(crate) fn read(
+    /// Writes the index of a file together with `batch`, and with the format that earlier versions reject.
+    fn seal(
         &self,
-        segment: (PartitionId, Epoch),
-        wanted: Range<Lsn>,
-        bytes_max: usize,
-    ) -> Vec<Record> {
-        let _reading = self.reading.lock();
-        let Some((path, locations)) = self.locate(segment, wanted, bytes_max as u64) else {
-            return Vec::new();
-        };
-        let read = |it: Location| {
-            let value = self.disk.read_range(&path, it.bytes).ok()?;
-            Some(read_record(it.partition, it.epoch, it.lsn, &value)?.0)
-        };
-        locations.into_iter().map_while(read).collect()
-    }
-
-    /// Copies the records of one more file to the database. Returns false if it has all of them.
-    pub(crate) fn copy_more(&self) -> Result<bool, DatabaseError> {
-        let copying = self.copying.lock();
-        let index = (self.files.lock().iter()).position(|file| !file.records.is_empty());
-        match index {
-            Some(index) => self.copy(index, &copying).map(|()| true),
-            None => Ok(false),
+        file: u32,
+        runs: &[Run],
+        extents: Vec<Extent>,
+        mut batch: WriteBatch,
+    ) -> Result<(), DatabaseError> {
+        let stored = self.db.get(Key::Storage.encode().as_ref())?;
+        let storage = stored.as_deref().and_then(read_storage);
+        let (storage, _) = storage.ok_or("invalid storage id")?;
+        batch.put(Key::Storage.encode(), storage_value(storage, FORMAT_SEALED));
+        batch.put(
+            Key::Sealed(file).encode(),
+            Extent::encode_all(file, &extents),
+        );
+        for (key, value) in runs.iter().flat_map(Run::rows) {
+            batch.put(key.encode(), value);
         }
-    }
-
-    /// The number of files, including the current one.
-    pub(crate) fn len(&self) -> usize {
-        self.files.lock().len()
-    }
-
-    /// The file with the first record for [`Self::read`], and those that it contains.
-    fn locate(
-        &self,
-        segment: (PartitionId, Epoch),
-        mut wanted: Range<Lsn>,
-        bytes_max: u64,
-    ) -> Option<(PathBuf, Vec<Location>)> {
-        let (mut found, mut bytes) = (Vec::new(), 0);
-        for file in &*self.files.lock() {
-            for record in &file.records {
-                if wanted.is_empty() || bytes_max <= bytes {
-                    break;
-                }
-                if (record.partition, record.epoch) == segment && record.lsn == wanted.start {
-                    found.push(record.clone());
-                    bytes += record.size();
-                    wanted.start = record.lsn.next();
-                }
-            }
-            if !found.is_empty() {
-                let is_cheaper = found.len() <= READ_RECORDS_MAX || file.has_large_records();
-                return is_cheaper.then(|| (file.path.clone(), found));
-            }
-        }
-        None
-    }
-
-    fn should_retire(&self, files_max: usize) -> bool {
-        let mut files = self.files.lock();
-        let trimmed = self.trimmed.lock().clone();
-        let records: usize = files.iter().map(|file| file.records.len()).sum();
-        let is_too_much = files_max < files.len() - 1 || RECORDS_MAX < records;
-        let oldest = &mut files[0];
-        let Some((file, _)) = &oldest.full else {
-            return false;
-        };
-        oldest.records.retain(|it| !it.is_trimmed(&trimmed));
-        let sizes = oldest.records.iter().map(Location::size);
-        is_too_much || sizes.sum::<u64>() <= file.bytes() / FEW_DIVISOR
-    }
-
-    fn copy(&self, index: usize, _copying: &MutexGuard<'_, ()>) -> Result<(), DatabaseError> {
-        let (path, mut records) = {
-            let file = &self.files.lock()[index];
-            (file.path.clone(), file.records.clone())
-        };
-        let count = records.len();
-        let trimmed = self.trimmed.lock().clone();
-        records.retain(|it| !it.is_trimmed(&trimmed));
-        runs(&records).try_for_each(|run| self.copy_run(&path, run))?;
-        self.files.lock()[index].records.drain(..count);
+        self.db.write(batch)?;
+        self.sealed.lock().add(file, extents);
+        probe::reached(Probe::LogFileSealed);
         Ok(())
     }
 
-    /// A damaged record is copied as it is. Its checksum is verified when it is read.
-    fn copy_run(&self, path: &Path, records: &[Location]) -> Result<(), DatabaseError> {
-        let start = records[0].bytes.start;
-        let end = records[records.len() - 1].bytes.end;
-        let reading = self.reading.lock();
-        let content = (self.disk.read_range(path, start..end))
-            .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-        drop(reading);
-        let trimmed = self.trimmed.lock();
-        let mut batch = WriteBatch::with_capacity_bytes(content.len());
-        for record in records.iter().filter(|it| !it.is_trimmed(&trimmed)) {
-            let bytes = (record.bytes.start - start) as usize..(record.bytes.end - start) as usize;
-            let key = Key::Record(record.partition, record.epoch, record.lsn);
-            batch.put(key.encode(), &content[bytes]);
-        }
-        self.db.write(batch)
-    }
-}
-
-impl File {
-    fn new(path: &Path) -> Self {
-        Self {
-            path: path.to_owned(),
-            records: Vec::new(),
-            full: None,
-        }
+    /// Reads the index of one extent of a sealed file.
+    fn runs_of(&self, file: u32, extent: &Extent) -> Result<Vec<Run>, DatabaseError> {
+        let key = |lsn| Key::Record(extent.segment.0, extent.segment.1, lsn).encode();
+        let (first, end) = (key(extent.records.start), key(extent.records.end));
+        let mut runs = Vec::new();
+        (self.db).scan(first.as_ref(), end.as_ref(), &mut |key, value| {
+            if let Some(key @ Key::Run(..)) = Key::decode(key) {
+                runs.push(Run::from_row(key, value));
+            }
+            ControlFlow::Continue(())
+        })?;
+        let runs: Option<Vec<Run>> = runs.into_iter().collect();
+        let mut runs = runs.ok_or("its index is damaged")?;
+        runs.retain(|run| run.file == file);
+        Ok(runs)
     }
 
-    fn has_large_records(&self) -> bool {
-        let bytes: u64 = self.records.iter().map(Location::size).sum();
-        LARGE_RECORD_BYTES * self.records.len() as u64 <= bytes
-    }
-}
-
-impl Location {
-    fn size(&self) -> u64 {
-        self.bytes.end - self.bytes.start
-    }
-
-    fn is_trimmed(&self, trimmed: &BTreeMap<PartitionId, Lsn>) -> bool {
-        (trimmed.get(&self.partition)).is_some_and(|first| self.lsn < *first)
-    }
-}
-
-/// Splits records into those that are read together.
-fn runs(mut records: &[Location]) -> impl Iterator<Item = &[Location]> {
-    std::iter::from_fn(move || {
-        let start = records.first()?.bytes.start;
-        let is_near = |pair: &&[Location]| {
-            pair[1].bytes.start - pair[0].bytes.end <= GAP_BYTES_MAX
-                && pair[1].bytes.end - start <= READ_BYTES_MAX
+    /// Copies the records of one file that are not trimmed. After a crash, the database has a prefix of each run.
+    fn copy(&self, runs: &[Run], damage: Damage) -> Result<(), DatabaseError> {
+        let first = |trimmed: &BTreeMap<PartitionId, Lsn>, log| {
+            trimmed.get(&log).copied().unwrap_or(Lsn::ZERO)
         };
-        records.split_off(..1 + records.windows(2).take_while(is_near).count())
-    })
+        let trimmed = self.trimmed.lock().clone();
+        let live =
+            (runs.iter()).map(|run| run.locations(first(&trimmed, run.segment.0)..run.end()));
+        let mut records: Vec<Location> = live.flatten().collect();
+        records.sort_unstable_by_key(|it| it.bytes.start);
+        for span in Span::split(&records) {
+            let path = self.sealed.lock().path(span.file());
+            let content = (self.disk.read_range(&path, span.bytes()))
+                .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+            if damage == Damage::Fail && span.records(&content).len() < span.len() {
+                return Err(format!("{} is damaged", path.display()).into());
+            }
+            let trimmed = self.trimmed.lock();
+            let mut batch = WriteBatch::with_capacity_bytes(content.len());
+            for (record, value) in span.values(&content) {
+                let (partition, epoch) = record.segment;
+                if first(&trimmed, partition) <= record.lsn {
+                    batch.put(Key::Record(partition, epoch, record.lsn).encode(), value);
+                    self.metrics.copied_bytes.increment(record.size());
+                }
+            }
+            self.db.write(batch)?;
+        }
+        Ok(())
+    }
+}
+
+/// What a copy does with a damaged record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Damage {
+    /// Copies it as it is, because the file must be retired. Readers verify its checksum.
+    Copy,
+    /// Fails, because the file can stay and a later read may succeed.
+    Fail,
 }

@@ -18,9 +18,10 @@ use tokio::sync::{mpsc, watch};
 use crate::journal::JournalOptions;
 use crate::metrics::Metrics;
 use crate::platform::{Join, Platform, Threads};
+use crate::reader::{DiskRead, Reader};
 use crate::reclaim::Reclaimer;
 use crate::space::{FreeSpace, SpaceGuard, free_space};
-use crate::store::{DiskRead, Opened, Reader, Store, StoreError, StoreOptions};
+use crate::store::{Opened, Store, StoreError, StoreOptions};
 use crate::view::{Lookup, Views};
 use crate::writer::{Job, PeerReplies, Queue, ReplyTo, Writer, WriterLimits};
 
@@ -71,12 +72,14 @@ impl Default for LogServerOptions {
 }
 
 impl LogServerOptions {
-    fn store(&self, is_salted: Arc<AtomicBool>) -> StoreOptions {
+    fn store(&self) -> StoreOptions {
         StoreOptions {
             journal: JournalOptions {
                 first_bytes: self.journal_file_bytes.min(4 << 20),
                 file_bytes: self.journal_file_bytes,
-                is_salted,
+                is_salted: Arc::default(),
+                is_sealing: Arc::default(),
+                spare: Arc::default(),
             },
             memory_bytes: self.memory_bytes,
             free_space: self.free_space.clone(),
@@ -105,7 +108,7 @@ pub struct LogServer {
     peers: Arc<OnceLock<PeerReplies>>,
     directory: PathBuf,
     free_space: FreeSpace,
-    salted_journal: Arc<AtomicBool>,
+    journal: JournalOptions,
     metrics: Arc<Metrics>,
     threads: Arc<dyn Threads>,
     /// Dropping it waits for the writer.
@@ -125,8 +128,8 @@ impl LogServer {
         options: LogServerOptions,
     ) -> Result<Arc<Self>, StoreError> {
         let metrics = Arc::new(Metrics::new());
-        let salted_journal = Arc::new(AtomicBool::new(false));
-        let store_options = options.store(salted_journal.clone());
+        let store_options = options.store();
+        let journal = store_options.journal.clone();
         let Opened {
             store,
             reader,
@@ -181,7 +184,7 @@ impl LogServer {
             peers,
             directory,
             free_space: options.free_space,
-            salted_journal,
+            journal,
             metrics,
             threads,
             _writer: writer.map_err(StoreError::Threads)?,
@@ -195,7 +198,13 @@ impl LogServer {
 
     /// Writes the journal in the format of `Feature::SaltedJournal` from now on.
     pub fn salt_journal(&self) {
-        self.salted_journal.store(true, Ordering::Relaxed);
+        self.journal.is_salted.store(true, Ordering::Relaxed);
+    }
+
+    /// Keeps records in journal files from now on, as `Feature::SealedJournal` allows. Until then, those of each full file
+    /// are copied to the database. Earlier versions reject the directory after the first file is sealed.
+    pub fn seal_journal(&self) {
+        self.journal.allow_sealing();
     }
 
     /// Returns the overall state.
@@ -281,10 +290,8 @@ impl LogServer {
         };
         self.metrics.reads_disk.increment(1);
         probe::reached(Probe::LogReadFromDisk);
-        let (partition, epoch, from) = (request.partition, request.epoch, request.from);
-        let found = self
-            .reader
-            .read(partition, epoch, from, end, request.bytes_max);
+        let segment = (request.partition, request.epoch);
+        let found = (self.reader).read(segment, request.from..end, request.bytes_max);
         let outcome = match found {
             DiskRead::Records(records) => ReadOutcome::Records {
                 records,
@@ -427,7 +434,8 @@ impl LocalLog for LogServer {
         drop(state);
         // Only the files know the size of records from before the start.
         let records = first.max(records.start).min(records.end)..records.end;
-        counted.max(self.reader.segment_bytes(partition, &segments, &records))
+        let in_database = self.reader.segment_bytes(partition, &segments, &records);
+        counted.max(in_database + self.reader.journal_bytes(partition, &records))
     }
 
     fn store_chain(&self, partition: PartitionId, chain: PublishedChain, reply: Answer<StorageId>) {

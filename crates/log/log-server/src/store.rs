@@ -1,31 +1,31 @@
 //! Durable storage of a log server: a journal and a RocksDB database.
 //!
-//! A batch is durable when it is in the journal. Its records reach the database only if they live
-//! long or many are read (see [`crate::retained`]), and its other changes at once. After a crash, the
-//! journal is replayed from the last frame that the database has completely. Start at
-//! [`Store::open`].
+//! A batch is durable when it is in the journal. Its records stay there (see [`crate::retained`]), and
+//! its other changes go to the database at once. A start replays the files that the database does
+//! not know yet. Start at [`Store::open`].
 
 use std::collections::BTreeMap;
-use std::mem;
-use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use abide_log::{PublishedChain, Record, ReplicaLog, StorageId, StoredSegment};
+use abide_log::{PublishedChain, Record, ReplicaLog, StorageId};
+use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use crate::files::{FileTask, Files, RETAINED_FILES_MAX};
-use crate::journal::{Journal, JournalError, JournalFile, JournalOptions, OpenedJournal};
+use crate::files::{FileTask, Files};
+use crate::journal::{FullFile, Journal, JournalError, JournalFile, JournalOptions, Start};
 use crate::keys::{
-    FORMAT, Key, chain_value, kind, put_record, read_chain, read_number, read_record, read_storage,
+    FORMAT_PLAIN, FORMAT_SEALED, Key, chain_value, put_record, read_number, read_storage,
     storage_value,
 };
 use crate::metrics::Metrics;
 use crate::platform::{Database, DatabaseError, Join, Platform};
-use crate::retained::{Location, Retained};
+use crate::reader::{Problem, Reader};
+use crate::retained::{Retained, Retired};
+use crate::sealed::SealedFiles;
 use crate::space::FreeSpace;
 
 /// Why a log server's directory cannot be used.
@@ -62,7 +62,7 @@ pub enum StoreError {
         at: String,
     },
     /// The directory was written by an incompatible version.
-    #[error("the log database in {} has format {found}, but this version requires {FORMAT}", directory.display())]
+    #[error("the log database in {} has format {found}, but this version supports only formats up to {FORMAT_SEALED}", directory.display())]
     Format {
         /// The directory.
         directory: PathBuf,
@@ -94,13 +94,9 @@ pub(crate) struct Opened {
 pub(crate) struct Store {
     directory: PathBuf,
     journal: Journal,
-    db: Arc<dyn Database>,
     retained: Arc<Retained>,
-    /// The next frame, and its parts: the records, the trims, and all changes except the records.
+    /// The next frame.
     batch: WriteBatch,
-    records: Vec<Location>,
-    trims: Vec<(PartitionId, Lsn)>,
-    marks: WriteBatch,
     value: Vec<u8>,
     free: Arc<Mutex<Vec<JournalFile>>>,
     asked_for_file: bool,
@@ -111,21 +107,10 @@ pub(crate) struct Store {
     _file_manager_task: Box<dyn Join>,
 }
 
-/// The read side. Shared between threads.
-#[derive(Clone)]
-pub(crate) struct Reader {
-    db: Arc<dyn Database>,
-    retained: Arc<Retained>,
-}
-
-/// The result of a read from disk.
-pub(crate) enum DiskRead {
-    Records(Vec<Record>),
-    Corrupt(Lsn),
-}
-
 /// Larger buffers are released after their commit.
 const BATCH_KEPT_BYTES_MAX: usize = 4 << 20;
+/// The full files that can wait for the task. Their positions are in memory, and a start reads them.
+const FULL_FILES_MAX: usize = 8;
 
 impl Store {
     pub(crate) async fn open(
@@ -134,56 +119,71 @@ impl Store {
         options: StoreOptions,
         metrics: Arc<Metrics>,
     ) -> Result<Opened, StoreError> {
-        let disk = &platform.disk;
-        let path = directory.join("db");
-        let db = disk.open_database(&path, options.memory_bytes);
-        let db = db.map_err(|source| database_error(directory, source))?;
-        let OpenedJournal {
-            journal,
-            free,
-            replayed,
-        } = Self::replay(directory, platform, &options.journal, &*db).await?;
-        let free = Arc::new(Mutex::new(free));
-        let (file_manager, work) = unbounded_channel();
-        if !replayed.is_empty() {
-            // Until the flush, the replayed frames are durable only in these files.
-            let _ = file_manager.send(FileTask::Flush(replayed));
+        let (disk, failed) = (&platform.disk, |source| database_error(directory, source));
+        let db = disk.open_database(&directory.join("db"), options.memory_bytes);
+        let db = db.map_err(failed)?;
+        // Before any file is changed.
+        if let Some((_, FORMAT_SEALED)) = read_identity(&*db, directory)? {
+            options.journal.allow_sealing();
         }
-        let retained = Arc::new(Retained::new(disk.clone(), db.clone(), journal.path()));
+        let path = directory.join("journal");
+        let stored = SealedFiles::stored(&*db).map_err(failed)?;
+        if !stored.is_empty() {
+            probe::reached(Probe::StartedWithSealedFiles);
+        }
+        let found = SealedFiles::open(&**disk, &path, stored)?;
+        let retained = Retained::new(disk.clone(), db.clone(), found.sealed, metrics.clone());
+        let retained = Arc::new(retained);
+        let applied = db.get(Key::Applied.encode().as_ref()).map_err(failed)?;
+        let start = Start {
+            applied: applied.as_deref().and_then(read_number).unwrap_or(0),
+            file_min: found.file_next,
+        };
+        let opened = Journal::open(platform, &path, options.journal.clone(), start, |frame| {
+            retained.apply(&frame).map(drop).map_err(failed)
+        });
+        let opened = opened.await?;
+        retained.unsealed.lock().full.extend(opened.replayed);
+        let reader = Reader::new(db.clone(), retained.clone());
+        let state = reader.logs().and_then(|logs| Ok((logs, reader.chains()?)));
+        let (logs, chains) = state.map_err(|problem| found_in(directory, problem))?;
+        for (partition, log) in &logs {
+            retained.trim(*partition, log.trim_point());
+        }
+        let identity = read_identity(&*db, directory)?;
+        let free = Arc::new(Mutex::new(opened.free));
         let files = Files {
-            db: db.clone(),
+            db,
             disk: disk.clone(),
             retained: retained.clone(),
             free: free.clone(),
-            directory: directory.to_path_buf(),
+            directory: path,
             free_space: options.free_space,
-            file_bytes: options.journal.file_bytes,
+            journal: options.journal,
             metrics: metrics.clone(),
         };
-        let file_manager_task = platform
-            .threads
-            .spawn("log-files", Box::pin(files.run(work)))
-            .map_err(StoreError::Threads)?;
+        let (file_manager, work) = unbounded_channel();
+        let task = (platform.threads).spawn("log-files", Box::pin(files.run(work)));
         let mut store = Self {
             directory: directory.to_path_buf(),
-            journal,
-            db: db.clone(),
-            retained: retained.clone(),
+            journal: opened.journal,
+            retained,
             batch: WriteBatch::default(),
-            records: Vec::new(),
-            trims: Vec::new(),
-            marks: WriteBatch::default(),
             value: Vec::new(),
             free,
             asked_for_file: false,
             metrics,
             file_manager,
-            _file_manager_task: file_manager_task,
+            _file_manager_task: task.map_err(StoreError::Threads)?,
         };
-        let storage = store.storage(&*platform.random).await?;
-        let reader = Reader { db, retained };
-        let found = reader.logs().and_then(|logs| Ok((logs, reader.chains()?)));
-        let (logs, chains) = found.map_err(|problem| problem.found_in(path))?;
+        for path in found.spare {
+            store.manage(FileTask::Flush(Retired::Emptied(path)));
+        }
+        store.review_files();
+        let storage = match identity {
+            Some((storage, _)) => storage,
+            None => store.create_identity((platform.random)()).await?,
+        };
         Ok(Opened {
             store,
             reader,
@@ -193,51 +193,11 @@ impl Store {
         })
     }
 
-    /// Opens the journal, and writes the frames to the database that it may lack.
-    async fn replay(
-        directory: &Path,
-        platform: &Platform,
-        options: &JournalOptions,
-        db: &dyn Database,
-    ) -> Result<OpenedJournal, StoreError> {
-        let failed = |source| database_error(directory, source);
-        let stored = db.get(Key::Applied.encode().as_ref()).map_err(failed)?;
-        let applied = stored.as_deref().and_then(read_number).unwrap_or(0);
-        let journal = directory.join("journal");
-        Journal::open(platform, &journal, options.clone(), applied, |frame| {
-            let mut batch = WriteBatch::from_data(frame.payload);
-            batch.put(Key::Applied.encode(), frame.number.to_le_bytes());
-            db.write(batch).map_err(failed)
-        })
-        .await
-    }
-
-    async fn storage(
-        &mut self,
-        random: &(dyn Fn() -> u64 + Send + Sync),
-    ) -> Result<StorageId, StoreError> {
-        let directory = self.directory.clone();
-        let stored = self
-            .db
-            .get(Key::Storage.encode().as_ref())
-            .map_err(|source| StoreError::Database {
-                directory: directory.clone(),
-                source,
-            })?;
-        let Some(stored) = stored else {
-            let storage = StorageId(random().max(1));
-            self.put(Key::Storage, &storage_value(storage));
-            self.commit().await?;
-            return Ok(storage);
-        };
-        match read_storage(&stored) {
-            Some((storage, FORMAT)) => Ok(storage),
-            Some((_, found)) => Err(StoreError::Format { directory, found }),
-            None => Err(StoreError::Damaged {
-                directory,
-                at: "its storage id".to_owned(),
-            }),
-        }
+    async fn create_identity(&mut self, random: u64) -> Result<StorageId, StoreError> {
+        let storage = StorageId(random.max(1));
+        self.put(Key::Storage, &storage_value(storage, FORMAT_PLAIN));
+        self.commit().await?;
+        Ok(storage)
     }
 
     pub(crate) fn put_promise(&mut self, partition: PartitionId, epoch: Epoch) {
@@ -255,17 +215,8 @@ impl Store {
     pub(crate) fn put_record(&mut self, partition: PartitionId, record: &Record, committed: Lsn) {
         self.value.clear();
         put_record(&mut self.value, record, committed);
-        let (epoch, lsn) = (record.epoch(), record.lsn());
-        let key = Key::Record(partition, epoch, lsn);
+        let key = Key::Record(partition, record.epoch(), record.lsn());
         self.batch.put(key.encode(), &self.value);
-        debug_assert!(self.batch.data().ends_with(&self.value));
-        let end = self.batch.size_in_bytes() as u64;
-        self.records.push(Location {
-            partition,
-            epoch,
-            lsn,
-            bytes: end - self.value.len() as u64..end,
-        });
     }
 
     pub(crate) fn trim(
@@ -275,24 +226,18 @@ impl Store {
         epochs: impl Iterator<Item = Epoch>,
         dead: &[Epoch],
     ) {
-        self.trims.push((partition, trimmed));
         self.put(Key::Trimmed(partition), &trimmed.0.to_le_bytes());
         for epoch in epochs.chain(dead.iter().copied()) {
             let key = |lsn| Key::Record(partition, epoch, lsn).encode();
-            self.mark(|batch| batch.delete_range(key(Lsn::ZERO), key(trimmed)));
+            self.batch.delete_range(key(Lsn::ZERO), key(trimmed));
         }
         for epoch in dead {
-            self.mark(|batch| batch.delete(Key::Segment(partition, *epoch).encode()));
+            self.batch.delete(Key::Segment(partition, *epoch).encode());
         }
     }
 
     fn put(&mut self, key: Key, value: &[u8]) {
-        self.mark(|batch| batch.put(key.encode(), value));
-    }
-
-    fn mark(&mut self, change: impl Fn(&mut WriteBatch)) {
-        change(&mut self.batch);
-        change(&mut self.marks);
+        self.batch.put(key.encode(), value);
     }
 
     /// Whether there are changes to commit.
@@ -319,37 +264,38 @@ impl Store {
         } else if !self.asked_for_file && (is_outdated || self.journal.is_half_full()) {
             self.asked_for_file = true;
             if self.free.lock().is_empty() {
-                let make = Box::pin(self.journal.make_next_file());
-                self.manage(FileTask::Make(make));
+                let make = self.journal.make_file(self.journal.options().file_bytes);
+                self.manage(FileTask::Make(Box::pin(make)));
             }
         }
-        let position = self.journal.append(self.batch.data()).await?;
+        let frame = self.journal.append(self.batch.data()).await?;
+        let trims = self.retained.apply(&frame);
+        if trims.map_err(|source| database_error(&self.directory, source))? {
+            self.review_files();
+        }
         match bytes <= BATCH_KEPT_BYTES_MAX {
             true => self.batch.clear(),
             false => (self.batch, self.value) = Default::default(),
         }
-        // First, because the records can be below a trim point that a recovery has lowered.
-        for (partition, trimmed) in &self.trims {
-            self.retained.trim(*partition, *trimmed);
-        }
-        self.retained.add(position, self.records.drain(..));
-        if self.marks.is_empty() {
-            return Ok(());
-        }
-        let written = self.db.write(mem::take(&mut self.marks));
-        if !mem::take(&mut self.trims).is_empty() {
-            self.manage(FileTask::Trimmed);
-        }
-        written.map_err(|source| database_error(&self.directory, source))
+        Ok(())
+    }
+
+    /// Frees the files that are not needed, in the background.
+    pub(crate) fn review_files(&self) {
+        self.manage(FileTask::Review);
     }
 
     /// Passes a full file to the task. If that is far behind, the writer does its work, which slows down the appends.
-    fn retain(&self, full: JournalFile) -> Result<(), StoreError> {
-        let (last, files_max) = (self.journal.next() - 1, 2 * RETAINED_FILES_MAX);
-        if files_max < self.retained.rotate(full, last, self.journal.path()) {
-            let retired = self.retained.retire(files_max);
-            let retired = retired.map_err(|source| database_error(&self.directory, source))?;
-            self.manage(FileTask::Flush(retired.into_iter().collect()));
+    fn retain(&self, full: FullFile) -> Result<(), StoreError> {
+        let mut unsealed = self.retained.unsealed.lock();
+        unsealed.full.push_back(full);
+        let is_behind = FULL_FILES_MAX < unsealed.full.len();
+        drop(unsealed);
+        if is_behind {
+            let retired = self.retained.retire(self.journal.options().may_seal());
+            if let Some(file) = retired.map_err(|source| database_error(&self.directory, source))? {
+                self.manage(FileTask::Flush(file));
+            }
         }
         self.manage(FileTask::Rotated);
         Ok(())
@@ -367,216 +313,32 @@ fn database_error(directory: &Path, source: DatabaseError) -> StoreError {
     StoreError::Database { directory, source }
 }
 
-enum Problem {
-    Database(DatabaseError),
-    Damaged(String),
-}
-
-impl Problem {
-    fn found_in(self, directory: PathBuf) -> StoreError {
-        match self {
-            Self::Database(source) => StoreError::Database { directory, source },
-            Self::Damaged(at) => StoreError::Damaged { directory, at },
+fn found_in(directory: &Path, problem: Problem) -> StoreError {
+    match problem {
+        Problem::Database(source) => database_error(directory, source),
+        Problem::Damaged(at) => {
+            let directory = directory.join("db");
+            StoreError::Damaged { directory, at }
         }
     }
 }
 
-impl From<DatabaseError> for Problem {
-    fn from(error: DatabaseError) -> Self {
-        Self::Database(error)
-    }
-}
-
-impl Reader {
-    /// A RocksDB property.
-    pub(crate) fn property(&self, name: &str) -> Option<u64> {
-        self.db.property(name)
-    }
-
-    /// Compacts all files into as few as possible.
-    pub(crate) fn compact(&self) {
-        self.db.compact();
-    }
-
-    /// The approximate size in files of the records of a log between two positions, including trimmed ones.
-    pub(crate) fn file_bytes(&self, log: PartitionId, records: Range<(Epoch, Lsn)>) -> u64 {
-        let key = |(epoch, lsn)| Key::Record(log, epoch, lsn).encode();
-        (self.db).file_bytes(key(records.start).as_ref(), key(records.end).as_ref())
-    }
-
-    /// The same for a range of records in each of the segments.
-    pub(crate) fn segment_bytes(
-        &self,
-        log: PartitionId,
-        segments: &[Epoch],
-        records: &Range<Lsn>,
-    ) -> u64 {
-        let bytes =
-            |epoch: &Epoch| self.file_bytes(log, (*epoch, records.start)..(*epoch, records.end));
-        segments.iter().map(bytes).sum()
-    }
-
-    /// Reads the state of all logs.
-    fn logs(&self) -> Result<BTreeMap<PartitionId, ReplicaLog>, Problem> {
-        type Parts = (Epoch, Lsn, BTreeMap<Epoch, StoredSegment>);
-        let mut logs: BTreeMap<PartitionId, Parts> = BTreeMap::new();
-        let mut problem = None;
-        let mut visit = |key: &[u8], value: &[u8]| -> Result<(), Problem> {
-            let damaged = || Problem::Damaged(format!("key {key:02x?}"));
-            let number = read_number(value).ok_or_else(damaged)?;
-            match Key::decode(key).ok_or_else(damaged)? {
-                Key::Promised(partition) => logs.entry(partition).or_default().0 = Epoch(number),
-                Key::Trimmed(partition) => logs.entry(partition).or_default().1 = Lsn(number),
-                Key::Segment(partition, epoch) => {
-                    let segment = self.segment(partition, epoch, Lsn(number))?;
-                    logs.entry(partition).or_default().2.insert(epoch, segment);
-                }
-                Key::Storage | Key::Applied | Key::Record(..) | Key::Chain(_) => {
-                    return Err(damaged());
-                }
-            }
-            Ok(())
-        };
-        let (first, end) = ([kind::PROMISED], [kind::RECORD]);
-        self.db
-            .scan(&first, &end, &mut |key, value| match visit(key, value) {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(found) => {
-                    problem = Some(found);
-                    ControlFlow::Break(())
-                }
-            })?;
-        if let Some(problem) = problem {
-            return Err(problem);
-        }
-        let restored = |(partition, (promised, trimmed, segments))| {
-            (partition, ReplicaLog::restored(promised, trimmed, segments))
-        };
-        Ok(logs.into_iter().map(restored).collect())
-    }
-
-    /// Reads the copies of the chains of all logs.
-    fn chains(&self) -> Result<BTreeMap<PartitionId, PublishedChain>, Problem> {
-        let mut chains = BTreeMap::new();
-        let mut problem = None;
-        let (first, end) = ([kind::CHAIN], [kind::CHAIN + 1]);
-        self.db.scan(&first, &end, &mut |key, value| {
-            let Some((Key::Chain(partition), chain)) = Key::decode(key).zip(read_chain(value))
-            else {
-                problem = Some(Problem::Damaged(format!("key {key:02x?}")));
-                return ControlFlow::Break(());
-            };
-            chains.insert(partition, chain);
-            ControlFlow::Continue(())
-        })?;
-        problem.map_or(Ok(chains), Err)
-    }
-
-    /// Returns the tail of a segment and the last commit position stored with a record.
-    fn segment(
-        &self,
-        partition: PartitionId,
-        epoch: Epoch,
-        base: Lsn,
-    ) -> Result<StoredSegment, Problem> {
-        let mut segment = StoredSegment {
-            base,
-            tail: base,
-            committed: Lsn::ZERO,
-        };
-        let end = Key::Record(partition, epoch, Lsn(u64::MAX)).encode();
-        let Some((key, value)) = self.db.last_until(end.as_ref())? else {
-            return Ok(segment);
-        };
-        let Some(Key::Record(of, under, lsn)) = Key::decode(&key) else {
-            return Ok(segment);
-        };
-        if (of, under) != (partition, epoch) {
-            return Ok(segment);
-        }
-        let damaged = || Problem::Damaged(format!("record {lsn} of log {partition} under {epoch}"));
-        let (_, committed) = read_record(partition, epoch, lsn, &value).ok_or_else(damaged)?;
-        if lsn < base || lsn == Lsn(u64::MAX) {
-            return Err(damaged());
-        }
-        segment.tail = lsn.next();
-        segment.committed = committed;
-        Ok(segment)
-    }
-
-    /// Reads the records `[from, end)` of a segment until their size exceeds `bytes_max`.
-    pub(crate) fn read(
-        &self,
-        partition: PartitionId,
-        epoch: Epoch,
-        from: Lsn,
-        end: Lsn,
-        bytes_max: usize,
-    ) -> DiskRead {
-        let records = self.retained.read((partition, epoch), from..end, bytes_max);
-        if !records.is_empty() {
-            return DiskRead::Records(records);
-        }
-        // One more than the files, because the first read copies nothing.
-        let mut reads_left = self.retained.len() + 1;
-        loop {
-            let read = self.read_database(partition, epoch, from, end, bytes_max);
-            reads_left -= 1;
-            if matches!(read, DiskRead::Records(_)) || reads_left == 0 {
-                return read;
-            }
-            match self.retained.copy_more() {
-                Ok(true) => {}
-                // Another thread may have copied it since the read.
-                Ok(false) => reads_left = 1,
-                Err(error) => {
-                    tracing::error!(%partition, lsn = %from, %error, "cannot read the log journal");
-                    return read;
-                }
-            }
-        }
-    }
-
-    fn read_database(
-        &self,
-        partition: PartitionId,
-        epoch: Epoch,
-        from: Lsn,
-        end: Lsn,
-        bytes_max: usize,
-    ) -> DiskRead {
-        let first = Key::Record(partition, epoch, from).encode();
-        let last = Key::Record(partition, epoch, end).encode();
-        let mut records: Vec<Record> = Vec::new();
-        let mut bytes = 0;
-        let mut next = from;
-        let mut visit = |key: &[u8], value: &[u8]| {
-            let record = match Key::decode(key) {
-                Some(Key::Record(_, _, lsn)) if lsn == next => {
-                    read_record(partition, epoch, lsn, value)
-                }
-                // A record in between is missing.
-                _ => None,
-            };
-            // Return the intact records first. The next read starts at the corrupt one.
-            let Some((record, _)) = record else {
-                return ControlFlow::Break(());
-            };
-            bytes += record.weight();
-            next = next.next();
-            records.push(record);
-            match bytes_max <= bytes {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
-            }
-        };
-        let scanned = self.db.scan(first.as_ref(), last.as_ref(), &mut visit);
-        if let Err(error) = scanned {
-            tracing::error!(%partition, lsn = %next, %error, "cannot read the log database");
-        }
-        if records.is_empty() && from < end {
-            return DiskRead::Corrupt(from);
-        }
-        DiskRead::Records(records)
+/// The identity and the format of the directory, if the database has them.
+fn read_identity(
+    db: &dyn Database,
+    directory: &Path,
+) -> Result<Option<(StorageId, u32)>, StoreError> {
+    let stored = db.get(Key::Storage.encode().as_ref());
+    let Some(stored) = stored.map_err(|source| database_error(directory, source))? else {
+        return Ok(None);
+    };
+    let directory = directory.to_path_buf();
+    match read_storage(&stored) {
+        Some(known @ (_, FORMAT_PLAIN | FORMAT_SEALED)) => Ok(Some(known)),
+        Some((_, found)) => Err(StoreError::Format { directory, found }),
+        None => Err(StoreError::Damaged {
+            directory,
+            at: "its storage id".to_owned(),
+        }),
     }
 }

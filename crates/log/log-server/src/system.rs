@@ -16,6 +16,7 @@ use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, Direction, IteratorMode, Options, Range,
     ReadOptions, UniversalCompactOptions, WriteBatch, WriteOptions,
 };
+use rustix::fs::SeekFrom;
 use rustix::io::Errno;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
@@ -100,17 +101,16 @@ impl Disk for SystemDisk {
     }
 
     fn read_range(&self, file: &Path, bytes: ops::Range<u64>) -> io::Result<Vec<u8>> {
-        wait_for_descriptors();
-        let file = File::open(file)?;
-        let length = usize::try_from(bytes.end - bytes.start).map_err(io::Error::other)?;
-        let mut content = vec![0; length];
-        durable_file::uncached(&file, || file.read_exact_at(&mut content, bytes.start))?;
-        Ok(content)
+        read_with(file, bytes, durable_file::read_uncached)
     }
 
-    fn create(&self, file: &Path) -> io::Result<Box<dyn DiskFile>> {
+    fn read_cached(&self, file: &Path, bytes: ops::Range<u64>) -> io::Result<Vec<u8>> {
+        read_with(file, bytes, durable_file::read_cached)
+    }
+
+    fn create(&self, file: &Path, bytes: u64) -> io::Result<Box<dyn DiskFile>> {
         wait_for_descriptors();
-        Ok(Box::new(SystemFile(durable_file::create(file)?)))
+        Ok(Box::new(SystemFile(durable_file::create(file, bytes)?)))
     }
 
     fn open(&self, file: &Path) -> io::Result<Box<dyn DiskFile>> {
@@ -144,6 +144,23 @@ impl Disk for SystemDisk {
     }
 }
 
+/// Opens the file for each read, so that the number of files does not affect the number of descriptors.
+fn read_with(
+    file: &Path,
+    bytes: ops::Range<u64>,
+    read: fn(&File, &mut [u8], u64) -> io::Result<()>,
+) -> io::Result<Vec<u8>> {
+    wait_for_descriptors();
+    let file = File::open(file)?;
+    if file.metadata()?.len() < bytes.end {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    let length = usize::try_from(bytes.end - bytes.start).map_err(io::Error::other)?;
+    let mut content = vec![0; length];
+    read(&file, &mut content, bytes.start)?;
+    Ok(content)
+}
+
 struct SystemFile(File);
 
 impl DiskFile for SystemFile {
@@ -153,6 +170,10 @@ impl DiskFile for SystemFile {
             written = written.and_then(|()| self.0.sync_data());
         }
         Box::pin(ready(written))
+    }
+
+    fn written(&self) -> u64 {
+        rustix::fs::seek(&self.0, SeekFrom::Hole(0)).unwrap_or(u64::MAX)
     }
 
     fn sync(&mut self) -> BoxFuture<'_, io::Result<()>> {

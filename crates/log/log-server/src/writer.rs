@@ -289,6 +289,8 @@ impl Writer {
         if 0 < count && self.space.is_full() {
             self.metrics.disk_full.increment(1);
             probe::reached(Probe::LogDiskFull);
+            // Something else may have filled the disk since spare files were last counted.
+            self.store.review_files();
             let refused = AppendOutcome::Refused(Refusal::DiskFull);
             after.appends.push((reply, answer(refused)));
             return;

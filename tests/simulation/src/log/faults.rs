@@ -39,6 +39,10 @@ pub enum Fault {
     SlowDisk,
     /// A disk is full for a while.
     FullDisk,
+    /// A disk is nearly full for a while.
+    NearlyFullDisk,
+    /// The sealed files of a log server appear damaged for a while.
+    GarbledReads,
     /// A write to the disk fails.
     FailedWrite,
     /// A disk is replaced with an empty one.
@@ -49,7 +53,7 @@ pub enum Fault {
     Recover,
 }
 
-const ALL: [Fault; 15] = [
+const ALL: [Fault; 17] = [
     Fault::Reset,
     Fault::Cut,
     Fault::Move,
@@ -61,6 +65,8 @@ const ALL: [Fault; 15] = [
     Fault::Freeze,
     Fault::SlowDisk,
     Fault::FullDisk,
+    Fault::NearlyFullDisk,
+    Fault::GarbledReads,
     Fault::FailedWrite,
     Fault::Wipe,
     Fault::Metadata,
@@ -186,6 +192,16 @@ impl Schedule {
                 machine,
                 |faults| faults.is_full = true,
                 |faults| faults.is_full = false,
+            ),
+            Fault::NearlyFullDisk => self.disturb(
+                machine,
+                |faults| faults.is_nearly_full = true,
+                |faults| faults.is_nearly_full = false,
+            ),
+            Fault::GarbledReads => self.disturb(
+                machine,
+                |faults| faults.garbles_sealed = true,
+                |faults| faults.garbles_sealed = false,
             ),
             Fault::FailedWrite => machine.disk.set_faults(|faults| faults.fail_write = true),
             Fault::Wipe => self.wipe(machine),

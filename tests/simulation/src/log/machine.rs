@@ -168,9 +168,7 @@ impl Machine {
                 return;
             }
         };
-        if self.random.chance(0.7) {
-            server.salt_journal();
-        }
+        platform::use_formats(&server, &self.random);
         self.serve(&process, self.identity(generation), server);
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use abide_clock::sleep;
 use abide_log::{BoxFuture, ReadReply};
-use abide_log_server::{Join, LogServerOptions, Platform, Threads};
+use abide_log_server::{Join, LogServer, LogServerOptions, Platform, Threads};
 
 use crate::disk::{Disk, OnCrash};
 use crate::process::Process;
@@ -37,6 +37,7 @@ pub(crate) fn options(
         batch_bytes_max: 32 << 10,
         queue_bytes_max: 256 << 10,
         journal_file_bytes: 64 << 10,
+        free_bytes_min: 256 << 10,
         fatal: Arc::new(move |error| {
             tracing::warn!(%error, "fatal error of a log server");
             crash();
@@ -44,6 +45,15 @@ pub(crate) fn options(
         free_space: Arc::new(move |_| Ok(disk.free_bytes())),
         platform,
         ..LogServerOptions::default()
+    }
+}
+
+/// Lets a server write the formats of a random version.
+pub(crate) fn use_formats(server: &LogServer, random: &Random) {
+    match random.index(10) {
+        0 | 1 => {}
+        2 => server.salt_journal(),
+        _ => server.seal_journal(),
     }
 }
 

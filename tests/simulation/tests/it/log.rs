@@ -1,9 +1,10 @@
 //! Runs the replicated log under random faults.
 
+use abide_probe::Probe;
 use abide_simulation::log::flaws::Flaw;
 use abide_simulation::log::{restarts, scenario};
 use abide_simulation::runner::Scenario;
-use abide_simulation::{trace, world};
+use abide_simulation::{coverage, trace, world};
 
 use crate::seeds;
 
@@ -14,20 +15,33 @@ const FLAW_SEEDS: u64 = 200;
 
 #[test]
 fn committed_records_survive_and_the_cluster_recovers() {
-    seeds::check(Scenario::Log, SEEDS);
+    assert_reaches_sealed_files(&seeds::check(Scenario::Log, SEEDS));
 }
 
-/// Each pair of crashes is a run.
+fn assert_reaches_sealed_files(coverage: &coverage::Coverage) {
+    for probe in [
+        Probe::LogFileSealed,
+        Probe::SealedFileRead,
+        Probe::SealedFileCopied,
+        Probe::StartedWithSealedFiles,
+        Probe::LogFileDamaged,
+    ] {
+        assert!(coverage.paths.contains_key(&probe), "{probe:?}");
+    }
+}
+
+/// Each pair of crashes is a run. The first one hits each write until files are reused, and the second one the recovery.
 #[test]
 fn a_log_server_survives_crashes_during_any_writes() {
-    for first in 1..40 {
-        for second in 1..40 {
+    for first in 1..80 {
+        for second in 1..20 {
             let seed = u64::from(first * 100 + second);
             let crashes = [first, second];
             let outcome = world::run(seed, |world| restarts::run(world, &crashes));
             assert_eq!(outcome, Ok(()), "crashes during the writes {crashes:?}");
         }
     }
+    assert_reaches_sealed_files(&coverage::take());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod sealed;
 mod server;
 mod space;
 mod three;

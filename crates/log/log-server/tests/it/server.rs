@@ -25,7 +25,9 @@ fn options() -> LogServerOptions {
 }
 
 fn open(directory: &Path) -> Arc<LogServer> {
-    LogServer::open(directory, options()).unwrap()
+    let server = LogServer::open(directory, options()).unwrap();
+    server.seal_journal();
+    server
 }
 
 fn records(partition: PartitionId, epoch: u64, first: u64, count: u64) -> Arc<[Record]> {
@@ -328,16 +330,13 @@ fn many_logs_share_commits_and_files() {
         assert_eq!(tail.segments[0].tail, Lsn(41));
         assert_eq!(tail.segments[0].committed, Lsn(40));
     }
-    let reply = server.read_blocking(&ReadRequest {
-        partition: PartitionId(23),
-        epoch: Epoch(1),
-        from: Lsn(1),
-        end: None,
-        bytes_max: 1 << 20,
-    });
-    let ReadOutcome::Records { records, .. } = reply.outcome else {
-        panic!("{reply:?}");
-    };
+    let mut records = Vec::new();
+    while let ReadOutcome::Records { records: more, .. } =
+        crate::space::read(&server, PartitionId(23), 1 + records.len() as u64..40)
+        && !more.is_empty()
+    {
+        records.extend(more);
+    }
     assert_eq!(records.len(), 39);
     assert!(records.iter().all(|record| *record.payload() == payload));
 }
@@ -380,26 +379,26 @@ fn key(epoch: u64, lsn: u64) -> Vec<u8> {
 fn a_corrupt_record_is_reported_with_its_lsn() {
     let directory = tempfile::tempdir().unwrap();
     let server = open(directory.path());
-    append(&server, 1, 1, 1, 5, 6);
-    drop(server);
-    {
-        let db = rocksdb::DB::open_default(directory.path().join("db")).unwrap();
-        // The records are still in the journal. Reopen the server to move them to the
-        // database, then corrupt one of them.
-        drop(db);
-        drop(open(directory.path()));
-        let db = rocksdb::DB::open_default(directory.path().join("db")).unwrap();
-        let value = db.get(key(1, 3)).unwrap();
-        if let Some(mut value) = value {
-            *value.last_mut().unwrap() ^= 1;
-            db.put(key(1, 3), value).unwrap();
-            db.flush().unwrap();
-        }
+    append(&server, 1, 1, 1, 6, 7);
+    // Fill the journal file, so that its records are copied to the database.
+    for epoch in 2..200 {
+        fence(&server, epoch, 1);
     }
+    drop(server);
+    let db = rocksdb::DB::open_default(directory.path().join("db")).unwrap();
+    for lsn in [3, 6] {
+        let mut value = db.get(key(1, lsn)).unwrap().unwrap();
+        *value.last_mut().unwrap() ^= 1;
+        db.put(key(1, lsn), value).unwrap();
+    }
+    db.flush().unwrap();
+    drop(db);
     let server = open(directory.path());
-    assert_eq!(read(&server, 1, 1, None), "1/1 1/2");
-    assert_eq!(read(&server, 1, 3, None), "Corrupt { lsn: Lsn(3) }");
-    assert_eq!(read(&server, 1, 4, None), "1/4 1/5");
+    let from = |lsn| read(&server, 1, lsn, Some(7));
+    assert_eq!(from(1), "1/1 1/2");
+    assert_eq!(from(3), "Corrupt { lsn: Lsn(3) }");
+    assert_eq!(from(4), "1/4 1/5");
+    assert_eq!(from(6), "Corrupt { lsn: Lsn(6) }");
 }
 
 #[test]

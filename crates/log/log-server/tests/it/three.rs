@@ -17,6 +17,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::space;
+
 const LOG: PartitionId = PartitionId(3);
 
 /// Delivers messages in memory. Absent nodes are unreachable.
@@ -511,9 +513,10 @@ async fn a_corrupt_record_is_read_from_another_replica() {
     second.append(1);
     second.settle().await;
     cluster.kill(2).await;
-    // A start copies the journal to the database.
-    cluster.start(2);
-    cluster.kill(2).await;
+    // The records of a full journal file are copied to the database.
+    let server = LogServer::open(&cluster.path(2), space::options()).unwrap();
+    space::append(&server, PartitionId(4), 1, 1 << 20, 0);
+    drop(server);
     {
         let db = rocksdb::DB::open_default(cluster.path(2).join("db")).unwrap();
         let mut key = vec![6, 0, 3];

@@ -76,6 +76,9 @@ fn use_features(view: &View, member: &Member) {
         && view.has(Feature::SaltedJournal)
     {
         server.salt_journal();
+        if view.has(Feature::SealedJournal) {
+            server.seal_journal();
+        }
     }
     if let Some(stores) = member.stores.as_ref().and_then(Weak::upgrade)
         && view.has(Feature::BlobFiles)

@@ -134,9 +134,7 @@ impl Member {
             entry.map_or_else(Default::default, |entry| entry.epoch)
         }));
         fabric.register(Service::Log, service);
-        if self.machine.random.chance(0.7) {
-            server.salt_journal();
-        }
+        platform::use_formats(server, &self.machine.random);
         log
     }
 

@@ -1,0 +1,284 @@
+//! Reads the state and the records of logs from the database and the journal. Start at [`Reader::read`].
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use abide_log::{PublishedChain, Record, ReplicaLog, StoredSegment};
+use abide_probe::{self as probe, Probe};
+use abide_types::{Epoch, Lsn, PartitionId};
+
+use crate::index::{Location, Run, SegmentId};
+use crate::keys::{Key, kind, read_chain, read_number, read_record};
+use crate::platform::{Database, DatabaseError};
+use crate::retained::Retained;
+
+/// The records of one reply, whatever size a request allows.
+const RECORDS_MAX: usize = 16 << 10;
+
+/// The read side. Shared between threads.
+#[derive(Clone)]
+pub(crate) struct Reader {
+    db: Arc<dyn Database>,
+    retained: Arc<Retained>,
+}
+
+/// The result of a read from disk.
+pub(crate) enum DiskRead {
+    Records(Vec<Record>),
+    Corrupt(Lsn),
+}
+
+/// Why the state of the logs cannot be read.
+pub(crate) enum Problem {
+    Database(DatabaseError),
+    Damaged(String),
+}
+
+impl From<DatabaseError> for Problem {
+    fn from(error: DatabaseError) -> Self {
+        Self::Database(error)
+    }
+}
+
+impl Reader {
+    pub(crate) fn new(db: Arc<dyn Database>, retained: Arc<Retained>) -> Self {
+        Self { db, retained }
+    }
+
+    /// The approximate size of some records of a log in the journal.
+    pub(crate) fn journal_bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
+        self.retained.bytes(log, records)
+    }
+
+    /// A RocksDB property.
+    pub(crate) fn property(&self, name: &str) -> Option<u64> {
+        self.db.property(name)
+    }
+
+    /// Compacts all files into as few as possible.
+    pub(crate) fn compact(&self) {
+        self.db.compact();
+    }
+
+    /// The approximate size in files of the records of a log between two positions, including trimmed ones.
+    pub(crate) fn file_bytes(&self, log: PartitionId, records: Range<(Epoch, Lsn)>) -> u64 {
+        let key = |(epoch, lsn)| Key::Record(log, epoch, lsn).encode();
+        (self.db).file_bytes(key(records.start).as_ref(), key(records.end).as_ref())
+    }
+
+    /// The same for a range of records in each of the segments.
+    pub(crate) fn segment_bytes(
+        &self,
+        log: PartitionId,
+        segments: &[Epoch],
+        records: &Range<Lsn>,
+    ) -> u64 {
+        let bytes =
+            |epoch: &Epoch| self.file_bytes(log, (*epoch, records.start)..(*epoch, records.end));
+        segments.iter().map(bytes).sum()
+    }
+
+    /// Reads the state of all logs.
+    pub(crate) fn logs(&self) -> Result<BTreeMap<PartitionId, ReplicaLog>, Problem> {
+        type Parts = (Epoch, Lsn, BTreeMap<Epoch, StoredSegment>);
+        let mut logs: BTreeMap<PartitionId, Parts> = BTreeMap::new();
+        let mut problem = None;
+        let mut visit = |key: &[u8], value: &[u8]| -> Result<(), Problem> {
+            let damaged = || Problem::Damaged(format!("key {key:02x?}"));
+            let number = read_number(value).ok_or_else(damaged)?;
+            match Key::decode(key).ok_or_else(damaged)? {
+                Key::Promised(partition) => logs.entry(partition).or_default().0 = Epoch(number),
+                Key::Trimmed(partition) => logs.entry(partition).or_default().1 = Lsn(number),
+                Key::Segment(partition, epoch) => {
+                    let segment = self.segment(partition, epoch, Lsn(number))?;
+                    logs.entry(partition).or_default().2.insert(epoch, segment);
+                }
+                Key::Storage
+                | Key::Applied
+                | Key::Record(..)
+                | Key::Chain(_)
+                | Key::Sealed(_)
+                | Key::Run(..) => {
+                    return Err(damaged());
+                }
+            }
+            Ok(())
+        };
+        let (first, end) = ([kind::PROMISED], [kind::RECORD]);
+        self.db
+            .scan(&first, &end, &mut |key, value| match visit(key, value) {
+                Ok(()) => ControlFlow::Continue(()),
+                Err(found) => {
+                    problem = Some(found);
+                    ControlFlow::Break(())
+                }
+            })?;
+        if let Some(problem) = problem {
+            return Err(problem);
+        }
+        let restored = |(partition, (promised, trimmed, segments))| {
+            (partition, ReplicaLog::restored(promised, trimmed, segments))
+        };
+        Ok(logs.into_iter().map(restored).collect())
+    }
+
+    /// Reads the copies of the chains of all logs.
+    pub(crate) fn chains(&self) -> Result<BTreeMap<PartitionId, PublishedChain>, Problem> {
+        let mut chains = BTreeMap::new();
+        let mut problem = None;
+        let (first, end) = ([kind::CHAIN], [kind::CHAIN + 1]);
+        self.db.scan(&first, &end, &mut |key, value| {
+            let Some((Key::Chain(partition), chain)) = Key::decode(key).zip(read_chain(value))
+            else {
+                problem = Some(Problem::Damaged(format!("key {key:02x?}")));
+                return ControlFlow::Break(());
+            };
+            chains.insert(partition, chain);
+            ControlFlow::Continue(())
+        })?;
+        problem.map_or(Ok(chains), Err)
+    }
+
+    /// Returns the tail of a segment and the last commit position stored with a record.
+    fn segment(
+        &self,
+        partition: PartitionId,
+        epoch: Epoch,
+        base: Lsn,
+    ) -> Result<StoredSegment, Problem> {
+        let unsealed = self.retained.unsealed.lock();
+        let runs = unsealed.of_segment((partition, epoch));
+        let in_memory = runs.map(|run| (run.end().previous(), run.committed)).max();
+        drop(unsealed);
+        // The database has only earlier frames.
+        let last = match in_memory {
+            Some(last) => Some(last),
+            None => self.last_row((partition, epoch))?,
+        };
+        let (tail, committed) = match last {
+            None => (base, Lsn::ZERO),
+            Some((lsn, committed)) if base <= lsn && lsn < Lsn(u64::MAX) => (lsn.next(), committed),
+            Some((lsn, _)) => {
+                let record = format!("record {lsn} of log {partition} under {epoch}");
+                return Err(Problem::Damaged(record));
+            }
+        };
+        Ok(StoredSegment {
+            base,
+            tail,
+            committed,
+        })
+    }
+
+    /// The last record of a segment that the database knows, and its commit position. A damaged row still counts as stored,
+    /// because it was acknowledged.
+    fn last_row(&self, segment: SegmentId) -> Result<Option<(Lsn, Lsn)>, DatabaseError> {
+        let end = Key::Record(segment.0, segment.1, Lsn(u64::MAX)).encode();
+        let Some((key, value)) = self.db.last_until(end.as_ref())? else {
+            return Ok(None);
+        };
+        let (lsn, committed) = match Key::decode(&key) {
+            Some(Key::Record(log, epoch, lsn)) if (log, epoch) == segment => {
+                (lsn, read_record(log, epoch, lsn, &value).map(|it| it.1))
+            }
+            Some(key @ Key::Run(log, epoch, lsn)) if (log, epoch) == segment => {
+                (lsn, Run::from_row(key, &value).map(|run| run.committed))
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some((lsn, committed.unwrap_or(Lsn::ZERO))))
+    }
+
+    /// Reads the first of the `wanted` records of a segment: at least one, and no more after their size reaches `bytes_max`.
+    /// The intact records before a damaged one are returned first.
+    pub(crate) fn read(
+        &self,
+        segment: SegmentId,
+        wanted: Range<Lsn>,
+        bytes_max: usize,
+    ) -> DiskRead {
+        let from = wanted.start;
+        let mut found = Selection {
+            wanted,
+            bytes_left: bytes_max.max(1) as u64,
+            locations: Vec::new(),
+            records: Vec::new(),
+        };
+        let _pinned = self.retained.pin();
+        // Memory is first, because a run leaves it after it has reached the database.
+        let unsealed = self.retained.unsealed.lock();
+        if let Some(run) = unsealed.of_segment(segment).find(|run| run.contains(from)) {
+            found.add_run(run);
+        }
+        drop(unsealed);
+        if found.locations.is_empty() {
+            let key = |lsn| Key::Record(segment.0, segment.1, lsn).encode();
+            // A run has the key of its last record, which can be beyond the wanted ones.
+            let (first, end) = (key(from), key(Lsn(u64::MAX)));
+            let mut visit = |key: &[u8], value: &[u8]| match found.add_row(key, value) {
+                Some(()) if !found.is_full() => ControlFlow::Continue(()),
+                _ => ControlFlow::Break(()),
+            };
+            if let Err(error) = self.db.scan(first.as_ref(), end.as_ref(), &mut visit) {
+                let (partition, lsn) = (segment.0, found.wanted.start);
+                tracing::error!(%partition, %lsn, %error, "cannot read the log database");
+            }
+        }
+        let mut records = found.records;
+        records.append(&mut self.retained.read(&found.locations));
+        match records.is_empty() {
+            true => DiskRead::Corrupt(from),
+            false => DiskRead::Records(records),
+        }
+    }
+}
+
+/// The consecutive records of one reply: first those from the database, then those to read from the journal.
+struct Selection {
+    /// Those that are still missing.
+    wanted: Range<Lsn>,
+    bytes_left: u64,
+    records: Vec<Record>,
+    locations: Vec<Location>,
+}
+
+impl Selection {
+    fn is_full(&self) -> bool {
+        let count = self.records.len() + self.locations.len();
+        self.wanted.is_empty() || self.bytes_left == 0 || RECORDS_MAX <= count
+    }
+
+    /// Returns `None` if the row is damaged or does not continue the selection.
+    fn add_row(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
+        let next = self.wanted.start;
+        match Key::decode(key)? {
+            Key::Record(log, epoch, lsn) if lsn == next && self.locations.is_empty() => {
+                let (record, _) = read_record(log, epoch, lsn, value)?;
+                self.count(record.weight() as u64);
+                self.records.push(record);
+            }
+            key => {
+                let run = Run::from_row(key, value).filter(|run| run.contains(next))?;
+                probe::reached(Probe::SealedFileRead);
+                self.add_run(&run);
+            }
+        }
+        Some(())
+    }
+
+    fn add_run(&mut self, run: &Run) {
+        for location in run.locations(self.wanted.clone()) {
+            if self.is_full() {
+                break;
+            }
+            self.count(location.size());
+            self.locations.push(location);
+        }
+    }
+
+    fn count(&mut self, bytes: u64) {
+        self.wanted.start = self.wanted.start.next();
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+    }
+}

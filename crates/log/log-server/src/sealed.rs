@@ -1,0 +1,182 @@
+//! The sealed files: full journal files whose index is in the database.
+//!
+//! A start neither opens nor reads them, so damage in one affects only the readers of its records. They get another
+//! extension, because earlier versions reuse or delete the journal files that the database has applied. Start at
+//! [`SealedFiles::open`].
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::{ControlFlow, Range};
+use std::path::{Path, PathBuf};
+
+use abide_types::{Lsn, PartitionId};
+
+use crate::index::Extent;
+use crate::journal::{self, JournalError};
+use crate::keys::{Key, kind};
+use crate::platform::{Database, DatabaseError, Disk};
+
+const EXTENSION: &str = "sealed";
+
+/// What is known in memory about the sealed files.
+pub(crate) struct SealedFiles {
+    directory: PathBuf,
+    files: BTreeMap<u32, SealedFile>,
+}
+
+struct SealedFile {
+    extents: Vec<Extent>,
+    is_renamed: bool,
+    /// Its records cannot be copied, so it stays until they are trimmed.
+    is_damaged: bool,
+}
+
+/// The files found at startup.
+pub(crate) struct OpenedFiles {
+    pub sealed: SealedFiles,
+    /// Files that were sealed and are no longer needed.
+    pub spare: Vec<PathBuf>,
+    /// A number above those of all these files.
+    pub file_next: u32,
+}
+
+impl SealedFiles {
+    /// Reads the extents of each sealed file.
+    pub(crate) fn stored(db: &dyn Database) -> Result<BTreeMap<u32, Vec<Extent>>, DatabaseError> {
+        let mut found = Ok(BTreeMap::new());
+        db.scan(&[kind::SEALED], &[kind::SEALED + 1], &mut |key, value| {
+            if let (Ok(found), Some(Key::Sealed(file))) = (&mut found, Key::decode(key))
+                && let Some(extents) = Extent::decode_all(file, value)
+            {
+                found.insert(file, extents);
+                return ControlFlow::Continue(());
+            }
+            found = Err(format!("invalid value at key {key:02x?}").into());
+            ControlFlow::Break(())
+        })?;
+        found
+    }
+
+    /// Compares the `stored` files with those in `directory`, and completes renames that a crash has interrupted.
+    pub(crate) fn open(
+        disk: &dyn Disk,
+        directory: &Path,
+        stored: BTreeMap<u32, Vec<Extent>>,
+    ) -> Result<OpenedFiles, JournalError> {
+        let failed = |doing| move |source| journal::error(doing, directory, source);
+        disk.create_directory(directory).map_err(failed("create"))?;
+        let mut sealed = Self {
+            directory: directory.to_path_buf(),
+            files: BTreeMap::new(),
+        };
+        let mut last = stored.last_key_value().map_or(0, |(file, _)| *file);
+        for (file, extents) in stored {
+            sealed.insert(file, extents).is_renamed = true;
+        }
+        let mut spare = Vec::new();
+        for path in disk.list(directory).map_err(failed("list"))? {
+            let is_stored = |file: &u32| sealed.files.contains_key(file);
+            if let Some(file) = journal::number_of(&path, journal::EXTENSION).filter(is_stored) {
+                let renamed = disk.rename(&path, &sealed.path(file));
+                (renamed.and_then(|()| disk.sync_directory(directory)))
+                    .map_err(|source| journal::error("rename", &path, source))?;
+            } else if let Some(file) = journal::number_of(&path, EXTENSION)
+                && !is_stored(&file)
+            {
+                last = last.max(file);
+                spare.push(path);
+            }
+        }
+        Ok(OpenedFiles {
+            sealed,
+            spare,
+            file_next: last + 1,
+        })
+    }
+
+    /// Adds a file whose index was written to the database.
+    pub(crate) fn add(&mut self, file: u32, extents: Vec<Extent>) {
+        self.insert(file, extents);
+    }
+
+    /// Gives a file its extension. Call it when its index is durable.
+    pub(crate) fn rename(&mut self, disk: &dyn Disk, file: u32) -> io::Result<()> {
+        let path = self.path(file);
+        if let Some(sealed) = self.files.get_mut(&file) {
+            disk.rename(&path, &path.with_extension(EXTENSION))?;
+            sealed.is_renamed = true;
+        }
+        Ok(())
+    }
+
+    /// Forgets a file, and returns its path.
+    pub(crate) fn remove(&mut self, file: u32) -> PathBuf {
+        let path = self.path(file);
+        self.files.remove(&file);
+        path
+    }
+
+    /// The path of any file of the journal.
+    pub(crate) fn path(&self, file: u32) -> PathBuf {
+        let path = journal::path_of(&self.directory, file);
+        match self.files.get(&file).is_some_and(|it| it.is_renamed) {
+            true => path.with_extension(EXTENSION),
+            false => path,
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.files.len()
+    }
+
+    /// The extents of a file that were not trimmed at the last call of [`Self::sparse`].
+    pub(crate) fn extents(&self, file: u32) -> Vec<Extent> {
+        (self.files.get(&file)).map_or_else(Vec::new, |it| it.extents.clone())
+    }
+
+    pub(crate) fn mark_damaged(&mut self, file: u32) {
+        self.files.entry(file).and_modify(|it| it.is_damaged = true);
+    }
+
+    /// The files with at most `bytes_max` of records that are not `trimmed`, as that size and the file. The emptiest is first.
+    pub(crate) fn sparse(
+        &mut self,
+        trimmed: &BTreeMap<PartitionId, Lsn>,
+        bytes_max: u64,
+    ) -> Vec<(u64, u32)> {
+        let mut found = Vec::new();
+        for (file, sealed) in &mut self.files {
+            let mut bytes = 0;
+            sealed.extents.retain(|extent| {
+                let first = trimmed.get(&extent.segment.0).copied().unwrap_or(Lsn::ZERO);
+                bytes = extent
+                    .bytes_in(&(first..extent.records.end))
+                    .saturating_add(bytes);
+                first < extent.records.end
+            });
+            if bytes == 0 || (bytes <= bytes_max && !sealed.is_damaged) {
+                found.push((bytes, *file));
+            }
+        }
+        found.sort_unstable();
+        found
+    }
+
+    /// The approximate size of some records of a log.
+    pub(crate) fn bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
+        let of_log = |file: &SealedFile| -> u64 {
+            let start = file.extents.partition_point(|it| it.segment.0 < log);
+            let extents = (file.extents[start..].iter()).take_while(|it| it.segment.0 == log);
+            extents.map(|it| it.bytes_in(records)).sum()
+        };
+        self.files.values().map(of_log).sum()
+    }
+
+    fn insert(&mut self, file: u32, extents: Vec<Extent>) -> &mut SealedFile {
+        self.files.entry(file).or_insert(SealedFile {
+            extents,
+            is_renamed: false,
+            is_damaged: false,
+        })
+    }
+}

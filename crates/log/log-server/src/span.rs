@@ -1,0 +1,63 @@
+//! Combines the reads of records that are close to each other in a journal file.
+//!
+//! The records of all logs are interleaved, so one read for each small record would be slow. Start at [`Span::split`].
+
+use std::ops::Range;
+
+use abide_log::Record;
+
+use crate::index::Location;
+use crate::keys::read_record;
+
+/// The size of one read, and the bytes between two records that it includes.
+const SPAN_BYTES_MAX: u64 = 1 << 20;
+const GAP_BYTES_MAX: u64 = 64 << 10;
+
+/// Records that are read together. Invariant: there is at least one, and they are in ascending order in one file.
+#[derive(Clone, Copy)]
+pub(crate) struct Span<'a>(&'a [Location]);
+
+impl<'a> Span<'a> {
+    /// Divides `records` into spans, and keeps their order.
+    pub(crate) fn split(mut records: &'a [Location]) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            let start = records.first()?.bytes.start;
+            let is_near = |pair: &&[Location]| {
+                let gap = pair[1].bytes.start.checked_sub(pair[0].bytes.end);
+                pair[0].file == pair[1].file
+                    && gap.is_some_and(|gap| gap <= GAP_BYTES_MAX)
+                    && pair[1].bytes.end - start <= SPAN_BYTES_MAX
+            };
+            let count = 1 + records.windows(2).take_while(is_near).count();
+            records.split_off(..count).map(Self)
+        })
+    }
+
+    pub(crate) fn file(self) -> u32 {
+        self.0[0].file
+    }
+
+    /// The number of records.
+    pub(crate) fn len(self) -> usize {
+        self.0.len()
+    }
+
+    /// The part of the file to read.
+    pub(crate) fn bytes(self) -> Range<u64> {
+        self.0[0].bytes.start..self.0[self.0.len() - 1].bytes.end
+    }
+
+    /// The value of each record in `content`, which was read from [`Self::bytes`].
+    pub(crate) fn values(self, content: &[u8]) -> impl Iterator<Item = (&'a Location, &[u8])> {
+        let offset = move |position| (position - self.0[0].bytes.start) as usize;
+        (self.0.iter()).map(move |it| (it, &content[offset(it.bytes.start)..offset(it.bytes.end)]))
+    }
+
+    /// The records in `content` before the first damaged one.
+    pub(crate) fn records(self, content: &[u8]) -> Vec<Record> {
+        let record = |(it, value): (&Location, &[u8])| {
+            Some(read_record(it.segment.0, it.segment.1, it.lsn, value)?.0)
+        };
+        self.values(content).map_while(record).collect()
+    }
+}
