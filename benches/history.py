@@ -4,7 +4,7 @@ import json
 import time
 from collections.abc import Iterator
 
-from bench import IN_FLIGHT, WARMUP, Bench, Round, result_of, wait_for, without_errors
+from bench import IN_FLIGHT, UNLIMITED, WARMUP, Bench, Round, result_of, wait_for, without_errors
 from figures import Failure, quotient
 from usage import Metrics
 
@@ -43,12 +43,13 @@ def measure_expiry(measuring: Round) -> None:
 
 def rows_for_a_deletion(bench: Bench) -> float | None:
     before = bench.cluster.metrics()
-    if before.total(EXPIRY_LAG) is None:
+    if all(before.total(name) is None for name in (EXPIRED, EXPIRY_ROWS, EXPIRY_LAG)):
         return None
     for workload, count in EXPIRING.items():
-        bench.load(workload, [*IN_FLIGHT, "--count", str(count)], 3600, 0)
+        bench.load(workload, [*IN_FLIGHT, "--count", str(count)], UNLIMITED, 0)
     time.sleep(RETENTION_SECONDS)
-    count = sum(EXPIRING.values())
+    # Leaders can miss deletions in their counters when they change.
+    count = 0.9 * sum(EXPIRING.values())
     wait_for("the deletions", lambda: (bench.cluster.metrics().since(before, EXPIRED) or 0) >= count, 120)
     after = bench.cluster.metrics()
     return quotient(after.since(before, EXPIRY_ROWS), after.since(before, EXPIRED))
