@@ -4,7 +4,16 @@ import json
 import time
 from collections.abc import Iterator
 
-from bench import IN_FLIGHT, UNLIMITED, WARMUP, Bench, Round, result_of, wait_for, without_errors
+from bench import (
+    IN_FLIGHT,
+    UNLIMITED,
+    WARMUP,
+    Bench,
+    Round,
+    result_of,
+    wait_for,
+    without_errors,
+)
 from figures import Failure, quotient
 from usage import Metrics
 
@@ -49,8 +58,8 @@ def rows_for_a_deletion(bench: Bench) -> float | None:
         bench.load(workload, [*IN_FLIGHT, "--count", str(count)], UNLIMITED, 0)
     time.sleep(RETENTION_SECONDS)
     # Leaders can miss deletions in their counters when they change.
-    count = 0.9 * sum(EXPIRING.values())
-    wait_for("the deletions", lambda: (bench.cluster.metrics().since(before, EXPIRED) or 0) >= count, 120)
+    most = 0.9 * sum(EXPIRING.values())
+    wait_for("the deletions", lambda: (bench.cluster.metrics().since(before, EXPIRED) or 0) >= most, 120)
     after = bench.cluster.metrics()
     return quotient(after.since(before, EXPIRY_ROWS), after.since(before, EXPIRED))
 
