@@ -115,6 +115,14 @@ groups:
         annotations:
           summary: "a replica on {{ $labels.node_name }} has not reported its status for {{ $value }} seconds"
 
+      - alert: AbideExpiryLags
+        expr: max by (cluster_name, partition) (abide_partition_expiry_lag_seconds) > 600
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "partition {{ $labels.partition }} of {{ $labels.cluster_name }} deletes expired invocations {{ $value | humanizeDuration }} late"
+          description: "They use disk space until then. A lag that falls after a stop, a restore or an upgrade is normal."
+
       - alert: AbideSnapshotsOverdue
         expr: max by (cluster_name, partition) (abide_partition_snapshot_overdue_seconds) > 1800
         for: 5m

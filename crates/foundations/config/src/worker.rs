@@ -15,8 +15,8 @@ use crate::text::{ByteCount, duration};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct WorkerConfig {
-    /// Longest interval between two searches for expired results and journals. A search also begins
-    /// when an eighth of them has expired. Higher values read less. Lower values free disk space sooner.
+    /// Longest interval between two searches for expired state. Results and journals need no search, and are
+    /// deleted seconds after their retention. Higher values read less. Lower values free disk space sooner.
     #[serde(with = "duration")]
     pub cleanup_interval: Duration,
     /// Maximum number of timers that a partition keeps in memory. Later timers are read from disk

@@ -117,6 +117,8 @@ probes! {
     ScheduleMissedTimes,
     /// A leader has proposed to delete expired invocations.
     RetentionPurged,
+    /// A leader has left pieces of a large value out of a command, because the partition has them.
+    PiecesLeftOut,
     /// The state of an unused object was deleted.
     StateExpired,
     /// A waiting invocation has moved from the leader's memory to the backlog.

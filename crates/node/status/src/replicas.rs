@@ -64,6 +64,7 @@ fn replica(
         restore_failure: status.restore_failure.unwrap_or_default(),
         rule_book_version: status.rule_book_version,
         uncommitted_ms: (status.load.oldest_uncommitted).map_or(0, |since| millis(since.elapsed())),
+        expiry_lag_ms: millis(status.load.expiry_lag),
         log_copies: match status.role {
             PartitionRole::Leader => log_copies(&status.log_copies),
             _ => Vec::new(),

@@ -12,7 +12,6 @@
 //! Must not depend on the partition store, the invoker or the metadata plane.
 
 pub mod api;
-mod cause;
 mod client;
 mod codec;
 pub mod entries;
@@ -34,8 +33,8 @@ pub mod summary;
 pub mod troubles;
 
 pub use abide_scheduler::{Blocked, Refusal, report as concurrency};
+pub use abide_state_machine::cause_of;
 pub use abide_state_machine::{entry_version, state_version};
-pub use cause::cause_of;
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{deployment_of, describe, millis};
 pub use invocations::{Stored, describe_attempted};

@@ -3,10 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use abide_state_machine::{CAUSE_CHARS_MAX, cause_of};
 pub use abide_state_machine::{Trouble, TroubleKind};
 use abide_types::{DeploymentId, PartitionKey, Timestamp};
-
-use crate::cause::{CAUSE_CHARS_MAX, cause_of};
 
 /// What the invocations of an incident have in common.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

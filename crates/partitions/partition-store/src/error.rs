@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use abide_state_machine::StoreError;
+use abide_state_machine::{Damaged, StoreError};
 use abide_types::PartitionId;
 
 /// Why a store cannot be opened.
@@ -79,7 +79,8 @@ impl OpenError {
 /// Whether an error of an open store means that its files are damaged. A retry cannot succeed then;
 /// destroy and rebuild the partition.
 pub fn is_corruption(error: &StoreError) -> bool {
-    source(error).is_some_and(is_damage)
+    let is_contradiction = (error.source.as_ref()).is_some_and(|source| source.is::<Damaged>());
+    is_contradiction || source(error).is_some_and(is_damage)
 }
 
 /// Whether the partition can continue only after the stores of the node were opened again.

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use abide_state_machine::StoreError;
+use abide_state_machine::{Lookup, StoreError};
 use abide_types::{Epoch, Lsn};
 use bytes::Bytes;
 use parking_lot::MutexGuard;
@@ -209,5 +209,11 @@ impl View<'_> {
         let overlays: Vec<_> = self.overlays.iter().map(|overlay| &**overlay).collect();
         merge::scan(&overlays, base, from, to, visit)
             .map_err(|source| self.shared.error("scan rows", source))
+    }
+}
+
+impl Lookup for View<'_> {
+    fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.get(key)
     }
 }

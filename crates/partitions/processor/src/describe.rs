@@ -174,7 +174,16 @@ fn of_effects(effects: &AttemptEffects) -> Value {
             "deployment": deployment_of(pinned).map(|id| id.to_string()),
             "protocol": pinned.protocol,
         }),
-        Some(Effect::Command(command)) => entry("command", command),
+        Some(Effect::Command(command)) => {
+            let mut told = entry("command", command);
+            if let Some(sharing) = &effect.sharing {
+                let size = sharing.value.as_ref().map_or(0, |value| value.size);
+                let sent: usize = sharing.pieces.iter().map(|it| it.content.len()).sum();
+                told["bytes"] = json!(command.payload.len() as u64 + size);
+                told["bytes_in_log"] = json!(command.payload.len() + sent);
+            }
+            told
+        }
         Some(Effect::RunProposal(run)) => entry("run-proposal", run),
         Some(Effect::Suspended(_)) => json!({ "effect": "suspended" }),
         Some(Effect::End(_)) => json!({ "effect": "end" }),

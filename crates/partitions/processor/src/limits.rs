@@ -55,10 +55,10 @@ pub struct ProcessorOptions {
     pub outbox_window_bytes_max: usize,
     /// After this time without an acknowledgement, they are sent again.
     pub outbox_resend_after: Duration,
-    /// The pause between two searches for expired invocations, and between two searches for expired state.
+    /// The pause between two searches for expired state.
     pub cleanup_interval: Duration,
-    /// The pause between two steps of such a search. Long enough that the searches of all partitions together need a small
-    /// part of a core.
+    /// The pause between two steps of such a search, and between two commands that delete expired invocations. Long enough
+    /// that all partitions together leave room for calls.
     pub cleanup_step_interval: Duration,
     /// Rows that one step examines. The partition does nothing else meanwhile.
     pub cleanup_rows_max: usize,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use abide_invoker::api::{Effect, Effects};
 use abide_scheduler::Refusal;
 use abide_service_protocol::MessageType;
-use abide_state_machine::Action;
+use abide_state_machine::{Action, Expired};
 use abide_types::{Lsn, PartitionId, Timestamp};
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
@@ -35,6 +35,9 @@ pub(crate) struct Metrics {
     refused: [Counter; Refusal::ALL.len()],
     outbox_sent: Counter,
     rebuilds: Counter,
+    expired: Counter,
+    expiry_reads: Counter,
+    counting_reads: Counter,
     actions: [(Counter, Counter); ACTIONS.len()],
     /// By type code from [`MessageType::Input`] on.
     entries: Vec<Option<Counter>>,
@@ -46,6 +49,7 @@ struct PartitionMetrics {
     stopped: Gauge,
     snapshot_age: Gauge,
     snapshot_overdue: Gauge,
+    expiry_lag: Gauge,
     enqueued: Counter,
     started: Counter,
     ended: Counter,
@@ -137,6 +141,9 @@ impl Metrics {
                 .map(|it| counter!("abide_calls_refused_total", "reason" => it.name())),
             outbox_sent: counter!("restate_partition_shuffle_message_total"),
             rebuilds: counter!("abide_partition_rebuilds_total"),
+            expired: counter!("abide_partition_expired_invocations_total"),
+            expiry_reads: counter!("abide_partition_expiry_rows_read_total"),
+            counting_reads: counter!("abide_partition_counts_rows_read_total"),
             actions: ACTIONS.map(|action| {
                 (
                     counter!("restate_partition_handle_leader_action_total", "action" => action),
@@ -169,6 +176,26 @@ impl Metrics {
         if let Some(metrics) = self.of(partition) {
             metrics.snapshot_overdue.set(overdue.as_secs_f64());
         }
+    }
+
+    /// For how long the oldest expired invocation has waited, as the leader has it.
+    pub(crate) fn expiry_lag(&self, partition: PartitionId, lag: Duration) {
+        if let Some(metrics) = self.of(partition) {
+            metrics.expiry_lag.set(lag.as_secs_f64());
+        }
+    }
+
+    /// What a record of this leader has deleted.
+    pub(crate) fn expired(&self, expired: Expired) {
+        if 0 < expired.rows_read {
+            self.expired.increment(expired.invocations);
+            self.expiry_reads.increment(expired.rows_read);
+        }
+    }
+
+    /// A leader has read rows to count its invocations.
+    pub(crate) fn counted(&self, rows: usize) {
+        self.counting_reads.increment(rows as u64);
     }
 
     /// A record of this leader is committed; `took` is from its append on.
@@ -304,6 +331,7 @@ impl PartitionMetrics {
             stopped: gauge!(FLARE, "partition" => partition.clone(), "reason" => "stopped"),
             snapshot_age: gauge!("restate_partition_snapshot_age_seconds", "partition" => partition.clone()),
             snapshot_overdue: gauge!("abide_partition_snapshot_overdue_seconds", "partition" => partition.clone()),
+            expiry_lag: gauge!("abide_partition_expiry_lag_seconds", "partition" => partition.clone()),
             enqueued: counter!("restate_invoker_enqueue_total", "partition_id" => partition.clone()),
             started: tasks("started"),
             ended: tasks("completed"),

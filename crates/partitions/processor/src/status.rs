@@ -156,6 +156,8 @@ pub struct PartitionLoad {
     pub outbox: usize,
     /// Those of them that are sent.
     pub outbox_sent: usize,
+    /// For how long the oldest expired invocation has waited for its deletion. Up to five seconds old.
+    pub expiry_lag: Duration,
 }
 
 /// The limits of the queues in a server.

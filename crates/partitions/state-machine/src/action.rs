@@ -111,8 +111,6 @@ pub enum Action {
         outcome: proto::Outcome,
         /// Its trace, if it has one.
         trace: Option<Box<proto::TraceContext>>,
-        /// When the first of its rows can be deleted.
-        purge_at: Timestamp,
         /// The id of the deployment to which it is pinned.
         deployment: Option<Bytes>,
         /// The time since it was accepted or, if it was delayed, due.

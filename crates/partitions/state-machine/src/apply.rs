@@ -6,7 +6,7 @@
 //! committed. The effects of single commands are in [`crate::lifecycle`], [`crate::journal`],
 //! [`crate::journal_commands`] and [`crate::operations`].
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 
 use abide_types::{Feature, InvocationId, Lsn, PartitionId, Timestamp, partition_of};
@@ -14,11 +14,13 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::action::{Action, Reply, Trouble};
+use crate::history::Indexed;
 use crate::keys::{self, Table};
 use crate::position::OutboxPosition;
 use crate::proto::{self, command::Kind};
-use crate::store::{Store, StoreError};
+use crate::store::{Counting, Store, StoreError};
 use crate::term::{Term, VERSION};
+use crate::upkeep::{Allowance, Expired, Heads, Upkeep};
 use crate::waits::Waits;
 
 /// Why a record could not be applied. The partition stops at this record; other partitions
@@ -60,6 +62,8 @@ pub struct Applied {
     pub actions: Vec<Action>,
     /// One reply per command of the record.
     pub replies: Vec<Reply>,
+    /// What it has deleted besides.
+    pub expired: Expired,
 }
 
 /// The state machine of one partition. All state is in the store; this remembers some of it. Create
@@ -69,8 +73,9 @@ pub struct StateMachine {
     partition: PartitionId,
     partitions: u16,
     /// `None` until it is read.
-    term: Option<Term>,
+    term: Option<(Term, Indexed)>,
     waits: Waits,
+    heads: Heads,
 }
 
 impl StateMachine {
@@ -81,12 +86,28 @@ impl StateMachine {
             partitions,
             term: None,
             waits: Waits::default(),
+            heads: Heads::default(),
         }
     }
 
     /// The leases that the keeper has announced, as of the last record that this has applied.
     pub fn keeper_leases(&self) -> Option<proto::KeeperLeases> {
-        self.term?.keeper_leases
+        self.term?.0.keeper_leases
+    }
+
+    /// What a `Purge` would find to do in `store`.
+    ///
+    /// # Errors
+    /// A row cannot be read.
+    pub fn upkeep(&mut self, store: &dyn Store) -> Result<Upkeep, StoreError> {
+        let page = self.heads.expiry.first(store, u64::MAX)?;
+        Ok(Upkeep {
+            expires_at: page
+                .and_then(|(key, _)| keys::number_in(&key))
+                .map(Timestamp),
+            has_other_work: matches!(self.term, Some((_, Indexed::Below(_))))
+                || self.heads.garbage.first(store, u64::MAX)?.is_some(),
+        })
     }
 
     /// Decodes a record's payload.
@@ -101,16 +122,25 @@ impl StateMachine {
         lsn: Lsn,
         batch: proto::Batch,
     ) -> Result<Applied, ApplyError> {
-        let term = match self.term {
-            Some(term) => term,
-            None => Term::read(store).map_err(|source| ApplyError::Store { lsn, source })?,
+        let failed = |source| ApplyError::Store { lsn, source };
+        let (term, indexed) = match self.term {
+            Some(known) => known,
+            None => (
+                Term::read(store).map_err(failed)?,
+                Indexed::read(store).map_err(failed)?,
+            ),
         };
+        let reads = &Cell::new(0);
         let mut transaction = Transaction {
             partition: self.partition,
             partitions: self.partitions,
             term,
+            indexed,
             waits: &mut self.waits,
-            store,
+            heads: &mut self.heads,
+            store: &mut Counting { store, reads },
+            reads,
+            allowance: Allowance::default(),
             lsn,
             at: Timestamp(batch.at),
             expiry: batch.expiry.map(Timestamp),
@@ -136,13 +166,15 @@ impl StateMachine {
             let reply = transaction
                 .command(command)
                 .and_then(|reply| transaction.deliver_local().map(|()| reply))
-                .map_err(|source| ApplyError::Store { lsn, source })?;
+                .map_err(failed)?;
             replies.push(reply);
         }
-        self.term = Some(transaction.term);
+        let expired = transaction.do_upkeep().map_err(failed)?;
+        self.term = Some((transaction.term, transaction.indexed));
         Ok(Applied {
             actions: transaction.actions,
             replies,
+            expired,
         })
     }
 }
@@ -152,8 +184,13 @@ pub(crate) struct Transaction<'a> {
     partition: PartitionId,
     partitions: u16,
     pub(crate) term: Term,
+    pub(crate) indexed: Indexed,
     pub(crate) waits: &'a mut Waits,
+    pub(crate) heads: &'a mut Heads,
     pub(crate) store: &'a mut dyn Store,
+    /// The number of rows that were read from it.
+    pub(crate) reads: &'a Cell<u64>,
+    pub(crate) allowance: Allowance,
     pub(crate) lsn: Lsn,
     pub(crate) at: Timestamp,
     expiry: Option<Timestamp>,
@@ -211,7 +248,8 @@ impl Transaction<'_> {
             self.store
                 .put(keys::table_start(Table::Term), term.to_bytes());
         }
-        self.begin_names()
+        self.begin_names()?;
+        self.begin_index()
     }
 
     /// Whether a feature is in force.

@@ -2,6 +2,9 @@
 //!
 //! The check reads nearly all rows, so only tests and the simulation call it. It assumes SDKs that use each completion id once.
 
+mod history;
+mod values;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
@@ -39,6 +42,7 @@ macro_rules! ensure {
         }
     };
 }
+use ensure;
 
 /// Checks that the tables agree with each other, and that each unfinished invocation can continue. Returns the number of rows
 /// that it has read.
@@ -50,6 +54,8 @@ macro_rules! ensure {
 /// - Each entry of an inbox waits for a holder, and each inboxed invocation has an entry.
 /// - Delayed invocations and schedules have one timer, for their time.
 /// - No handler waits for a completed promise.
+/// - Each invocation is listed as unfinished, or is counted in its tally and will expire.
+/// - Each reference to a shared value has all its pieces. Each piece counts its references, or is garbage.
 ///
 /// # Errors
 /// The first invariant that does not hold, or a failure of the store.
@@ -81,6 +87,8 @@ pub fn check_invariants(store: &dyn Store) -> Result<usize, CheckError> {
     check.locks_and_inboxes()?;
     check.timers()?;
     check.promises()?;
+    check.history()?;
+    check.values()?;
     Ok(check.read)
 }
 

@@ -12,6 +12,7 @@ use crate::cancellation::Origin;
 use crate::journal_rows::visit_journal;
 use crate::proto::{self, Invocation, Status};
 use crate::repeats::remember_request;
+use crate::state_rows::StateValue;
 use crate::store::StoreError;
 use crate::waits::Wait;
 
@@ -42,6 +43,54 @@ impl Transaction<'_> {
         notification_id: NotificationId,
     ) -> Result<(), StoreError> {
         let index = self.append(id, invocation, entry.ty, entry.payload.clone())?;
+        self.pass_on(id, invocation, index, entry, notification_id)
+    }
+
+    /// Like [`Self::notify`], for the value of a state entry.
+    pub(crate) fn notify_state(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        completion: u32,
+        value: Option<StateValue>,
+    ) -> Result<(), StoreError> {
+        let bytes = value
+            .clone()
+            .map(|it| it.into_bytes(self.store))
+            .transpose()?;
+        let notification = Notification::state(completion, bytes);
+        let Some(StateValue::Shared(value)) = value else {
+            return self.notify(id, invocation, notification);
+        };
+        let entry = notification.into_entry();
+        // The value is the last field of the message.
+        let offset = entry.payload.len() - value.size as usize;
+        let rest = RawEntry {
+            ty: entry.ty,
+            payload: entry.payload.slice(..offset),
+        };
+        let value = proto::SharedValue {
+            offset: offset as u32,
+            ..value
+        };
+        let index = self.append_shared(id, invocation, rest, value, &[])?;
+        self.pass_on(
+            id,
+            invocation,
+            index,
+            entry,
+            NotificationId::Completion(completion),
+        )
+    }
+
+    fn pass_on(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        index: u32,
+        entry: RawEntry,
+        notification_id: NotificationId,
+    ) -> Result<(), StoreError> {
         match invocation.status() {
             Status::Invoked => self.actions.push(Action::Notify {
                 id: *id,

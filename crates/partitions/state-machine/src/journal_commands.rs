@@ -4,8 +4,8 @@
 use std::ops::ControlFlow;
 
 use abide_service_protocol::{
-    AttachTarget, Call, Command, Notification, NotificationId, NotificationResult, OneWayCall,
-    Outcome, RawEntry, SignalId, SignalResult,
+    AttachTarget, Call, Command, MessageType, Notification, NotificationId, NotificationResult,
+    OneWayCall, Outcome, RawEntry, SignalId, SignalResult,
 };
 use abide_types::{
     Feature, HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKind, Timestamp,
@@ -18,7 +18,9 @@ use crate::action::Action;
 use crate::apply::Transaction;
 use crate::convert::outcome_to_stored;
 use crate::keys::{self, TimerKey, TimerKind};
-use crate::proto::{self, Invocation, Sink, SinkKind, attempt_effect};
+use crate::lifecycle::read_outcome;
+use crate::proto::{self, Invocation, Sink, SinkKind, Status, attempt_effect};
+use crate::state_rows::StateValue;
 use crate::store::StoreError;
 
 /// The first calls of a handler to plain services stay in the caller's partition, which avoids the
@@ -55,7 +57,23 @@ impl Transaction<'_> {
                 }
                 Some(Kind::Command(entry)) => {
                     self.note_progress(&mut invocation);
-                    self.command_entry(&id, &mut invocation, entry, effect.callee, effect.ack)?;
+                    match effect.sharing {
+                        None => self.command_entry(&id, &mut invocation, entry, effect.callee)?,
+                        Some(sharing) if self.can_share(&sharing)? => {
+                            self.shared_entry(&id, &mut invocation, entry, *sharing)?;
+                        }
+                        // No leader proposes this. A new start discards the later effects, as a crash would.
+                        Some(_) => {
+                            self.stop(&id, &mut invocation, Status::Paused)?;
+                            self.start(&id, &mut invocation);
+                            break;
+                        }
+                    }
+                    if effect.ack {
+                        let command_index = invocation.command_count;
+                        self.actions.push(Action::CommandAck { id, command_index });
+                    }
+                    invocation.command_count += 1;
                     if let Some(failure) = self.take_state_excess(&invocation) {
                         return self.complete(&id, invocation, failure);
                     }
@@ -73,7 +91,7 @@ impl Transaction<'_> {
                 }
                 Some(Kind::End(_)) => {
                     // The invoker rejects an End without an Output.
-                    let outcome = invocation.outcome.take().unwrap_or_else(|| {
+                    let outcome = read_outcome(self.store, &invocation)?.unwrap_or_else(|| {
                         proto::Outcome::failed(500, "the handler ended without output")
                     });
                     self.record_state_use(&invocation)?;
@@ -98,24 +116,44 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         entry: proto::Entry,
         callee: Option<proto::Callee>,
-        ack: bool,
     ) -> Result<(), StoreError> {
         let entry = raw_entry(entry);
         let index = self.append(id, invocation, entry.ty, entry.payload.clone())?;
-        let command_index = invocation.command_count;
-        invocation.command_count += 1;
         // The invoker decoded it before it was proposed. An entry that fails to decode is stored
         // without effect.
         if let Ok(command) = Command::decode(&entry) {
             self.journal_command(id, invocation, index, command, callee)?;
         }
-        if ack {
-            self.actions.push(Action::CommandAck {
-                id: *id,
-                command_index,
-            });
-        }
         Ok(())
+    }
+
+    fn can_share(&self, sharing: &proto::Sharing) -> Result<bool, StoreError> {
+        let value = (sharing.value.as_ref()).filter(|_| self.has(Feature::SharedValues));
+        value.map_or(Ok(false), |value| self.is_available(value, &sharing.pieces))
+    }
+
+    /// Like [`Self::command_entry`], for a payload that lacks its value and cannot be decoded.
+    fn shared_entry(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        entry: proto::Entry,
+        sharing: proto::Sharing,
+    ) -> Result<(), StoreError> {
+        let (entry, value) = (raw_entry(entry), sharing.value.unwrap_or_default());
+        let ty = entry.message_type();
+        self.note_seen(sharing.seen);
+        self.append_shared(id, invocation, entry, value.clone(), &sharing.pieces)?;
+        match ty {
+            Some(MessageType::SetState) => {
+                self.set_state(invocation, &sharing.name, Some(StateValue::Shared(value)))
+            }
+            Some(MessageType::Output) => {
+                let empty = outcome_to_stored(Outcome::Value(Bytes::new()));
+                self.set_outcome(invocation, empty, Some(value))
+            }
+            _ => Ok(()),
+        }
     }
 
     #[expect(clippy::too_many_lines, reason = "a flat match")]
@@ -133,26 +171,26 @@ impl Transaction<'_> {
             | Command::GetEagerState
             | Command::GetEagerStateKeys
             | Command::Run { .. } => Ok(()),
+            // The last output takes effect.
             Command::Output(outcome) => {
-                // The last output takes effect.
-                invocation.outcome = Some(outcome_to_stored(outcome));
-                Ok(())
+                self.set_outcome(invocation, outcome_to_stored(outcome), None)
             }
             Command::GetLazyState { key, completion } => {
                 let value = match object(invocation) {
                     Some(object) => {
-                        self.store
-                            .get(&keys::state(&object.service, &object.key, &key))?
+                        self.share_state(keys::state(&object.service, &object.key, &key))?
                     }
                     None => None,
                 };
-                self.notify(id, invocation, Notification::state(completion, value))
+                self.notify_state(id, invocation, completion, value)
             }
             Command::GetLazyStateKeys { completion } => {
                 let names = self.state_names(invocation)?;
                 self.notify(id, invocation, Notification::state_keys(completion, names))
             }
-            Command::SetState { key, value } => self.set_state(invocation, &key, Some(value)),
+            Command::SetState { key, value } => {
+                self.set_state(invocation, &key, Some(StateValue::Inline(value)))
+            }
             Command::ClearState { key } => self.set_state(invocation, &key, None),
             Command::ClearAllState => self.clear_state(invocation),
             Command::GetPromise { key, completion } => {

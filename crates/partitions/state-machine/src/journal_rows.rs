@@ -1,7 +1,8 @@
 //! How the entries of a journal are stored.
 //!
 //! Most journals are short, and a row costs more than its bytes. The first entries therefore share
-//! row 0 while it is small, and each later entry has its own row. Start at [`Transaction::append`].
+//! row 0 while it is small, and each later entry has its own row, like one that refers to a shared value.
+//! Start at [`Transaction::append`].
 
 use std::ops::{ControlFlow, Range};
 
@@ -13,8 +14,9 @@ use prost::Message as _;
 use crate::apply::Transaction;
 use crate::keys;
 use crate::lifecycle::decode_row;
-use crate::proto::{Invocation, JournalEntry};
-use crate::store::{Store, StoreError};
+use crate::proto::{Invocation, JournalEntry, Piece, SharedValue};
+use crate::store::{Lookup, Store, StoreError};
+use crate::values::splice_value;
 
 /// The highest index of an entry in row 0.
 pub const PACKED_ENTRIES_MAX: u32 = 31;
@@ -44,6 +46,20 @@ pub fn unpack_entries(
     Ok(std::iter::once(first).chain(packed))
 }
 
+/// An entry with the payload that the SDK has sent or received.
+///
+/// # Errors
+/// A piece of its value cannot be read.
+pub fn whole_entry(
+    rows: &(impl Lookup + ?Sized),
+    mut entry: JournalEntry,
+) -> Result<JournalEntry, StoreError> {
+    if let Some(value) = entry.shared.take() {
+        entry.payload = splice_value(rows, &value, &entry.payload)?;
+    }
+    Ok(entry)
+}
+
 /// Passes the entries from the index `from` on to `visit`.
 pub(crate) fn visit_journal(
     store: &dyn Store,
@@ -54,6 +70,7 @@ pub(crate) fn visit_journal(
 ) -> Result<(), StoreError> {
     let mut visit_row = |row: Bytes, skipped: u32| {
         for entry in unpack_entries(id, row)?.skip(skipped as usize) {
+            let entry = whole_entry(store, entry)?;
             visit(RawEntry {
                 ty: entry.ty as u16,
                 payload: entry.payload,
@@ -103,14 +120,7 @@ impl Transaction<'_> {
         ty: u16,
         payload: Bytes,
     ) -> Result<u32, StoreError> {
-        let index = invocation.journal_length;
-        invocation.journal_length += 1;
-        let entry = JournalEntry {
-            ty: ty.into(),
-            payload,
-            at: self.at.0,
-            packed: Vec::new(),
-        };
+        let (index, entry) = self.next_entry(invocation, ty, payload);
         // For a single last entry, reading row 0 from disk costs more than another row.
         let is_cold_end = ty == MessageType::Output.code()
             && invocation.modified_at.saturating_add(COLD_AFTER_MS) <= self.at.0;
@@ -140,22 +150,67 @@ impl Transaction<'_> {
         Ok(index)
     }
 
+    /// Appends an entry whose payload lacks a value, and returns its index. `pieces` are those that are not stored.
+    pub(crate) fn append_shared(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        rest: RawEntry,
+        value: SharedValue,
+        pieces: &[Piece],
+    ) -> Result<u32, StoreError> {
+        self.retain(&value, pieces)?;
+        invocation.shares_values = true;
+        let (index, mut entry) = self.next_entry(invocation, rest.ty, rest.payload);
+        entry.shared = Some(Box::new(value));
+        (self.store).put(keys::journal(id, index), entry.encode_to_vec().into());
+        Ok(index)
+    }
+
+    fn next_entry(
+        &mut self,
+        invocation: &mut Invocation,
+        ty: u16,
+        payload: Bytes,
+    ) -> (u32, JournalEntry) {
+        self.earn_upkeep();
+        invocation.journal_length += 1;
+        let entry = JournalEntry {
+            ty: ty.into(),
+            payload,
+            at: self.at.0,
+            ..JournalEntry::default()
+        };
+        (invocation.journal_length - 1, entry)
+    }
+
     /// Deletes up to `rows` rows of a journal, the last ones first, and finally the events.
     pub(crate) fn shorten_journal(
         &mut self,
         id: &InvocationId,
         invocation: &mut Invocation,
         rows: &mut usize,
-    ) {
+    ) -> Result<(), StoreError> {
         while 0 < *rows && 0 < invocation.journal_length {
             let index = later_rows(invocation).next_back().unwrap_or(0);
-            self.store.delete(keys::journal(id, index));
+            let key = keys::journal(id, index);
+            if invocation.shares_values
+                && 0 < index
+                && let Some(row) = self.store.get(&key)?
+                && let Some(value) =
+                    decode_row::<JournalEntry>("decode journal entry", id, row)?.shared
+            {
+                self.release(&value.root)?;
+            }
+            self.store.delete(key);
             invocation.journal_length = index;
             *rows -= 1;
         }
         if invocation.journal_length == 0 {
             invocation.packed_entries = 0;
+            invocation.shares_values = false;
             self.delete_events(id, invocation);
         }
+        Ok(())
     }
 }

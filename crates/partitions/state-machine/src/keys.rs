@@ -8,6 +8,7 @@ use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, Timesta
 use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
 
+use crate::history::TallyId;
 use crate::lane::LaneId;
 use crate::position::OutboxPosition;
 use crate::proto;
@@ -22,7 +23,7 @@ pub enum Table {
     Journal = 2,
     /// `id(24)` → empty: the invoked invocations that are not in the backlog. A new leader starts them.
     Invoked = 3,
-    /// `key service state-key` → value.
+    /// `key service state-key` → value. Empty if [`Table::StateValue`] has it.
     State = 4,
     /// `key service` → id(24) of the invocation that holds the lock of the object; since version 3
     /// followed by lsn(8) index(4), its former position in the inbox.
@@ -57,7 +58,8 @@ pub enum Table {
     Schedule = 17,
     /// `service id` → `Instance`. Since version 5.
     Instance = 18,
-    /// `key service` → at(8): when an object whose state expires was last used. Since version 5.
+    /// `key service` → at(8): when an object whose state expires was last used. Since version 5. Empty key → see
+    /// `ExpireState.position`.
     StateUse = 19,
     /// `lane(16) order(8) index(4) id(24)` → empty: the invoked invocations that wait on disk. Since
     /// version 6.
@@ -67,6 +69,21 @@ pub enum Table {
     /// `hash(8) id(24)` → empty: the invocations by the hash of a name. Empty key → 1 if none is
     /// missing, otherwise 0. Since version 6.
     Name = 22,
+    /// `id(24)` → empty: the invocations that are not completed. Empty key → the id(24) from which on this table and the
+    /// next two lack invocations, or empty. This table and the following ones exist since version 7.
+    Unfinished = 23,
+    /// `until(8) hash(16)` → `Tally`.
+    Tally = 24,
+    /// `due(8) hash(16) number(4)` → `ExpiryPage` of the tally with this hash.
+    Expiry = 25,
+    /// `key service state-key` → `SharedValue`.
+    StateValue = 26,
+    /// `piece(24)` → bytes of a value, or the names of other pieces.
+    Piece = 27,
+    /// `piece(24)` → references(8); followed by since(8) if there are none.
+    PieceUse = 28,
+    /// `since(8) piece(24)` → empty: the pieces without references.
+    Garbage = 29,
 }
 
 /// The purpose of a timer.
@@ -142,7 +159,7 @@ pub fn invocation(id: &InvocationId) -> Bytes {
     with_id(Table::Invocation, id, 0).freeze()
 }
 
-/// Reads a key of [`Table::Invocation`] or [`Table::Invoked`].
+/// Reads a key of [`Table::Invocation`], [`Table::Invoked`] or [`Table::Unfinished`].
 pub fn parse_invocation(key: &[u8]) -> Option<InvocationId> {
     InvocationId::from_bytes(key.get(1..)?)
 }
@@ -229,6 +246,72 @@ pub fn scope_and_service(service: &str) -> (Option<&str>, &str) {
 /// Key of [`Table::Invoked`].
 pub fn invoked(id: &InvocationId) -> Bytes {
     with_id(Table::Invoked, id, 0).freeze()
+}
+
+/// Key of [`Table::Unfinished`].
+pub fn unfinished(id: &InvocationId) -> Bytes {
+    with_id(Table::Unfinished, id, 0).freeze()
+}
+
+fn with_number(table: Table, number: u64, extra: usize) -> BytesMut {
+    let mut key = start(table, 8 + extra);
+    key.put_u64(number);
+    key
+}
+
+/// The number with which a key of [`Table::Tally`], [`Table::Expiry`] or [`Table::Garbage`] begins.
+pub fn number_in(key: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(*key.get(1..)?.first_chunk()?))
+}
+
+/// Prefix of the rows for a time in [`Table::Tally`].
+pub fn tallies_until(until: Timestamp) -> Bytes {
+    with_number(Table::Tally, until.0, 0).freeze()
+}
+
+/// Key of [`Table::Tally`].
+pub(crate) fn tally(id: TallyId) -> Bytes {
+    let mut key = with_number(Table::Tally, id.until.0, 16);
+    key.put_u128(id.hash);
+    key.freeze()
+}
+
+/// Reads a key of [`Table::Tally`].
+pub(crate) fn parse_tally(key: &[u8]) -> Option<TallyId> {
+    Some(TallyId {
+        until: Timestamp(number_in(key)?),
+        hash: u128::from_be_bytes(key.get(1 + 8..)?.try_into().ok()?),
+    })
+}
+
+/// Key of [`Table::Expiry`].
+pub(crate) fn expiry(tally: TallyId, page: &proto::PageLink) -> Bytes {
+    let mut key = with_number(Table::Expiry, page.due, 16 + 4);
+    key.put_u128(tally.hash);
+    key.put_u32(page.number);
+    key.freeze()
+}
+
+/// Key of [`Table::Piece`] or [`Table::PieceUse`].
+pub(crate) fn piece(table: Table, id: &[u8]) -> Bytes {
+    [&[table as u8], id].concat().into()
+}
+
+/// Key of [`Table::Garbage`].
+pub(crate) fn garbage(since: u64, piece: &[u8]) -> Bytes {
+    let mut key = with_number(Table::Garbage, since, piece.len());
+    key.put_slice(piece);
+    key.freeze()
+}
+
+/// The name of the piece in a key of [`Table::Garbage`].
+pub(crate) fn piece_in_garbage(key: &[u8]) -> &[u8] {
+    key.get(1 + 8..).unwrap_or_default()
+}
+
+/// Key of [`Table::StateValue`] for a key of [`Table::State`].
+pub(crate) fn state_value(state: &[u8]) -> Bytes {
+    [&[Table::StateValue as u8], &state[1..]].concat().into()
 }
 
 /// Prefix of the rows of a name in [`Table::Name`].

@@ -14,11 +14,15 @@
 //! - `promises`: the promises of workflows
 //! - `operations`, `cancellation`, `restart`, `mutations`: the commands of operators
 //! - `object_state`: the state of objects and its limits
-//! - `retention`: the deletion of completed invocations
+//! - `state_rows`: how the entries of a state are stored
+//! - `values`, `sharing`: large values, which are stored once
+//! - `history`: the ids of unfinished invocations, and the counts of completed ones
+//! - `expiry`, `retention`: which completed invocations expire next, and their deletion
+//! - `upkeep`: what each record deletes beside its commands
 //! - `schedules`: when the leader starts invocations by itself
 //! - `instances`: which instances of services clients discover by name
 //! - `events`: failures, pauses and suspensions, stored beside the journal
-//! - `trouble`: which invocations are stuck or have failed
+//! - `trouble`, `cause`: which invocations are stuck or have failed, and why
 //! - `trace`: the trace context of invocations
 //! - `term`: versions of the behaviour, and the term of the leader
 //! - `invariants`: what holds for the rows after every command
@@ -32,8 +36,11 @@ mod action;
 mod apply;
 mod backlog;
 mod cancellation;
+mod cause;
 mod convert;
 mod events;
+mod expiry;
+mod history;
 mod identity;
 mod instances;
 mod invariants;
@@ -54,10 +61,14 @@ mod restart;
 mod retention;
 mod retries;
 mod schedules;
+mod sharing;
+mod state_rows;
 mod store;
 mod term;
 mod trace;
 mod trouble;
+mod upkeep;
+mod values;
 mod waits;
 
 #[allow(missing_docs, reason = "generated; documented in the .proto file")]
@@ -72,20 +83,28 @@ pub use action::{
 };
 pub use apply::{Applied, ApplyError, StateMachine};
 pub use backlog::read_lanes;
+pub use cause::{CAUSE_CHARS_MAX, cause_of};
 pub use convert::{outcome_from_stored, outcome_to_stored};
 pub use events::EVENTS_MAX;
+pub use expiry::read_page;
+pub use history::{TallyId, decode_tally, is_indexed};
 pub use invariants::{CheckError, check_invariants};
 pub use journal::is_notification;
 pub use journal_commands::attach_target_id;
-pub use journal_rows::{PACKED_ENTRIES_MAX, read_journal, unpack_entries};
+pub use journal_rows::{PACKED_ENTRIES_MAX, read_journal, unpack_entries, whole_entry};
 pub use lane::LaneId;
-pub use lifecycle::{STATUSES, counted_until, expires_at, is_forgotten, listed_status, purge_at};
+pub use lifecycle::{
+    STATUSES, counted_until, expires_at, is_forgotten, listed_status, read_outcome,
+};
 pub use mutations::{StateVersion, entry_version, state_version};
-pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name, lacks_name};
+pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name};
 pub use object_state::{has_expired_state, last_state_use};
 pub use position::OutboxPosition;
 pub use retention::journal_expires_at;
 pub use schedules::schedule_id;
-pub use store::{Store, StoreError};
+pub use sharing::Sharer;
+pub use state_rows::{StateValue, VisitState, read_state, visit_state};
+pub use store::{Damaged, Lookup, Store, StoreError};
 pub use term::VERSION;
 pub use trace::context_of;
+pub use upkeep::{Expired, Upkeep};

@@ -12,7 +12,8 @@ use crate::action::{Action, Finished, Invoked, Queue, Reply};
 use crate::apply::Transaction;
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::proto::{self, Invocation, Status};
-use crate::store::StoreError;
+use crate::store::{Store, StoreError};
+use crate::values::read_value;
 
 /// The failure of a second call to the same workflow: see `docs/interfaces/service-protocol.md`,
 /// "Effects of commands".
@@ -131,6 +132,7 @@ impl Transaction<'_> {
             ..Default::default()
         };
         self.identify(&id, &mut invocation);
+        self.index_creation(&id);
         self.add_names(&id, &mut invocation, &invoke.input);
         self.append(
             &id,
@@ -193,6 +195,10 @@ impl Transaction<'_> {
     ) -> Result<Reply, StoreError> {
         let same_request = is_same_request(&existing, &invoke);
         let completed = existing.status() == Status::Completed;
+        let outcome = match completed {
+            true => read_outcome(self.store, &existing)?,
+            false => None,
+        };
         if let Some(sink) = invoke.sink {
             let is_run = invoke
                 .target
@@ -205,7 +211,7 @@ impl Transaction<'_> {
                 let (code, message) = WORKFLOW_ALREADY_INVOKED;
                 self.respond(sink, Some(proto::Outcome::failed(code, message)));
             } else if completed {
-                self.respond(sink, existing.outcome.clone());
+                self.respond(sink, outcome.clone());
             } else {
                 self.add_sink(id, &mut existing, sink);
                 self.save(id, &mut existing);
@@ -213,7 +219,7 @@ impl Transaction<'_> {
         }
         let finished = completed.then(|| Finished {
             expires_at: expires_at(&existing),
-            outcome: existing.outcome.clone().unwrap_or_default(),
+            outcome: outcome.unwrap_or_default(),
         });
         let scheduled = existing.status() == Status::Scheduled;
         Ok(Reply::Invoked(Invoked {
@@ -338,23 +344,50 @@ impl Transaction<'_> {
             ),
             outcome: outcome.clone(),
             trace: invocation.trace.clone(),
-            purge_at: purge_at(&invocation),
             deployment: (invocation.pinned.as_ref()).map(|pinned| pinned.deployment.clone()),
             took: self
                 .at
                 .since(Timestamp(invocation.created_at.max(invocation.execute_at))),
         });
         if invocation.journal_retention_ms == 0 {
-            self.delete_journal(id, &mut invocation);
+            self.delete_journal(id, &mut invocation)?;
         }
         self.set_status(id, &mut invocation, Status::Completed);
         invocation.awaiting = Bytes::new();
         invocation.last_failure = None;
         invocation.paused_by = None;
-        invocation.outcome = Some(outcome);
+        match (&invocation.shared_outcome, &outcome.outcome) {
+            // Only the output of its handler is a success.
+            (Some(_), Some(proto::outcome::Outcome::Success(_))) => {}
+            _ => self.set_outcome(&mut invocation, outcome, None)?,
+        }
+        self.index_completion(id, &invocation)?;
         self.expire_workflow_later(id, &invocation);
         self.save(id, &mut invocation);
         Ok(())
+    }
+
+    /// Replaces the result. If its value is `shared`, `outcome` is an empty success.
+    pub(crate) fn set_outcome(
+        &mut self,
+        invocation: &mut Invocation,
+        outcome: proto::Outcome,
+        shared: Option<proto::SharedValue>,
+    ) -> Result<(), StoreError> {
+        self.release_outcome(invocation)?;
+        if let Some(value) = shared {
+            self.retain(&value, &[])?;
+            invocation.shared_outcome = Some(Box::new(proto::SharedValue { offset: 0, ..value }));
+        }
+        invocation.outcome = Some(outcome);
+        Ok(())
+    }
+
+    pub(crate) fn release_outcome(
+        &mut self,
+        invocation: &mut Invocation,
+    ) -> Result<(), StoreError> {
+        (invocation.shared_outcome.take()).map_or(Ok(()), |value| self.release(&value.root))
     }
 
     fn disarm_start(&mut self, id: &InvocationId, invocation: &Invocation) {
@@ -445,7 +478,7 @@ impl Transaction<'_> {
         match self.load_retained(&id)? {
             None => self.respond(sink, Some(proto::Outcome::failed(404, "not found"))),
             Some(invocation) if invocation.status() == Status::Completed => {
-                self.respond(sink, invocation.outcome);
+                self.respond(sink, read_outcome(self.store, &invocation)?);
             }
             Some(_) if sink.kind() == proto::SinkKind::Output => self.respond(sink, None),
             Some(mut invocation) => {
@@ -553,6 +586,21 @@ impl Transaction<'_> {
     }
 }
 
+/// The result of an invocation, with its whole value.
+///
+/// # Errors
+/// A piece of the value cannot be read.
+pub fn read_outcome(
+    store: &dyn Store,
+    invocation: &Invocation,
+) -> Result<Option<proto::Outcome>, StoreError> {
+    let Some(value) = &invocation.shared_outcome else {
+        return Ok(invocation.outcome.clone());
+    };
+    let outcome = Some(proto::outcome::Outcome::Success(read_value(store, value)?));
+    Ok(Some(proto::Outcome { outcome }))
+}
+
 /// The status under which an invocation is listed. `None` for a completed one without retention, which is only kept to
 /// recognize repetitions of its request.
 pub fn listed_status(invocation: &Invocation) -> Option<Status> {
@@ -571,8 +619,8 @@ pub const STATUSES: [Status; 6] = [
     Status::Completed,
 ];
 
-/// The end of the retention of a completed invocation, rounded up to a second or a thousandth of the retention. Leaders
-/// remember a count for each such time.
+/// The end of the retention of a completed invocation, rounded up to a second or a thousandth of the retention. There
+/// is a count for each such time.
 pub fn counted_until(invocation: &Invocation) -> Timestamp {
     let retention = invocation.completion_retention_ms;
     let step = (retention / 1000).max(1000);
@@ -587,7 +635,7 @@ pub fn expires_at(invocation: &Invocation) -> Timestamp {
 }
 
 /// When the next rows of a completed invocation can be deleted: its journal, or all.
-pub fn purge_at(invocation: &Invocation) -> Timestamp {
+pub(crate) fn purge_at(invocation: &Invocation) -> Timestamp {
     let journal = (0 < invocation.journal_length && 0 < invocation.journal_retention_ms)
         .then(|| retained_until(invocation, invocation.journal_retention_ms));
     let whole = expires_at(invocation);

@@ -16,6 +16,7 @@ use crate::action::OperateOutcome;
 use crate::apply::Transaction;
 use crate::keys;
 use crate::proto::{self, MutateEntry, MutateState, Status};
+use crate::state_rows::{StateValue, read_state, visit_state};
 use crate::store::StoreError;
 
 /// What an inbox value has instead of an id, for each kind of mutation.
@@ -101,7 +102,7 @@ impl Transaction<'_> {
             self.enqueue_mutation(service, key, waiting_value(&ENTRY_TAG, change));
             return Ok(OperateOutcome::Appended);
         }
-        self.change_entry(change);
+        self.change_entry(change)?;
         Ok(OperateOutcome::Done)
     }
 
@@ -174,7 +175,7 @@ impl Transaction<'_> {
             match Waiting::read(&value) {
                 Some(Waiting::Mutation(mutation)) => self.change_state(&mutation)?,
                 Some(Waiting::Entry(change)) if self.settled(&change)?.is_none() => {
-                    self.change_entry(&change);
+                    self.change_entry(&change)?;
                 }
                 Some(Waiting::Invocation(id)) => {
                     return Ok(Some((id, place.slice(prefix.len()..))));
@@ -188,13 +189,12 @@ impl Transaction<'_> {
     fn change_state(&mut self, mutation: &MutateState) -> Result<(), StoreError> {
         let prefix = keys::state_of(&mutation.service, &mutation.key);
         if let Some(wanted) = &mutation.version {
-            let mut entries = Vec::new();
-            self.store
-                .scan(&prefix, &keys::prefix_end(&prefix), &mut |key, value| {
-                    entries.push((Bytes::copy_from_slice(&key[prefix.len()..]), value.clone()));
-                    ControlFlow::Continue(())
-                })?;
-            if state_version(&entries) != *wanted {
+            let mut version = StateVersion::default();
+            visit_state(self.store, &prefix, &mut |name, value| {
+                version.add(name, &value.into_bytes(self.store)?);
+                Ok(ControlFlow::Continue(()))
+            })?;
+            if version.finish() != *wanted {
                 return Ok(());
             }
         }
@@ -219,7 +219,7 @@ impl Transaction<'_> {
         };
         let name = change.name.as_bytes();
         let row = keys::state(&change.service, &change.key, name);
-        let current = self.store.get(&row)?;
+        let current = read_state(self.store, &row)?;
         if entry_version(name, current.as_deref()) == *expected {
             return Ok(None);
         }
@@ -229,16 +229,15 @@ impl Transaction<'_> {
         }))
     }
 
-    fn change_entry(&mut self, change: &MutateEntry) {
+    fn change_entry(&mut self, change: &MutateEntry) -> Result<(), StoreError> {
         let row = keys::state(&change.service, &change.key, change.name.as_bytes());
         let Some(value) = &change.value else {
-            self.store.delete(row);
-            return;
+            return self.delete_state(row);
         };
-        self.store.put(row, Bytes::copy_from_slice(value));
         if change.expires {
             self.put_state_use(&change.service, &change.key);
         }
+        self.put_state(row, StateValue::Inline(value.clone()))
     }
 }
 

@@ -2,8 +2,8 @@
 //! need none, because they determine the partition key.
 //!
 //! It leaves out the keys that an ingress generates, so that a call without a key costs nothing.
-//! Invocations from before the index are missing too. A partition is therefore scanned until they
-//! are deleted. Start at [`Transaction::add_names`].
+//! Invocations from before the index are missing too, until [`crate::history`] has passed them. A search scans the
+//! partition until then. Start at [`Transaction::add_names`].
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -28,7 +28,7 @@ pub fn is_name(key: &str) -> bool {
 }
 
 /// Whether the table should have an invocation, and does not.
-pub fn lacks_name(invocation: &Invocation) -> bool {
+pub(crate) fn lacks_name(invocation: &Invocation) -> bool {
     !invocation.is_named && !names_of(invocation).is_empty()
 }
 
@@ -56,6 +56,19 @@ impl Transaction<'_> {
         }
         let labels = labels::of_input(input).into_iter();
         invocation.labels = labels.map(|(key, value)| Pair { key, value }).collect();
+        self.store_names(id, invocation);
+    }
+
+    /// Adds an invocation from before the table.
+    pub(crate) fn add_missing_names(&mut self, id: &InvocationId, mut invocation: Invocation) {
+        if lacks_name(&invocation) {
+            self.note_trouble(id, &invocation);
+            self.store_names(id, &mut invocation);
+            self.save_unmodified(id, &invocation);
+        }
+    }
+
+    fn store_names(&mut self, id: &InvocationId, invocation: &mut Invocation) {
         let names = names_of(invocation);
         for name in &names {
             self.store.create(keys::name(name, id), Bytes::new());
@@ -88,7 +101,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Notes that the leader has found no invocation that [lacks its name](lacks_name).
+    /// Notes that no invocation [lacks its name](lacks_name).
     pub(crate) fn complete_names(&mut self) {
         if self.has(Feature::Names) {
             let key = keys::table_start(Table::Name);

@@ -14,6 +14,7 @@ use crate::journal_commands::{Object, object};
 use crate::keys;
 use crate::proto::{self, Invocation};
 use crate::retention::EXPIRED_ROWS_MAX;
+use crate::state_rows::{StateValue, visit_state};
 use crate::store::{Store, StoreError};
 
 impl Transaction<'_> {
@@ -22,7 +23,7 @@ impl Transaction<'_> {
         &mut self,
         invocation: &mut Invocation,
         name: &[u8],
-        value: Option<Bytes>,
+        value: Option<StateValue>,
     ) -> Result<(), StoreError> {
         let Some(object) = object(invocation) else {
             return Ok(());
@@ -33,12 +34,12 @@ impl Transaction<'_> {
         }
         match value {
             Some(value) => {
-                self.store.put(row, Bytes::copy_from_slice(&value));
+                self.put_state(row, value)?;
                 if self.state_limits.expires {
                     self.put_state_use(&object.service, &object.key);
                 }
             }
-            None => self.store.delete(row),
+            None => self.delete_state(row)?,
         }
         Ok(())
     }
@@ -60,14 +61,16 @@ impl Transaction<'_> {
         object: &Object,
         row: &Bytes,
         name: &[u8],
-        value: Option<&Bytes>,
+        value: Option<&StateValue>,
     ) -> Result<bool, StoreError> {
         if self.state_limits.size_max == 0 {
             invocation.state_size = None;
             return Ok(true);
         }
-        let size_of = |value: &Bytes| (name.len() + value.len()) as u64;
-        let former = self.store.get(row)?.as_ref().map_or(0, size_of);
+        let size_of = |value: &StateValue| name.len() as u64 + value.size();
+        let former = StateValue::read(self.store, row)?
+            .as_ref()
+            .map_or(0, size_of);
         let size = match invocation.state_size {
             Some(size) => size,
             None => size_of_state(self.store, object)?,
@@ -119,6 +122,15 @@ impl Transaction<'_> {
     pub(crate) fn expire_state(&mut self, expire: &proto::ExpireState) -> Result<(), StoreError> {
         if !self.has(Feature::StateLimits) {
             return Ok(());
+        }
+        if self.has(Feature::History) {
+            let key = keys::table_start(keys::Table::StateUse);
+            match expire.position.is_empty() {
+                true => self.store.delete(key),
+                false => self
+                    .store
+                    .put(key, Bytes::copy_from_slice(&expire.position)),
+            }
         }
         let mut rows = expire.rows_max as usize;
         for unused in &expire.objects {
@@ -210,9 +222,9 @@ pub fn last_state_use(
 fn size_of_state(store: &dyn Store, object: &Object) -> Result<u64, StoreError> {
     let prefix = keys::state_of(&object.service, &object.key);
     let mut size = 0;
-    store.scan(&prefix, &keys::prefix_end(&prefix), &mut |key, value| {
-        size += (key.len() - prefix.len() + value.len()) as u64;
-        ControlFlow::Continue(())
+    visit_state(store, &prefix, &mut |name, value| {
+        size += name.len() as u64 + value.size();
+        Ok(ControlFlow::Continue(()))
     })?;
     Ok(size)
 }

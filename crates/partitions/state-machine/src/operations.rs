@@ -214,7 +214,7 @@ impl Transaction<'_> {
             return Ok(OperateOutcome::NotCompleted);
         }
         if journal_only {
-            self.delete_journal(id, &mut invocation);
+            self.delete_journal(id, &mut invocation)?;
             self.save(id, &mut invocation);
         } else {
             self.forget(id, invocation)?;

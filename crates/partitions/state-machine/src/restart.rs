@@ -58,7 +58,9 @@ impl Transaction<'_> {
         };
         if self.has(Feature::Safeguards) && !old.is_restarted {
             // It leaves its incident, so that a second repair does not repeat it.
+            self.uncount(id, &old)?;
             old.is_restarted = true;
+            self.count(id, &old)?;
             self.save_unmodified(id, &old);
         }
         let mut new = Invocation {
@@ -74,6 +76,7 @@ impl Transaction<'_> {
             ..Default::default()
         };
         self.identify(&new_id, &mut new);
+        self.index_creation(&new_id);
         if restart.from > 0 {
             // The copied commands can contain values that were derived from the seed.
             new.random_seed = old.random_seed;

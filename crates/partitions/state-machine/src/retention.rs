@@ -2,7 +2,7 @@
 //! passed.
 //!
 //! A command deletes a limited number of rows, because the partition does nothing else meanwhile.
-//! Start at [`Transaction::purge_expired`].
+//! [`crate::expiry`] knows which are due. Start at [`Transaction::forget_within`].
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -22,11 +22,15 @@ pub(crate) const EXPIRED_ROWS_MAX: usize = 10_000;
 const ALL: usize = usize::MAX;
 
 impl Transaction<'_> {
-    /// Deletes invocations whose retention has passed. The leader read an earlier state, so each one
-    /// is checked again.
+    /// Orders upkeep, or deletes the invocations that a leader before version 7 has found. It read an earlier state, so each
+    /// one is checked again.
     pub(crate) fn purge_expired(&mut self, purge: &proto::Purge) -> Result<(), StoreError> {
         if purge.completes_names {
             self.complete_names();
+        }
+        if purge.expired.is_empty() && 0 < purge.rows_max {
+            self.allowance.rows += purge.rows_max as usize;
+            self.note_seen(purge.seen);
         }
         let mut rows = match purge.rows_max {
             rows if rows > 0 && self.has(Feature::Terms) => rows as usize,
@@ -54,7 +58,7 @@ impl Transaction<'_> {
                 continue;
             }
             if expired.journal_only {
-                self.shorten_journal(&id, &mut invocation, &mut rows);
+                self.shorten_journal(&id, &mut invocation, &mut rows)?;
                 self.save(&id, &mut invocation);
             } else {
                 self.forget_within(&id, invocation, &mut rows)?;
@@ -69,20 +73,20 @@ impl Transaction<'_> {
         id: &InvocationId,
         invocation: Invocation,
     ) -> Result<(), StoreError> {
-        self.forget_within(id, invocation, &mut { ALL })
+        self.forget_within(id, invocation, &mut { ALL }).map(drop)
     }
 
-    /// Deletes up to `rows` rows of a completed invocation, its own row last.
-    fn forget_within(
+    /// Deletes up to `rows` rows of a completed invocation, its own row last. Returns whether all are deleted.
+    pub(crate) fn forget_within(
         &mut self,
         id: &InvocationId,
         mut invocation: Invocation,
         rows: &mut usize,
-    ) -> Result<(), StoreError> {
-        self.shorten_journal(id, &mut invocation, rows);
+    ) -> Result<bool, StoreError> {
+        self.shorten_journal(id, &mut invocation, rows)?;
         if invocation.journal_length > 0 || !self.delete_workflow(&invocation, rows)? {
             self.save(id, &mut invocation);
-            return Ok(());
+            return Ok(false);
         }
         *rows = rows.saturating_sub(1);
         if let Some(timer) = self.expiry_of_workflow(id, &invocation) {
@@ -91,13 +95,19 @@ impl Transaction<'_> {
         self.report_status(id, &invocation, listed_status(&invocation), None);
         self.report_trouble(id, None);
         self.remove_names(id, &invocation);
+        self.uncount(id, &invocation)?;
+        self.release_outcome(&mut invocation)?;
         self.store.delete(keys::invocation(id));
-        Ok(())
+        Ok(true)
     }
 
     /// Deletes the journal and the events. The caller saves the invocation.
-    pub(crate) fn delete_journal(&mut self, id: &InvocationId, invocation: &mut Invocation) {
-        self.shorten_journal(id, invocation, &mut { ALL });
+    pub(crate) fn delete_journal(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+    ) -> Result<(), StoreError> {
+        self.shorten_journal(id, invocation, &mut { ALL })
     }
 
     /// Deletes the state and promises of a workflow when its retention has passed.
@@ -180,7 +190,10 @@ impl Transaction<'_> {
             })?;
         *rows -= found.len();
         for row in found {
-            self.store.delete(row);
+            match row[0] == Table::State as u8 {
+                true => self.delete_state(row)?,
+                false => self.store.delete(row),
+            }
         }
         Ok(complete)
     }

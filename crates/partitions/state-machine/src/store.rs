@@ -1,5 +1,6 @@
 //! The interface through which the state machine reads and writes its rows.
 
+use std::cell::Cell;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -15,6 +16,33 @@ pub struct StoreError {
     /// The error of the storage engine.
     #[source]
     pub source: Option<Box<dyn std::error::Error + Send + Sync>>,
+}
+
+/// The source of a [`StoreError`] if rows contradict each other. Another replica has intact ones.
+#[derive(Debug, thiserror::Error)]
+#[error("the rows are damaged")]
+pub struct Damaged;
+
+impl StoreError {
+    pub(crate) fn damaged(what: &'static str, key: &[u8]) -> Self {
+        Self {
+            what,
+            place: format!("the row {key:02x?}"),
+            source: Some(Box::new(Damaged)),
+        }
+    }
+}
+
+/// Single rows of one state of a partition.
+pub trait Lookup {
+    /// The value of `key`.
+    fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
+}
+
+impl<S: Store + ?Sized> Lookup for S {
+    fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.get(key)
+    }
 }
 
 /// The ordered rows of one partition. Reads see all earlier writes.
@@ -40,4 +68,41 @@ pub trait Store {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
     ) -> Result<(), StoreError>;
+}
+
+/// Counts the rows that are read from a store.
+pub(crate) struct Counting<'a> {
+    pub(crate) store: &'a mut dyn Store,
+    pub(crate) reads: &'a Cell<u64>,
+}
+
+impl Store for Counting<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.reads.update(|reads| reads + 1);
+        self.store.get(key)
+    }
+
+    fn put(&mut self, key: Bytes, value: Bytes) {
+        self.store.put(key, value);
+    }
+
+    fn create(&mut self, key: Bytes, value: Bytes) {
+        self.store.create(key, value);
+    }
+
+    fn delete(&mut self, key: Bytes) {
+        self.store.delete(key);
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        self.store.scan(from, to, &mut |key, value| {
+            self.reads.update(|reads| reads + 1);
+            visit(key, value)
+        })
+    }
 }

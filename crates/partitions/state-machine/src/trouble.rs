@@ -1,6 +1,6 @@
 //! Tells the leader which invocations are stuck or have failed, so that it can count them without reading their rows.
 //!
-//! A [`Trouble`] is derived from a row and never stored. A transaction remembers it when it loads the row, and reports the
+//! A [`Trouble`] is derived from a row. A transaction remembers it when it loads the row, and reports the
 //! difference when it saves or deletes the row. Start at [`Trouble::of`].
 
 use abide_types::{DeploymentId, InvocationId, Timestamp};
@@ -8,7 +8,7 @@ use abide_types::{DeploymentId, InvocationId, Timestamp};
 use crate::action::{Action, Trouble, TroubleKind};
 use crate::apply::Transaction;
 use crate::lifecycle::{counted_until, listed_status};
-use crate::proto::{AttemptFailure, Failure, Invocation, Status, outcome::Outcome};
+use crate::proto::{AttemptFailure, Failure, Invocation, Status, Tally, outcome::Outcome};
 
 /// The part of a message that is kept.
 const MESSAGE_BYTES_MAX: usize = 1000;
@@ -51,6 +51,21 @@ impl Trouble {
             },
             Status::Scheduled | Status::Inboxed | Status::Suspended => None,
         }
+    }
+
+    /// The trouble of the first invocation that a tally has counted, if they have failed.
+    pub fn of_tally(until: Timestamp, tally: &Tally) -> Option<Self> {
+        let failures = tally.failures.as_ref()?;
+        Some(Self {
+            service: tally.service.clone(),
+            handler: failures.handler.clone(),
+            kind: TroubleKind::Failed,
+            failure: Some((failures.code, failures.message.clone())),
+            documented_code: String::new(),
+            deployment: DeploymentId::from_bytes(&failures.deployment),
+            since: Timestamp(failures.since),
+            until,
+        })
     }
 
     /// The trouble of an invocation whose last attempt has failed at the deployment `attempted`.

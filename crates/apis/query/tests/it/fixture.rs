@@ -105,7 +105,7 @@ impl Rows {
             ty: entry.ty.into(),
             payload: entry.payload,
             at: CREATED,
-            packed: Vec::new(),
+            ..Default::default()
         };
         self.put(
             id.partition_key(),

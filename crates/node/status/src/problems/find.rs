@@ -4,7 +4,7 @@ use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 
 use super::report::Report;
 use super::{
-    backups, disks, exposure, log_copies, metadata, nodes, partitions, replicas, snapshots,
+    backups, disks, expiry, exposure, log_copies, metadata, nodes, partitions, replicas, snapshots,
     surroundings,
 };
 
@@ -20,6 +20,7 @@ pub(crate) fn all(cluster: &ClusterStatus) -> Vec<Problem> {
     surroundings::check(cluster, &mut report);
     nodes::check(cluster, &mut report);
     disks::check(cluster, &mut report);
+    expiry::check(cluster, &mut report);
     snapshots::check(cluster, &mut report);
     backups::check(cluster, &mut report);
     nodes::check_versions(cluster, &mut report);

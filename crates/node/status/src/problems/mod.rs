@@ -5,6 +5,7 @@
 
 mod backups;
 mod disks;
+mod expiry;
 mod exposure;
 pub(crate) mod find;
 mod log_copies;

@@ -321,6 +321,21 @@ fn partitions_that_were_never_placed() {
 }
 
 #[test]
+fn a_lag_of_the_expiry_is_reported_by_leaders() {
+    let mut cluster = healthy();
+    status(&mut cluster, 1).replicas[0].expiry_lag_ms = 600_000;
+    // N2 does not lead this partition.
+    status(&mut cluster, 2).replicas[0].expiry_lag_ms = u64::MAX;
+    assert_eq!(found(&cluster), [""; 0]);
+    status(&mut cluster, 2).replicas[1].expiry_lag_ms = 660_000;
+    assert_eq!(found(&cluster), ["warning expiry-lags: partition 1"]);
+    assert_eq!(
+        find::all(&cluster)[0].message,
+        "the deletion of expired invocations lags by 11 minutes in partition 1"
+    );
+}
+
+#[test]
 fn overdue_snapshots_are_reported_with_the_reason() {
     let mut cluster = healthy();
     let state = |overdue_ms, age_ms, problem: &str| SnapshotState {

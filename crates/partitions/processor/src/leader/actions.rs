@@ -79,7 +79,6 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
             target,
             outcome,
             trace,
-            purge_at,
             deployment,
             took,
         } => {
@@ -90,7 +89,6 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
                 took,
             };
             counts::completed(partition.context, parts.attempts.get(&id), &completion);
-            parts.expiring.add(purge_at);
             if let Some(trace) = trace {
                 let tracer = &partition.context.options.tracer;
                 spans::ended(tracer, &id, &target, &outcome, &trace);

@@ -289,6 +289,7 @@ impl<'a> Leader<'a> {
             self.rewind.on_record(&record.batch);
             let applied = (self.machine).apply(self.partition.store, lsn, record.batch)?;
             self.partition.store.set_applied(lsn);
+            metrics.expired(applied.expired);
             metrics.took_to_apply(abide_clock::now() - begun);
             if let Some((keeper, leases)) = &mut self.parts.grants.keeper {
                 keeper.confirm(record.appended_at);
@@ -432,13 +433,13 @@ impl<'a> Leader<'a> {
                 }
             }
             Deadline::StatusIndex => {
-                parts.index.step(partition.store, now)?;
+                context
+                    .metrics
+                    .counted(parts.index.step(partition.store, now)?);
                 let (attempts, store) = (&parts.attempts, &*partition.store);
                 parts.index.answer_waiting(Known { attempts, store }, now);
             }
-            Deadline::Retention => self
-                .maintenance
-                .purge(now, partition, &mut parts.expiring)?,
+            Deadline::Retention => self.maintenance.purge(now, partition, &mut self.machine)?,
             Deadline::StateExpiry => self.maintenance.expire_state(now, partition)?,
             Deadline::Backup => self.maintenance.update_hold(now, partition),
             Deadline::Archive => {
@@ -533,6 +534,7 @@ impl<'a> Leader<'a> {
             timers: parts.timers.len(),
             outbox,
             outbox_sent,
+            expiry_lag: self.maintenance.expiry_lag(),
         };
         let snapshots = self.maintenance.snapshot_health(now, partition.context);
         partition.context.statuses.report(partition.id, |status| {

@@ -5,7 +5,6 @@ use super::attempts::invoked::Attempts;
 use super::attempts::start::Slots;
 use super::clients::status_index::StatusIndex;
 use super::clients::waiters::Waiters;
-use super::maintenance::expiring::Expiring;
 use super::messages::inbound::Inbound;
 use super::messages::outbox::Outbox;
 use super::partition::Partition;
@@ -24,7 +23,6 @@ pub(crate) struct Parts<'a> {
     pub(crate) inbound: Inbound,
     pub(crate) waiters: Waiters,
     pub(crate) index: StatusIndex,
-    pub(crate) expiring: Expiring,
     pub(crate) registry: Registry,
 }
 
@@ -41,7 +39,6 @@ impl<'a> Parts<'a> {
             inbound: Inbound::default(),
             waiters: Waiters::new(options.waiters_max),
             index: StatusIndex::new(now),
-            expiring: Expiring::default(),
             registry: Registry::new(epoch),
         }
     }

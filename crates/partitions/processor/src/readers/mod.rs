@@ -3,6 +3,7 @@
 mod scan;
 mod transfer;
 mod unpacked;
+mod whole;
 
 pub(crate) use scan::Scans;
 pub(crate) use transfer::{Transfers, rows_of, unavailable};

@@ -27,6 +27,7 @@ use prost::Message as _;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::unpacked;
+use super::whole::WholeRows;
 use crate::event::{Event, Invoked, Question};
 
 /// Pages that a node reads at the same time.
@@ -211,6 +212,7 @@ fn read_page(reader: &PartitionReader, request: &ScanRequest) -> Result<ScanPage
     let mut page = ScanPage::default();
     let (mut bytes, mut examined) = (0, 0);
     let mut failure = None;
+    let mut whole = WholeRows::new(reader);
     for range in &request.ranges {
         let mut next = None;
         let end = unpacked::scan(reader, range, CHANGED_ROWS_MAX, &mut |key, value| {
@@ -219,7 +221,11 @@ fn read_page(reader: &PartitionReader, request: &ScanRequest) -> Result<ScanPage
                 return ControlFlow::Break(());
             }
             examined += 1;
-            match select(request, key, value) {
+            let selected = select(request, key, value).and_then(|row| match row {
+                Some(row) => whole.of(key, row).map_err(|error| error_chain(&error)),
+                None => Ok(None),
+            });
+            match selected {
                 Ok(Some(value)) => {
                     bytes += key.len() + value.len();
                     page.rows.push(ScanRow {

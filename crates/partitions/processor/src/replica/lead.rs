@@ -142,6 +142,7 @@ async fn lead_term(
     });
     (context.metrics).snapshot_age(partition, Duration::ZERO);
     (context.metrics).snapshot_overdue(partition, Duration::ZERO);
+    (context.metrics).expiry_lag(partition, Duration::ZERO);
     let step_down = step_down?;
     tracing::info!(%partition, %epoch, ?step_down, "no longer leads");
     Ok(())

@@ -314,6 +314,9 @@ fn purge_deletes_all_rows() {
         world.operate(&run, state::Operation::Purge),
         Reply::OperateOutcome(OperateOutcome::Done)
     );
+    // Its id stays on a page until it would have expired.
+    world.now += 1000;
+    world.upkeep(1);
     assert_eq!(world.stores[0], before);
 }
 
@@ -342,9 +345,9 @@ fn invalid_commands_change_nothing() {
         Kind::Pause(state::Pause::default()),
         Kind::Fail(state::Fail::default()),
         Kind::Purge(state::Purge {
-            completes_names: false,
             expired: vec![state::Expired::default()],
             rows_max: 0,
+            ..Default::default()
         }),
     ] {
         world.apply(partition, kind);

@@ -20,12 +20,19 @@ fn operations(version: u32, service: &str, key: Option<&str>) -> (usize, usize) 
 }
 
 #[test]
-fn an_invocation_needs_no_more_writes_than_with_version_5() {
+fn the_history_costs_an_invocation_two_shared_rows() {
     for (service, key) in [("Svc", None), ("Obj", Some("k"))] {
         let (reads, writes) = operations(5, service, key);
         // Each of the three later entries reads the row that it is packed into.
+        assert_eq!(
+            operations(6, service, key),
+            (reads + 3, writes),
+            "{service}"
+        );
+        // It reads and writes its tally and its page, and is listed while it is unfinished. The first records of a partition
+        // look for the heads of its queues.
         let now = operations(VERSION, service, key);
-        assert_eq!(now, (reads + 3, writes), "{service}");
+        assert_eq!(now, (reads + 3 + 2 + 2, writes + 4), "{service}");
     }
 }
 

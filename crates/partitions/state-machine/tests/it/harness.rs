@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 
 use abide_service_protocol::{MessageType, Notification, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_state_machine::{Action, Reply, StateMachine, Store, Trouble, VERSION, keys};
+use abide_state_machine::{Action, Reply, Sharer, StateMachine, Store, Trouble, VERSION, keys};
 use abide_types::{
     ConcurrencyScope, HandlerKind, InvocationId, InvocationTarget, Lsn, PartitionId, ServiceKind,
     partition_of,
@@ -436,6 +436,36 @@ impl World {
             replayed: self.replayed,
         });
         self.apply(self.partition(id), command);
+    }
+
+    /// The effects as the leader proposes them now.
+    pub fn share(
+        &self,
+        id: &InvocationId,
+        mut effects: Vec<state::AttemptEffect>,
+    ) -> Vec<state::AttemptEffect> {
+        let index = usize::from(self.partition(id).0);
+        let is_keyed = self.invocation(id).unwrap().target.unwrap().key.is_some();
+        let applied = Lsn(self.next_lsn[index] - 1);
+        let mut sharer = Sharer::new(&self.stores[index], applied, is_keyed, [].iter());
+        for effect in &mut effects {
+            sharer.share(effect).expect("a map cannot fail");
+        }
+        effects
+    }
+
+    /// The command with which the idle leader of the first partition orders upkeep now.
+    pub fn purge(&self, rows_max: u32) -> Kind {
+        Kind::Purge(state::Purge {
+            rows_max,
+            seen: self.next_lsn[0] - 1,
+            ..Default::default()
+        })
+    }
+
+    /// Applies [`Self::purge`].
+    pub fn upkeep(&mut self, rows_max: u32) {
+        self.apply(PartitionId(0), self.purge(rows_max));
     }
 
     /// Applies a command in the partition of the invocation.

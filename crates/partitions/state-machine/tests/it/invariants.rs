@@ -33,6 +33,7 @@ fn the_loss_of_any_row_of_an_invocation_is_noticed() {
         Table::Lock,
         Table::Inbox,
         Table::Timer,
+        Table::Unfinished,
     ];
     assert_eq!(tables, expected.map(|table| table as u8));
 }

@@ -20,6 +20,7 @@ fn expire(world: &mut World, key: &str, used_before: u64, rows_max: u32) {
     let expire = state::ExpireState {
         objects: vec![unused],
         rows_max,
+        ..Default::default()
     };
     world.apply(PartitionId(0), Kind::ExpireState(expire));
 }

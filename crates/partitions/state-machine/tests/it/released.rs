@@ -61,6 +61,7 @@ fn stored_logs_produce_the_rows_of_their_release() {
 #[test]
 fn random_commands_keep_the_invariants_across_upgrades() {
     recorder::record(1, &[&RELEASED[..], &[VERSION]].concat());
+    recorder::record(2, &[VERSION; 3]);
 }
 
 fn file(version: u32, extension: &str) -> PathBuf {

@@ -90,9 +90,9 @@ fn a_command_deletes_a_limited_number_of_rows() {
             journal_only: false,
         });
         let purge = state::Purge {
-            completes_names: false,
             expired: expired.collect(),
             rows_max: 25,
+            ..Default::default()
         };
         world.apply(PartitionId(0), Kind::Purge(purge));
         counts.push(rows(&world));
@@ -171,9 +171,9 @@ fn nothing_expires_by_a_clock_that_is_in_doubt_since_version_6() {
             journal_only: false,
         };
         let purge = Kind::Purge(state::Purge {
-            completes_names: false,
             expired: vec![expired],
             rows_max: 0,
+            ..Default::default()
         });
         world.expiry = Some(world.now + 1);
         world.pass_time(world.now + 365 * 24 * 3_600_000);

@@ -124,6 +124,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         "backups-off": ["集群恢复后尚未设置定时备份", "请设置或明确关闭定时备份。`abidectl status` 会给出完整的命令"],
         "cluster-paused": ["集群恢复后处于暂停状态，不会调用任何服务", "请运行 `abidectl backup resume`"],
         "replicas-behind": [`${names} 的部分副本正在追赶进度`, "请稍候；如果差距没有缩小，请检查该节点的磁盘和 CPU"],
+        "expiry-lags": [
+            `${partitions}删除过期调用的进度落后`,
+            "如果集群刚经历停机、恢复或升级，请稍候；如果差距没有缩小，请检查领导者节点的磁盘和 CPU",
+        ],
         "snapshots-overdue": [
             `${partitions}没有按时生成快照${cause}`,
             "请检查 `worker.snapshots.destination` 指向的对象存储。`abidectl snapshots list` 会显示每个分区的原因",

@@ -7,8 +7,7 @@ use std::ops::ControlFlow;
 
 use abide_probe::{self as probe, Probe};
 use abide_schema::EagerState;
-use abide_state_machine::keys;
-use abide_state_machine::{Store, StoreError};
+use abide_state_machine::{StateValue, Store, StoreError, visit_state};
 use bytes::Bytes;
 
 /// Some or all state of one key of a service.
@@ -45,17 +44,16 @@ pub(crate) fn read(
 fn read_all(store: &impl Store, prefix: &[u8], bytes_max: usize) -> Result<Preloaded, StoreError> {
     let mut preloaded = Preloaded::default();
     let mut bytes = 0;
-    store.scan(prefix, &keys::prefix_end(prefix), &mut |key, value| {
-        let name = &key[prefix.len()..];
-        bytes += name.len() + value.len();
+    visit_state(store, prefix, &mut |name, value| {
+        bytes += name.len() + value.size() as usize;
         if bytes > bytes_max {
             probe::reached(Probe::EagerStatePartial);
             preloaded.is_partial = true;
-            return ControlFlow::Break(());
+            return Ok(ControlFlow::Break(()));
         }
         let name = Bytes::copy_from_slice(name);
-        preloaded.entries.push((name, value.clone()));
-        ControlFlow::Continue(())
+        preloaded.entries.push((name, value.into_bytes(store)?));
+        Ok(ControlFlow::Continue(()))
     })?;
     Ok(preloaded)
 }
@@ -71,15 +69,15 @@ fn read_only(
     let mut bytes = 0;
     for name in names {
         let key = [prefix, name.as_bytes()].concat();
-        let Some(value) = store.get(&key)? else {
+        let Some(value) = StateValue::read(store, &key)? else {
             continue;
         };
-        bytes += name.len() + value.len();
+        bytes += name.len() + value.size() as usize;
         if bytes > bytes_max {
             break;
         }
         let name = Bytes::copy_from_slice(name.as_bytes());
-        preloaded.entries.push((name, value));
+        preloaded.entries.push((name, value.into_bytes(store)?));
     }
     Ok(preloaded)
 }
@@ -87,6 +85,8 @@ fn read_only(
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use abide_state_machine::keys;
+
     use super::*;
     use crate::leader::tests::MemoryRows;
 

@@ -19,6 +19,7 @@ use super::counts;
 use super::failures::{shorten_failure, stored_failure};
 use super::invoked::Attempts;
 use super::running::{Running, Start};
+use super::sharing;
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
 use crate::leader::partition::Partition;
@@ -75,6 +76,7 @@ pub(crate) fn on_effects(
             }
         }
     }
+    sharing::share(partition, &id, start, &mut proposed)?;
     if stored {
         // A failure after the entry counts from one.
         running.retry_count = 0;

@@ -12,6 +12,7 @@ mod failures;
 pub(super) mod grants;
 pub(super) mod invoked;
 pub(super) mod running;
+mod sharing;
 pub(super) mod spans;
 pub(super) mod start;
 mod state_reads;

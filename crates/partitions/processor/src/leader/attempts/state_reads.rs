@@ -5,7 +5,7 @@
 use abide_invoker::api::ToAttempt;
 use abide_partition_store::PartitionStore;
 use abide_state_machine::proto as state;
-use abide_state_machine::{Store, StoreError, keys};
+use abide_state_machine::{Store, StoreError, keys, read_state};
 use abide_types::InvocationId;
 use bytes::Bytes;
 
@@ -47,7 +47,7 @@ fn value_for(
     };
     let service = keys::service_in(row.flow.as_deref(), &target.service);
     let key = target.key.as_deref().unwrap_or_default();
-    store.get(&keys::state(&service, key, name))
+    read_state(store, &keys::state(&service, key, name))
 }
 
 #[cfg(test)]

@@ -9,7 +9,9 @@ use abide_partition_client::describe_attempted;
 use abide_partition_client::protocol::{Request, Response};
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
-use abide_state_machine::{StoreError, expires_at, is_forgotten, outcome_from_stored};
+use abide_state_machine::{
+    Store, StoreError, expires_at, is_forgotten, outcome_from_stored, read_outcome,
+};
 use abide_types::{InvocationId, InvocationTarget};
 
 use super::waiters::Waiters;
@@ -46,7 +48,7 @@ pub(crate) fn answer(
                 Some(row) if row.status() == Status::Completed => {
                     Some(match !wait && is_forgotten(&row, expiry) {
                         true => Response::NotFound,
-                        false => Response::Finished(retained(&row)),
+                        false => Response::Finished(retained(partition.store, &row)?),
                     })
                 }
                 Some(_) if wait => {
@@ -82,12 +84,12 @@ pub(crate) fn answer(
 }
 
 /// The result of a completed invocation.
-fn retained(row: &state::Invocation) -> Finished {
-    Finished {
-        outcome: outcome_from_stored(row.outcome.clone().unwrap_or_default()),
+fn retained(store: &dyn Store, row: &state::Invocation) -> Result<Finished, StoreError> {
+    Ok(Finished {
+        outcome: outcome_from_stored(read_outcome(store, row)?.unwrap_or_default()),
         expires_at: Some(expires_at(row)),
         target: InvocationTarget::from(&row.target.clone().unwrap_or_default()),
-    }
+    })
 }
 
 fn describe(

@@ -65,7 +65,7 @@ impl Troubles {
     pub(super) fn change(&mut self, from: Option<&Trouble>, to: Option<&Trouble>) {
         // In this order, a part with one invocation keeps its beginning.
         if let Some(trouble) = to {
-            self.add(trouble);
+            self.add(trouble, Tally::of(trouble));
         }
         if let Some(trouble) = from {
             let part = Part::of(trouble);
@@ -89,8 +89,24 @@ impl Troubles {
         Self(parts.collect())
     }
 
-    fn add(&mut self, trouble: &Trouble) {
-        let (mut part, mut one) = (Part::of(trouble), Tally::of(trouble));
+    /// Adds the invocations of a stored tally, if they have failed.
+    pub(super) fn add_tally(&mut self, until: Timestamp, stored: &state::Tally) {
+        if let Some((trouble, failures)) =
+            Trouble::of_tally(until, stored).zip(stored.failures.as_ref())
+        {
+            let first = Tally::of(&trouble);
+            let tally = Tally {
+                count: stored.count,
+                latest: Timestamp(failures.latest),
+                message: first.message.filter(|_| !failures.messages_differ),
+                ..first
+            };
+            self.add(&trouble, tally);
+        }
+    }
+
+    fn add(&mut self, trouble: &Trouble, mut one: Tally) {
+        let mut part = Part::of(trouble);
         let mut message = one.message.take();
         if !self.0.contains_key(&part) && !self.has_room(&part.signature) {
             (part, message) = (shared(part), None);

@@ -6,18 +6,16 @@ use abide_clock::Instant;
 use abide_log::Sequencer;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::Response;
-use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition::{
     ArchiveRequest, Empty, Progress, archive_reply::Kind as Answer, archive_request::Kind as Ask,
 };
-use abide_state_machine::StoreError;
 use abide_state_machine::keys::Table;
 use abide_state_machine::proto::command::Kind;
+use abide_state_machine::{StateMachine, StoreError};
 use abide_types::{Lsn, NodeId};
 
 use super::background::{BackgroundTasks, Outcome};
 use super::backup::{self, Backup, answer};
-use super::expiring::Expiring;
 use super::retention::Retention;
 use super::snapshots::SnapshotSchedule;
 use super::state_expiry;
@@ -42,8 +40,6 @@ pub(crate) struct Maintenance<'a> {
     tickets: Tickets,
     retention: Retention<'a>,
     state_expiry: Sweep<'a>,
-    /// The table whose sweep has waited longest for room.
-    next_to_delete: Option<Table>,
     /// When trimming and snapshots are considered again.
     next_check: Instant,
 }
@@ -60,14 +56,13 @@ impl<'a> Maintenance<'a> {
             tickets: Tickets::default(),
             retention: Retention::new(&context.options, now),
             state_expiry: Sweep::new(Table::State, &context.options, now),
-            next_to_delete: None,
             next_check: now + context.snapshots.options.check_interval,
         }
     }
 
     /// When [`Self::purge`] continues.
     pub(crate) fn next_purge(&self) -> Instant {
-        self.retention.sweep.next_step()
+        self.retention.next_step
     }
 
     /// Proposes to delete the next invocations whose retention has passed.
@@ -75,24 +70,14 @@ impl<'a> Maintenance<'a> {
         &mut self,
         now: Instant,
         partition: &mut Partition<'_>,
-        expiring: &mut Expiring,
+        machine: &mut StateMachine,
     ) -> Result<(), StoreError> {
-        let time = partition.context.expiry();
-        let pause_max = (expiring.is_worth_a_search(time)).then_some(Duration::ZERO);
-        if !self.retention.sweep.is_due(now, pause_max) {
-            return Ok(());
-        }
-        if !self.may_delete(Table::Invocation, partition) {
-            self.retention.sweep.postpone(now);
-            return Ok(());
-        }
-        if let Some(purge) = self.retention.step(expiring, partition.store, time, now)? {
-            probe::reached(Probe::RetentionPurged);
-            partition
-                .proposals
-                .propose(Kind::Purge(purge), Callback::None);
-        }
-        Ok(())
+        self.retention.step(partition, machine, now)
+    }
+
+    /// For how long the oldest expired invocation has waited for its deletion.
+    pub(crate) fn expiry_lag(&self) -> Duration {
+        self.retention.lag
     }
 
     /// When [`Self::expire_state`] continues.
@@ -108,32 +93,20 @@ impl<'a> Maintenance<'a> {
     ) -> Result<(), StoreError> {
         let schema = partition.context.schema.borrow().clone();
         if !(self.state_expiry).is_due(now, state_expiry::pause_max(&schema)) {
-            // The settings can change while it waits for its turn.
-            self.next_to_delete.take_if(|table| *table == Table::State);
             return Ok(());
         }
-        if !self.may_delete(Table::State, partition) {
+        if !has_room_to_delete(&partition.proposals, &partition.context.options) {
             self.state_expiry.postpone(now);
             return Ok(());
         }
         let time = partition.context.expiry();
         let sweep = &mut self.state_expiry;
-        if let Some(expire) = state_expiry::step(sweep, partition.store, &schema, time, now)? {
+        let (store, version) = (&*partition.store, partition.version);
+        if let Some(expire) = state_expiry::step(sweep, store, &schema, version, time, now)? {
             let command = Kind::ExpireState(expire);
             partition.proposals.propose(command, Callback::None);
         }
         Ok(())
-    }
-
-    /// Whether the sweep of a table may propose a command. The sweeps take turns when there is no room for both.
-    fn may_delete(&mut self, table: Table, partition: &Partition<'_>) -> bool {
-        let is_its_turn = *self.next_to_delete.get_or_insert(table) == table;
-        let may_delete =
-            is_its_turn && has_room_to_delete(&partition.proposals, &partition.context.options);
-        if may_delete {
-            self.next_to_delete = None;
-        }
-        may_delete
     }
 
     /// When [`Self::archive`] is due.
@@ -282,11 +255,9 @@ impl<'a> Maintenance<'a> {
 /// Whether few commands of earlier steps are not applied. Together they cover as many rows as the queued commands can create, so
 /// that deleting keeps up in an overloaded partition. On a slow log, requests would wait behind more of them.
 fn has_room_to_delete(proposals: &Proposals<'_>, options: &ProcessorOptions) -> bool {
-    let deleting = proposals.commands().filter(|command| match command {
-        Kind::Purge(purge) => !purge.expired.is_empty(),
-        Kind::ExpireState(_) => true,
-        _ => false,
-    });
+    let deleting = proposals
+        .commands()
+        .filter(|command| matches!(command, Kind::ExpireState(_)));
     let queued = proposals.commands().count().min(options.proposals_max);
     let deleting_max = queued.div_ceil(options.cleanup_rows_max.max(COMMANDS_A_DELETION));
     deleting.count() < deleting_max.max(1)

@@ -7,7 +7,6 @@
 mod background;
 mod backup;
 mod duties;
-pub(super) mod expiring;
 mod retention;
 mod snapshots;
 mod state_expiry;

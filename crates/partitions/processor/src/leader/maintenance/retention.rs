@@ -1,103 +1,133 @@
-//! Finds completed invocations whose retention period has passed, some rows at a time.
+//! Orders the deletion of what has expired, as far as the records of the partition do not keep up with it, and measures the lag.
+//!
+//! Each record deletes more than it writes, so this matters when a partition has become idle. Start at [`Retention::step`].
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_probe::{self as probe, Probe};
 use abide_state_machine::keys::{self, Table};
-use abide_state_machine::proto::{self as state, Purge, Status};
-use abide_state_machine::{
-    NAMES_INCOMPLETE, Store, StoreError, expires_at, journal_expires_at, lacks_name, purge_at,
-};
-use abide_types::Timestamp;
+use abide_state_machine::proto::{self as state, Purge, Status, command::Kind};
+use abide_state_machine::{StateMachine, Store, StoreError, expires_at, journal_expires_at};
+use abide_types::{Feature, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::expiring::Expiring;
 use super::sweep::Sweep;
+use crate::leader::partition::Partition;
+use crate::leader::proposals::Callback;
 use crate::limits::ProcessorOptions;
 
-/// The search for expired invocations.
+/// How often a leader looks for work. A partition with few calls pays a record for each time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The deletion of expired invocations.
 pub(super) struct Retention<'a> {
-    pub(super) sweep: Sweep<'a>,
-    /// Whether the table of names was incomplete when the walk began, and has all that it has found.
-    completes_names: bool,
+    pub(super) next_step: Instant,
+    /// For how long the oldest expired invocation has waited for its deletion.
+    pub(super) lag: Duration,
+    /// Used while a node of the cluster is too old for the index.
+    unindexed: Sweep<'a>,
 }
 
 impl<'a> Retention<'a> {
     pub(super) fn new(options: &'a ProcessorOptions, now: Instant) -> Self {
         Self {
-            sweep: Sweep::new(Table::Invocation, options, now),
-            completes_names: false,
+            next_step: now + options.cleanup_step_interval,
+            lag: Duration::ZERO,
+            unindexed: Sweep::new(Table::Invocation, options, now),
         }
     }
 
-    /// Examines the next invocations, and returns the command that deletes the expired ones among them.
+    /// Proposes a `Purge` if there is work and the last one is applied.
     pub(super) fn step(
         &mut self,
-        expiring: &mut Expiring,
-        store: &dyn Store,
-        time: Timestamp,
+        partition: &mut Partition<'_>,
+        machine: &mut StateMachine,
         now: Instant,
-    ) -> Result<Option<Purge>, StoreError> {
-        let rows_max = self.sweep.deleted_rows_max();
-        let mut expired = Vec::new();
-        let (mut read, mut deleted) = (0, 0_u32);
-        if !self.sweep.is_walking() {
-            *expiring = Expiring::default();
-            let names = store.get(&keys::table_start(Table::Name))?;
-            self.completes_names = names.as_deref() == Some(NAMES_INCOMPLETE);
+    ) -> Result<(), StoreError> {
+        let (options, time) = (&partition.context.options, partition.context.expiry());
+        self.next_step = now + options.cleanup_step_interval;
+        let upkeep = machine.upkeep(partition.store)?;
+        self.lag = upkeep
+            .expires_at
+            .map_or(Duration::ZERO, |at| time.since(at));
+        partition.context.metrics.expiry_lag(partition.id, self.lag);
+        let deletes = |command: &Kind| matches!(command, Kind::Purge(it) if 0 < it.rows_max);
+        if partition.proposals.commands().any(deletes) {
+            return Ok(());
         }
-        self.sweep.step(store, now, |key, value| {
-            read += 1;
-            // A damaged row is skipped here. It stops the partition when it is used.
-            let (Some(id), Ok(row)) = (
-                keys::parse_invocation(key),
-                state::Invocation::decode(value.clone()),
-            ) else {
-                return ControlFlow::Continue(());
-            };
-            self.completes_names &= !lacks_name(&row);
-            let whole = expires_at(&row) <= time;
-            let journal = row.journal_length > 0 && journal_expires_at(&row) <= time;
-            if row.status() != Status::Completed {
-                expiring.add_unfinished();
-            } else if whole || journal {
-                if !whole {
-                    expiring.add(expires_at(&row));
-                }
+        let purge = if !Feature::History.is_in(partition.version) {
+            let purge = search(&mut self.unindexed, partition.store, time, now)?;
+            self.next_step = self.unindexed.next_step();
+            purge
+        } else if upkeep.has_other_work || upkeep.expires_at.is_some_and(|at| at <= time) {
+            // Most invocations have two rows.
+            let rows_max =
+                (2 * options.cleanup_rows_max as u32).min(options.cleanup_deleted_rows_max);
+            Some(Purge {
+                rows_max,
+                seen: partition.store.applied().0,
+                ..Purge::default()
+            })
+        } else {
+            self.next_step = now + options.cleanup_interval.min(CHECK_INTERVAL);
+            None
+        };
+        if let Some(purge) = purge {
+            probe::reached(Probe::RetentionPurged);
+            (partition.proposals).propose(Kind::Purge(purge), Callback::None);
+        }
+        Ok(())
+    }
+}
+
+/// Examines the next invocations, and returns the command that deletes the expired ones among them.
+fn search(
+    sweep: &mut Sweep<'_>,
+    store: &dyn Store,
+    time: Timestamp,
+    now: Instant,
+) -> Result<Option<Purge>, StoreError> {
+    if !sweep.is_due(now, None) {
+        return Ok(None);
+    }
+    let rows_max = sweep.deleted_rows_max();
+    let (mut expired, mut rows) = (Vec::new(), 0_u32);
+    sweep.step(store, now, |key, value| {
+        // A damaged row is skipped here. It stops the partition when it is used.
+        if let (Some(id), Ok(row)) = (
+            keys::parse_invocation(key),
+            state::Invocation::decode(value.clone()),
+        ) && row.status() == Status::Completed
+        {
+            let journal_only = time < expires_at(&row);
+            if !journal_only || 0 < row.journal_length && journal_expires_at(&row) <= time {
                 expired.push(state::Expired {
                     id: Bytes::from(id),
                     incarnation: row.incarnation,
-                    journal_only: !whole,
+                    journal_only,
                 });
-                let journal_rows = row.journal_length.saturating_sub(row.packed_entries);
-                let more = journal_rows.saturating_add(row.event_count);
-                deleted = more.saturating_add(deleted).saturating_add(1);
-                if rows_max <= deleted {
-                    // Part of this invocation may remain, so the next step begins with it.
-                    return ControlFlow::Break(());
-                }
-            } else {
-                expiring.add(purge_at(&row));
+                rows = rows.saturating_add(row.journal_length - row.packed_entries + 1);
             }
-            ControlFlow::Continue(())
-        })?;
-        self.sweep.adapt(!expired.is_empty());
-        self.sweep.pace(expired.len(), read);
-        let completes_names = self.completes_names && !self.sweep.is_walking();
-        Ok((!expired.is_empty() || completes_names).then_some(Purge {
-            expired,
-            rows_max,
-            completes_names,
-        }))
-    }
+        }
+        match rows < rows_max {
+            true => ControlFlow::Continue(()),
+            // Part of this invocation may remain, so the next step begins with it.
+            false => ControlFlow::Break(()),
+        }
+    })?;
+    Ok((!expired.is_empty()).then_some(Purge {
+        expired,
+        rows_max,
+        ..Purge::default()
+    }))
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use std::time::Duration;
-
     use abide_types::{InvocationId, PartitionKey};
 
     use super::super::sweep::BYTES_A_STEP;
@@ -108,78 +138,15 @@ mod tests {
         keys::invocation(&InvocationId::new(PartitionKey(number), [0; 16]))
     }
 
-    /// The command of the next step, when all completed invocations have expired.
-    fn step(search: &mut Retention<'_>, rows: &MemoryRows) -> Purge {
-        let (expiring, now) = (&mut Expiring::default(), search.sweep.next_step());
-        let purge = search.step(expiring, rows, Timestamp(u64::MAX), now);
-        purge.unwrap().unwrap_or_default()
-    }
-
-    fn found(search: &mut Retention<'_>, rows: &MemoryRows) -> usize {
-        step(search, rows).expired.len()
+    /// The invocations that the next step finds, when all completed ones have expired.
+    fn found(sweep: &mut Sweep<'_>, rows: &MemoryRows) -> usize {
+        while !sweep.is_due(sweep.next_step(), None) {}
+        let purge = search(sweep, rows, Timestamp(u64::MAX), sweep.next_step());
+        purge.unwrap().unwrap_or_default().expired.len()
     }
 
     #[test]
-    fn steps_are_short_while_they_find_nothing() {
-        let mut rows = MemoryRows::default();
-        for number in 0..2000 {
-            let mut row = state::Invocation::default();
-            if 500 <= number {
-                row.set_status(Status::Completed);
-            }
-            rows.put(key(number), row.encode_to_vec().into());
-        }
-        let options = ProcessorOptions::default();
-        let mut search = Retention::new(&options, abide_clock::now());
-        let steps = [(); 3].map(|()| found(&mut search, &rows));
-        assert_eq!(steps, [0, 32, 500]);
-    }
-
-    #[test]
-    fn a_walk_is_faster_the_more_has_expired() {
-        let options = ProcessorOptions::default();
-        for (one_of, intervals) in [(1, 1), (4, 1), (5, 4), (10, 10), (500, 15)] {
-            let mut rows = MemoryRows::default();
-            for number in 0..1000 {
-                let mut row = state::Invocation::default();
-                if number % one_of == 0 {
-                    row.set_status(Status::Completed);
-                }
-                rows.put(key(number), row.encode_to_vec().into());
-            }
-            let mut search = Retention::new(&options, abide_clock::now());
-            let begun = search.sweep.next_step();
-            assert_ne!(found(&mut search, &rows), 0);
-            let pause = search.sweep.next_step() - begun;
-            assert_eq!(pause, options.cleanup_step_interval * intervals, "{one_of}");
-        }
-    }
-
-    #[test]
-    fn the_names_are_complete_when_a_whole_walk_has_found_none_missing() {
-        let mut rows = MemoryRows::default();
-        rows.put(keys::table_start(Table::Name), NAMES_INCOMPLETE.into());
-        let unnamed = state::Invocation {
-            idempotency_key: Some("from an earlier version".into()),
-            ..Default::default()
-        };
-        rows.put(key(1), unnamed.encode_to_vec().into());
-        rows.put(key(2), Bytes::new());
-        rows.put(key(3), Bytes::new());
-        let options = ProcessorOptions {
-            cleanup_rows_max: 1,
-            ..ProcessorOptions::default()
-        };
-        let mut search = Retention::new(&options, abide_clock::now());
-        let steps = [(); 3].map(|()| step(&mut search, &rows).completes_names);
-        assert_eq!(steps, [false; 3]);
-        rows.delete(key(1));
-        let steps = [(); 2].map(|()| step(&mut search, &rows).completes_names);
-        assert_eq!(steps, [false, true]);
-    }
-
-    #[test]
-    fn a_step_ends_after_a_large_row() {
+    fn a_step_of_the_search_ends_after_a_large_row() {
         let mut rows = MemoryRows::default();
         for number in 1..=2 {
             let row = state::Invocation {
@@ -190,15 +157,15 @@ mod tests {
             rows.put(key(number), row.encode_to_vec().into());
         }
         let options = ProcessorOptions::default();
-        let mut search = Retention::new(&options, abide_clock::now());
+        let mut sweep = Sweep::new(Table::Invocation, &options, abide_clock::now());
         for _ in 1..=2 {
-            assert_eq!(found(&mut search, &rows), 1);
+            assert_eq!(found(&mut sweep, &rows), 1);
         }
-        assert!(!search.sweep.is_walking());
+        assert_eq!(sweep.position(), None);
     }
 
     #[test]
-    fn the_first_walk_begins_soon_and_a_step_deletes_a_limited_number_of_rows() {
+    fn a_step_of_the_search_deletes_a_limited_number_of_rows() {
         let mut rows = MemoryRows::default();
         let row = |journal_length| state::Invocation {
             journal_length,
@@ -210,14 +177,12 @@ mod tests {
             let row = row(options.cleanup_deleted_rows_max / 2 + 1);
             rows.put(key(number), row.encode_to_vec().into());
         }
-        let now = abide_clock::now();
-        let mut search = Retention::new(&options, now);
-        assert!(search.sweep.next_step() <= now + Duration::from_secs(60));
-        assert_eq!(found(&mut search, &rows), 2);
+        let mut sweep = Sweep::new(Table::Invocation, &options, abide_clock::now());
+        assert_eq!(found(&mut sweep, &rows), 2);
         rows.delete(key(1));
         rows.put(key(2), row(1).encode_to_vec().into());
         assert_eq!(
-            found(&mut search, &rows),
+            found(&mut sweep, &rows),
             2,
             "the rest of the second one, and the third one"
         );

@@ -1,4 +1,7 @@
 //! Finds objects whose state has expired, some rows at a time.
+//!
+//! The settings of a service apply to state that is stored already, so no index has the time of its expiry. The position of the
+//! search is stored, so that it reaches the last row although leaders change.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -6,11 +9,15 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_schema::{Schema, StateExpiry};
+use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{ExpireState, UnusedObject};
 use abide_state_machine::{Store, StoreError, keys, last_state_use};
-use abide_types::Timestamp;
+use abide_types::{Feature, Timestamp};
 
 use super::sweep::Sweep;
+
+/// The position is stored after this many steps, also if they have found nothing.
+const STEPS_A_POSITION: u64 = 32;
 
 /// The longest pause between two searches: half of the shortest retention. Operators can read expired state
 /// until it is deleted.
@@ -25,6 +32,7 @@ pub(super) fn step(
     sweep: &mut Sweep<'_>,
     store: &dyn Store,
     schema: &Schema,
+    version: u32,
     time: Timestamp,
     now: Instant,
 ) -> Result<Option<ExpireState>, StoreError> {
@@ -40,9 +48,28 @@ pub(super) fn step(
         sweep.end_walk(now);
         return Ok(None);
     }
-    let objects = expired(sweep, store, &limits, now)?;
-    let rows_max = sweep.deleted_rows_max();
-    Ok((!objects.is_empty()).then_some(ExpireState { objects, rows_max }))
+    search(sweep, store, &limits, Feature::History.is_in(version), now)
+}
+
+fn search(
+    sweep: &mut Sweep<'_>,
+    store: &dyn Store,
+    limits: &BTreeMap<&str, Timestamp>,
+    stores_position: bool,
+    now: Instant,
+) -> Result<Option<ExpireState>, StoreError> {
+    let stored = store.get(&keys::table_start(Table::StateUse))?;
+    sweep.resume(stored.clone());
+    let objects = expired(sweep, store, limits, now)?;
+    let has_news = match sweep.position() {
+        Some(_) => stores_position && sweep.steps().is_multiple_of(STEPS_A_POSITION),
+        None => stored.is_some(),
+    };
+    Ok((has_news || !objects.is_empty()).then(|| ExpireState {
+        objects,
+        rows_max: sweep.deleted_rows_max(),
+        position: sweep.position().cloned().unwrap_or_default(),
+    }))
 }
 
 fn expired(
@@ -81,7 +108,6 @@ fn expired(
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use abide_state_machine::keys::Table;
     use bytes::Bytes;
 
     use super::*;
@@ -101,10 +127,43 @@ mod tests {
                     .into_iter()
                     .map(|object| object.service + "/" + &object.key),
             );
-            if !sweep.is_walking() {
+            if sweep.position().is_none() {
                 return found;
             }
         }
+    }
+
+    #[test]
+    fn the_search_reaches_the_last_object_although_leaders_change() {
+        let options = ProcessorOptions {
+            cleanup_rows_max: 1,
+            ..ProcessorOptions::default()
+        };
+        let mut rows = MemoryRows::default();
+        for number in 0..3 * STEPS_A_POSITION {
+            rows.put(
+                keys::state("Other", &format!("{number:03}"), b""),
+                Bytes::new(),
+            );
+        }
+        rows.put(keys::state("Cart", "zzz", b""), Bytes::new());
+        let (limits, now) = (BTreeMap::from([("Cart", Timestamp(1))]), abide_clock::now());
+        let mut lead = || {
+            let mut sweep = Sweep::new(Table::State, &options, now);
+            let mut found = 0;
+            for _ in 0..STEPS_A_POSITION + 2 {
+                let Some(command) = search(&mut sweep, &rows, &limits, true, now).unwrap() else {
+                    continue;
+                };
+                found += command.objects.len();
+                match command.position.is_empty() {
+                    true => rows.delete(keys::table_start(Table::StateUse)),
+                    false => rows.put(keys::table_start(Table::StateUse), command.position),
+                }
+            }
+            found
+        };
+        assert_eq!([lead(), lead(), lead()], [0, 0, 1]);
     }
 
     #[test]

@@ -12,10 +12,6 @@ use crate::limits::ProcessorOptions;
 
 /// A step ends early after this many bytes: rows contain results and state.
 pub(super) const BYTES_A_STEP: usize = 1 << 20;
-/// After a step that has found nothing, the next one reads this fraction of the rows. A backlog then does not delay other work.
-const FRUITLESS_DIVISOR: usize = 16;
-/// A paced walk has its full speed if it deletes one of this many rows.
-const READS_A_DELETION_AT_FULL_SPEED: usize = 4;
 /// When a new leader begins its first walk at the latest. Not after a whole interval, because leaders can change more often.
 const FIRST_WALK_AFTER: Duration = Duration::from_secs(30);
 /// The shortest pause between two walks that a retention can demand.
@@ -32,8 +28,8 @@ pub(super) struct Sweep<'a> {
     pause: Range<Instant>,
     /// Where the next step begins; `None` between two walks.
     at: Option<Bytes>,
-    /// The number of rows that it reads.
-    rows_max: usize,
+    /// The steps of all walks.
+    steps: u64,
 }
 
 impl<'a> Sweep<'a> {
@@ -45,7 +41,7 @@ impl<'a> Sweep<'a> {
             next_step: first_walk.min(now + SETTINGS_WITHIN),
             pause: now..first_walk,
             at: None,
-            rows_max: options.cleanup_rows_max,
+            steps: 0,
         }
     }
 
@@ -79,11 +75,12 @@ impl<'a> Sweep<'a> {
         now: Instant,
         mut visit: impl FnMut(&[u8], &Bytes) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
+        self.steps += 1;
         let from = self.at.take();
         let from = from.unwrap_or_else(|| keys::table_start(self.table));
         let (mut rows, mut bytes) = (0, 0);
         store.scan(&from, &keys::table_end(self.table), &mut |key, value| {
-            let is_full = self.rows_max <= rows || BYTES_A_STEP <= bytes;
+            let is_full = self.options.cleanup_rows_max <= rows || BYTES_A_STEP <= bytes;
             if is_full || visit(key, value).is_break() {
                 self.at = Some(Bytes::copy_from_slice(key));
                 return ControlFlow::Break(());
@@ -99,22 +96,19 @@ impl<'a> Sweep<'a> {
         Ok(())
     }
 
-    /// Adapts the next step to whether the last one has found something to delete.
-    pub(super) fn adapt(&mut self, has_found: bool) {
-        self.rows_max = match has_found || !self.is_walking() {
-            true => self.options.cleanup_rows_max,
-            false => self.options.cleanup_rows_max.div_ceil(FRUITLESS_DIVISOR),
-        };
+    /// Lets a walk that has not begun continue that of a former leader.
+    pub(super) fn resume(&mut self, at: Option<Bytes>) {
+        self.at = self.at.take().or(at);
     }
 
-    /// Delays the next step if the last one has found few of the rows that it has read. Deletions then flow at the rate at
-    /// which rows expire, instead of slowing calls in bursts. A walk that falls behind finds more and speeds up.
-    pub(super) fn pace(&mut self, found: usize, read: usize) {
-        if self.is_walking() && 0 < found {
-            let missing = read.saturating_sub(found * READS_A_DELETION_AT_FULL_SPEED);
-            let steps = (FRUITLESS_DIVISOR - 1) * missing / read;
-            self.next_step += self.options.cleanup_step_interval * steps as u32;
-        }
+    /// Where the next step begins; `None` between two walks.
+    pub(super) fn position(&self) -> Option<&Bytes> {
+        self.at.as_ref()
+    }
+
+    /// The steps of all walks.
+    pub(super) fn steps(&self) -> u64 {
+        self.steps
     }
 
     /// Leaves out one step.
@@ -127,11 +121,6 @@ impl<'a> Sweep<'a> {
         self.at = None;
         self.pause = now..now + self.options.cleanup_interval;
         self.next_step = self.pause.end.min(now + PAUSE_MIN);
-    }
-
-    /// Whether a walk has begun and not ended.
-    pub(super) fn is_walking(&self) -> bool {
-        self.at.is_some()
     }
 }
 

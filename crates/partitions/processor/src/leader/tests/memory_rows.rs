@@ -29,8 +29,8 @@ impl Store for MemoryRows {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        for (key, value) in &self.0 {
-            if key.as_ref() >= from && key.as_ref() < to && visit(key, value).is_break() {
+        for (key, value) in self.0.range(Bytes::copy_from_slice(from)..) {
+            if to <= key.as_ref() || visit(key, value).is_break() {
                 break;
             }
         }

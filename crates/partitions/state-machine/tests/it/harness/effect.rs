@@ -54,6 +54,16 @@ pub fn get(key: &str, completion: u32) -> state::AttemptEffect {
     command(MessageType::GetLazyState, &message)
 }
 
+/// A read of state that came with the start.
+pub fn got(key: &str, text: &str) -> state::AttemptEffect {
+    let message = wire::GetEagerStateCommand {
+        key: Bytes::copy_from_slice(key.as_bytes()),
+        result: value(text).map(wire::get_eager_state_command::Result::Value),
+        ..Default::default()
+    };
+    command(MessageType::GetEagerState, &message)
+}
+
 pub fn run(name: &str, completion: u32) -> state::AttemptEffect {
     let message = wire::RunCommand {
         result_completion_id: completion,

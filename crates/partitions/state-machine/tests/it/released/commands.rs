@@ -230,9 +230,10 @@ fn purge(leader: &Proposer) -> Option<Kind> {
         })
     });
     Some(Kind::Purge(state::Purge {
-        expired: expired.collect(),
+        expired: expired.take(leader.one_of([0, 4])).collect(),
         rows_max: leader.one_of([0, 0, 3]),
-        completes_names: leader.invocation(abide_state_machine::lacks_name).is_none(),
+        seen: leader.applied.0,
+        ..Default::default()
     }))
 }
 
@@ -375,6 +376,7 @@ fn expire_state(leader: &Proposer) -> Option<Kind> {
             used_before: leader.now - 300,
         }],
         rows_max: leader.one_of([1, 100]),
+        ..Default::default()
     }))
 }
 

@@ -1,10 +1,11 @@
 //! Random effects of attempts. Start at [`attempt`].
 
 use abide_service_protocol::{MessageType, proto as wire};
+use abide_state_machine::Sharer;
 use abide_state_machine::proto::{
     self as state, AttemptEffect, Status, attempt_effect, command::Kind,
 };
-use abide_types::AwakeableId;
+use abide_types::{AwakeableId, Feature};
 
 use super::proposer::Proposer;
 use crate::harness::effect::{self, command};
@@ -45,9 +46,16 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
             completion,
             completion.saturating_sub(2),
         ])),
-        2..=4 => effects.extend([effect::output("out"), effect::end()]),
+        2..=4 => effects.extend([effect::output(&value(leader)), effect::end()]),
         5 => effects.extend([command(MessageType::Output, &failure), effect::end()]),
         _ => {}
+    }
+    if Feature::SharedValues.is_in(leader.version) {
+        let store = &leader.stores[usize::from(leader.partition.0)];
+        let mut sharer = Sharer::new(store, leader.applied, service != "Svc", [].iter());
+        effects
+            .iter_mut()
+            .for_each(|it| _ = sharer.share(it).unwrap());
     }
     Some(Kind::AttemptEffects(state::AttemptEffects {
         id: id.into(),
@@ -73,8 +81,15 @@ fn state_step(leader: &Proposer, completion: u32) -> AttemptEffect {
         1 => effect::get(leader.name(), completion),
         2 => command(MessageType::GetLazyStateKeys, &plain),
         3 => command(MessageType::ClearAllState, &wire::Void {}),
-        _ => effect::set(leader.name(), leader.one_of(["1", "longer"])),
+        4 => effect::got(leader.name(), &value(leader)),
+        _ => effect::set(leader.name(), &value(leader)),
     }
+}
+
+/// Some values are large, and have pieces in common.
+fn value(leader: &Proposer) -> String {
+    let numbers = leader.one_of([1, 1, 5, 1500, 3000]);
+    (0..numbers).map(|number: u32| number.to_string()).collect()
 }
 
 fn promise_step(leader: &Proposer, completion: u32) -> AttemptEffect {

@@ -19,6 +19,8 @@ pub struct Proposer {
     pub stores: Vec<MapStore>,
     pub partition: PartitionId,
     pub version: u32,
+    /// The last record of its partition.
+    pub applied: abide_types::Lsn,
     pub now: u64,
 }
 

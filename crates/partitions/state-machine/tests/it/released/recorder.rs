@@ -22,6 +22,7 @@ pub fn record(seed: u64, versions: &[u32]) -> Vec<Vec<Bytes>> {
         stores: vec![MapStore::default(); PARTITIONS.into()],
         partition: PartitionId(0),
         version: 0,
+        applied: Lsn::ZERO,
         now: 10_000,
     };
     for (version, number) in versions
@@ -30,6 +31,7 @@ pub fn record(seed: u64, versions: &[u32]) -> Vec<Vec<Bytes>> {
     {
         proposer.version = version;
         proposer.partition = PartitionId(number % PARTITIONS);
+        proposer.applied = Lsn(logs[usize::from(proposer.partition.0)].len() as u64);
         // Rows are kept for some time after their retention.
         proposer.now += if proposer.one_in(150) {
             3_600_000

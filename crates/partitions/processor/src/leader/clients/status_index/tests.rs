@@ -1,5 +1,10 @@
 use abide_partition_client::api::InvocationStatus::{Completed, Paused, Running};
+use abide_state_machine::{counted_until, keys, proto as state};
+use abide_types::PartitionKey;
+use prost::Message as _;
 
+use super::lists::{INVOKED_MAX, LATEST_MAX, OLDEST_MAX};
+use super::walk::{BYTES_A_STEP, ROWS_A_STEP};
 use super::*;
 use crate::leader::tests::MemoryRows;
 

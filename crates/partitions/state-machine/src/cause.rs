@@ -1,7 +1,9 @@
 //! Reduces a message to its cause, which is the same for messages that differ only in ids and numbers. Start at [`cause_of`].
+//!
+//! The keys of tallies depend on it, so a change needs a new version of the state machine.
 
 /// The characters of a cause that are kept.
-pub(crate) const CAUSE_CHARS_MAX: usize = 200;
+pub const CAUSE_CHARS_MAX: usize = 200;
 
 /// The first line of a message, with `*` for each id, number or list of them.
 pub fn cause_of(message: &str) -> String {

@@ -1,0 +1,222 @@
+//! Walks over the index of a real state machine.
+
+use abide_service_protocol::RawEntry;
+use abide_state_machine::proto::{self as state, Operation, command::Kind};
+use abide_state_machine::{Action, StateMachine, VERSION, keys};
+use abide_types::{Lsn, PartitionId, PartitionKey};
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::lists::LATEST_MAX;
+use super::*;
+use crate::leader::tests::MemoryRows;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// A partition with the index of a leader that has seen everything, and with that of a new leader.
+struct World {
+    rows: MemoryRows,
+    machine: StateMachine,
+    lsn: Lsn,
+    time: u64,
+    old: StatusIndex,
+    new: StatusIndex,
+}
+
+impl World {
+    fn new() -> Self {
+        let mut world = Self {
+            rows: MemoryRows::default(),
+            machine: StateMachine::new(PartitionId(0), 1),
+            lsn: Lsn::ZERO,
+            time: 1000,
+            old: StatusIndex::new(abide_clock::now()),
+            new: StatusIndex::new(abide_clock::now()),
+        };
+        world.apply(Kind::AnnounceLeader(state::AnnounceLeader {
+            epoch: 1,
+            state_machine_version: VERSION,
+            ..Default::default()
+        }));
+        step(&mut world.old, &world.rows).unwrap();
+        world
+    }
+
+    fn apply(&mut self, kind: Kind) {
+        (self.lsn, self.time) = (self.lsn.next(), self.time + 1);
+        let batch = state::Batch {
+            at: self.time,
+            commands: vec![state::Command { kind: Some(kind) }],
+            ..Default::default()
+        };
+        let applied = self.machine.apply(&mut self.rows, self.lsn, batch);
+        for action in applied.unwrap().actions {
+            for index in [&mut self.old, &mut self.new] {
+                match action.clone() {
+                    Action::StatusChanged {
+                        id,
+                        service,
+                        created_at,
+                        counted_until,
+                        from,
+                        to,
+                    } => {
+                        index.change(service, Listed { created_at, id }, counted_until, from, to);
+                    }
+                    Action::TroubleChanged { id, from, to } => {
+                        index.change_trouble(&id, from.as_deref(), to.as_deref())
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// A tenth of the invocations fail, and the others are killed, unless they remain unfinished.
+    fn call(&mut self, number: u64, completes: bool) -> InvocationId {
+        let id = InvocationId::new(PartitionKey(number.reverse_bits()), [0; 16]);
+        self.apply(Kind::Invoke(state::Invoke {
+            id: id.into(),
+            target: Some(state::Target {
+                service: ["A", "B"][number as usize % 2].to_owned(),
+                ..Default::default()
+            }),
+            input: RawEntry::input(Vec::new(), Bytes::new()).payload,
+            completion_retention_ms: DAY_MS,
+            journal_retention_ms: DAY_MS,
+            ..Default::default()
+        }));
+        match (completes, number % 10) {
+            (false, _) => {}
+            (true, 0) => self.fail(&id, &format!("order {number} is locked")),
+            (true, _) => self.operate(&id, Operation::Kill),
+        }
+        id
+    }
+
+    fn fail(&mut self, id: &InvocationId, message: &str) {
+        let row = self.rows.get(&keys::invocation(id)).unwrap().unwrap();
+        let row = state::Invocation::decode(row).unwrap();
+        self.apply(Kind::Fail(state::Fail {
+            id: id.into(),
+            incarnation: row.incarnation,
+            start: row.starts,
+            failure: Some(state::Failure {
+                code: 500,
+                message: message.to_owned(),
+                ..Default::default()
+            }),
+        }));
+    }
+
+    fn operate(&mut self, id: &InvocationId, operation: Operation) {
+        self.apply(Kind::Operate(state::Operate {
+            id: id.into(),
+            operation: operation.into(),
+            ..Default::default()
+        }));
+    }
+
+    /// The summaries of the old and the new leader, without where their lists end.
+    fn summaries(&mut self, limit: usize, oldest_first: bool) -> [PartitionSummary; 2] {
+        let now = abide_clock::now();
+        let attempts = &Attempts::new(&Default::default(), 1, &Default::default(), now);
+        let filter = SummaryFilter {
+            limit,
+            oldest_first,
+            counts_troubles: true,
+            lists_invoked: true,
+            ..SummaryFilter::default()
+        };
+        [&mut self.old, &mut self.new].map(|index| {
+            let (store, now) = (&self.rows, index.next_step);
+            let mut summary = index.summarize(
+                &filter,
+                Known { attempts, store },
+                Timestamp(self.time),
+                now,
+            );
+            summary
+                .counts
+                .sort_by_key(|it| (it.service.clone(), it.status.name()));
+            let last = summary.latest.last().zip(summary.forgotten.take());
+            assert!(last.is_none_or(|(last, forgotten)| filter.compare(last, &forgotten).is_lt()));
+            summary
+        })
+    }
+}
+
+/// The rows that the next step reads. `None` after the last one.
+fn step(index: &mut StatusIndex, rows: &MemoryRows) -> Option<usize> {
+    Some(index.step(rows, index.next_step()?).unwrap())
+}
+
+#[test]
+fn a_new_leader_reads_as_many_rows_whatever_the_history() {
+    let read = [4000, 16_000].map(|history| {
+        let mut world = World::new();
+        (0..history).for_each(|number| _ = world.call(number, 20 <= number));
+        let read: usize = std::iter::from_fn(|| step(&mut world.new, &world.rows)).sum();
+        let [old, new] = world.summaries(100, false);
+        assert_eq!(old, new);
+        assert_eq!(new.counts.iter().map(|it| it.count).sum::<u64>(), history);
+        assert_eq!(
+            (new.latest.len(), new.troubles.unwrap().counts.len()),
+            (100, 1)
+        );
+        read
+    });
+    assert!(
+        read.iter()
+            .all(|rows| (2 * LATEST_MAX..2 * LATEST_MAX + 300).contains(rows)),
+        "{read:?}"
+    );
+}
+
+#[test]
+fn changes_during_a_walk_over_the_index_count_once() {
+    let mut world = World::new();
+    let mut ids = Vec::new();
+    for number in 0..3000 {
+        // Each has a tally of its own.
+        world.time += 25_000;
+        ids.push(world.call(number, number % 3 != 0));
+    }
+    let (mut number, mut steps) = (3000, 0);
+    while step(&mut world.new, &world.rows).is_some() {
+        steps += 1;
+        for change in 0..30 {
+            let index = (steps * 31 + change * 97) % 1000 * 3;
+            world.operate(&ids[index], [Operation::Pause, Operation::Kill][change % 2]);
+            // The times of an incident stay as they were when one of its invocations is deleted.
+            world.operate(
+                &ids[index + 1 + usize::from(index % 10 == 9)],
+                Operation::Purge,
+            );
+            number += 1;
+            world.call(number, change % 2 == 0);
+        }
+    }
+    assert!(10 < steps, "{steps}");
+    let [old, new] = world.summaries(500, false);
+    let troubles = |it: &PartitionSummary| {
+        let counts = it.troubles.iter().flat_map(|it| &it.counts);
+        counts
+            .map(|(part, tally)| (part.clone(), tally.count))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(troubles(&old), troubles(&new));
+    assert_eq!((old.counts, old.latest), (new.counts, new.latest));
+}
+
+#[test]
+fn the_oldest_of_a_long_history_are_found_on_request() {
+    let mut world = World::new();
+    (0..4000).for_each(|number| _ = world.call(number, true));
+    while step(&mut world.new, &world.rows).is_some() {}
+    let [_, new] = world.summaries(5, true);
+    assert_eq!((new.latest.len(), new.complete), (0, false));
+    while step(&mut world.new, &world.rows).is_some() {}
+    let [old, new] = world.summaries(5, true);
+    assert_eq!(old, new);
+}

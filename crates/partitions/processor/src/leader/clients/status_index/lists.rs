@@ -1,0 +1,285 @@
+//! The counts of the invocations of each service and status, and the latest and the oldest of them. Start at [`Services`].
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use abide_clock::random::HashMap;
+use abide_partition_client::api::InvocationStatus;
+use abide_partition_client::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
+use abide_state_machine::STATUSES;
+use abide_state_machine::proto::Status;
+use abide_types::{InvocationId, PartitionKey, Timestamp};
+
+use crate::leader::attempts::invoked::Attempts;
+
+/// The latest invocations of one service and status that are remembered.
+pub(super) const LATEST_MAX: usize = 1000;
+/// The oldest ones that are remembered besides. Those in between are only counted.
+pub(super) const OLDEST_MAX: usize = 200;
+/// Invocations in memory that are counted as backing off. Any more are counted as running.
+const FAILING_MAX: usize = 5000;
+/// The most invoked invocations that a summary lists.
+pub(super) const INVOKED_MAX: u64 = 1024;
+
+/// The invocations of each service, by stored status.
+#[derive(Default)]
+pub(super) struct Services(HashMap<String, [Invocations; STATUSES.len()]>);
+
+/// The invocations of one service and status: the oldest, those that are only counted, and the latest.
+#[derive(Default)]
+struct Invocations {
+    count: u64,
+    /// The number of completed ones whose retention ends at each time. Their rows are deleted later.
+    expiring: BTreeMap<Timestamp, u64>,
+    /// All that are later than `behind`.
+    latest: BTreeSet<Listed>,
+    behind: Option<Listed>,
+    /// All up to `behind` that are earlier than `ahead`.
+    oldest: BTreeSet<Listed>,
+    ahead: Option<Listed>,
+}
+
+impl Services {
+    pub(super) fn change(
+        &mut self,
+        service: String,
+        listed: Listed,
+        until: Timestamp,
+        from: Option<Status>,
+        to: Option<Status>,
+    ) {
+        let statuses = self.0.entry(service).or_default();
+        if let Some(from) = from {
+            statuses[from as usize].remove(&listed);
+        }
+        if let Some(to) = to {
+            statuses[to as usize].insert(listed);
+        }
+        let expiring = &mut statuses[Status::Completed as usize].expiring;
+        if from == Some(Status::Completed)
+            && let Entry::Occupied(mut count) = expiring.entry(until)
+        {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+        if to == Some(Status::Completed) {
+            *expiring.entry(until).or_default() += 1;
+        }
+    }
+
+    /// Counts completed invocations without knowing them.
+    pub(super) fn count_completed(&mut self, service: &str, until: Timestamp, count: u64) {
+        let completed = self.completed(service);
+        completed.count += count;
+        *completed.expiring.entry(until).or_default() += count;
+    }
+
+    /// Lists one of them.
+    pub(super) fn remember_completed(&mut self, service: &str, listed: Listed) {
+        self.completed(service).remember(listed);
+    }
+
+    /// Takes note that those which are not listed were created `until` a time.
+    pub(super) fn forget_completed(&mut self, service: &str, until: Timestamp) {
+        let completed = self.completed(service);
+        if completed.count == (completed.latest.len() + completed.oldest.len()) as u64 {
+            return;
+        }
+        let first_at = |created_at| Listed {
+            created_at,
+            id: InvocationId::new(PartitionKey(0), [0; 16]),
+        };
+        let behind = first_at(Timestamp(until.0.saturating_add(1)));
+        completed.latest.retain(|listed| behind < *listed);
+        completed.behind = completed.behind.max(Some(behind));
+        completed.oldest.clear();
+        completed.ahead = Some(first_at(Timestamp(0)));
+    }
+
+    fn completed(&mut self, service: &str) -> &mut Invocations {
+        &mut self.0.entry(service.to_owned()).or_default()[Status::Completed as usize]
+    }
+
+    /// All invoked invocations, unless they are many or some are only counted.
+    pub(super) fn invoked(&self) -> Option<Vec<InvocationId>> {
+        let services = self.0.values().map(|it| &it[Status::Invoked as usize]);
+        let count: u64 = services.clone().map(|invoked| invoked.count).sum();
+        if INVOKED_MAX < count {
+            return None;
+        }
+        let remembered = services.flat_map(|invoked| invoked.latest.iter().chain(&invoked.oldest));
+        let mut ids: Vec<_> = remembered.map(|listed| listed.id).collect();
+        ids.sort_unstable();
+        (ids.len() as u64 == count).then_some(ids)
+    }
+
+    pub(super) fn summarize(
+        &self,
+        filter: &SummaryFilter,
+        failing: &Failing<'_>,
+        time: Timestamp,
+    ) -> PartitionSummary {
+        let wants_failing = filter.status == Some(InvocationStatus::BackingOff);
+        let wants_running = matches!(
+            filter.status,
+            Some(InvocationStatus::Running | InvocationStatus::Ready)
+        );
+        let mut summary = PartitionSummary::default();
+        let mut lists = Vec::new();
+        for (service, statuses) in &self.0 {
+            if filter.service.as_ref().is_some_and(|name| name != service) {
+                continue;
+            }
+            let retrying = failing.listed.get(service.as_str());
+            let retrying_count = failing.counts.get(service.as_str()).copied().unwrap_or(0);
+            let mut count = |status, count: u64| {
+                if count > 0 {
+                    let service = service.clone();
+                    summary.counts.push(StatusCount {
+                        service,
+                        status,
+                        count,
+                    });
+                }
+            };
+            for (status, invocations) in STATUSES.into_iter().zip(statuses) {
+                let status = InvocationStatus::of_stored(status);
+                let runs = status == InvocationStatus::Running;
+                let elsewhere = if runs { retrying_count } else { 0 };
+                let expired: u64 = invocations.expiring.range(..=time).map(|(_, it)| it).sum();
+                let left = invocations.count.saturating_sub(elsewhere + expired);
+                count(status, left);
+                if filter.status.is_none_or(|wanted| wanted == status) || runs && wants_running {
+                    let forgotten = invocations.forgotten(filter);
+                    summary.forgotten = (summary.forgotten.into_iter().chain(forgotten))
+                        .min_by(|one, other| filter.compare(one, other));
+                    lists.extend(invocations.remembered(filter));
+                }
+            }
+            count(InvocationStatus::BackingOff, retrying_count);
+            lists.extend(retrying.filter(|_| wants_failing));
+        }
+        summary.latest = first(&lists, filter, |listed| {
+            !(wants_running && failing.contains(listed))
+        });
+        summary
+    }
+}
+
+impl Invocations {
+    fn insert(&mut self, listed: Listed) {
+        self.count += 1;
+        self.remember(listed);
+    }
+
+    fn remember(&mut self, listed: Listed) {
+        let older = if self.behind.is_none_or(|behind| behind < listed) {
+            self.latest.insert(listed);
+            if self.latest.len() <= LATEST_MAX {
+                return;
+            }
+            self.behind = self.latest.pop_first();
+            self.behind
+        } else {
+            Some(listed)
+        };
+        let older = older.filter(|older| self.ahead.is_none_or(|ahead| *older < ahead));
+        self.oldest.extend(older);
+        if OLDEST_MAX < self.oldest.len() {
+            self.ahead = self.oldest.pop_last();
+        }
+    }
+
+    fn remove(&mut self, listed: &Listed) {
+        self.count = self.count.saturating_sub(1);
+        if !self.latest.remove(listed) {
+            self.oldest.remove(listed);
+        }
+        // Those in between have left the status as well.
+        if self.count == (self.latest.len() + self.oldest.len()) as u64 {
+            self.ahead = None;
+            if self.oldest.is_empty() {
+                self.behind = None;
+            }
+        }
+    }
+
+    /// The first one in the order of `filter` that may be missing in [`Self::remembered`].
+    fn forgotten(&self, filter: &SummaryFilter) -> Option<Listed> {
+        match (self.ahead, filter.oldest_first) {
+            // Nothing is missing in between.
+            (None, _) => None,
+            (ahead, true) => ahead,
+            (_, false) => self.behind,
+        }
+    }
+
+    fn remembered(&self, filter: &SummaryFilter) -> impl Iterator<Item = &BTreeSet<Listed>> {
+        let is_whole = self.ahead.is_none();
+        let latest = (is_whole || !filter.oldest_first).then_some(&self.latest);
+        let oldest = (is_whole || filter.oldest_first).then_some(&self.oldest);
+        latest.into_iter().chain(oldest)
+    }
+}
+
+/// The invocations that back off, by service. The store says that they are invoked.
+pub(super) struct Failing<'a> {
+    counts: BTreeMap<&'a str, u64>,
+    /// Those in memory.
+    listed: BTreeMap<&'a str, BTreeSet<Listed>>,
+}
+
+impl<'a> Failing<'a> {
+    pub(super) fn of(attempts: &'a Attempts) -> Self {
+        let (mut counts, mut listed) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<_>>::new());
+        for (service, invocation) in attempts.failing().take(FAILING_MAX) {
+            *counts.entry(service).or_default() += 1;
+            listed.entry(service).or_default().insert(invocation);
+        }
+        for (service, count) in attempts.scheduler.retries_on_disk() {
+            *counts.entry(service).or_default() += count;
+        }
+        Self { counts, listed }
+    }
+
+    fn contains(&self, listed: &Listed) -> bool {
+        self.listed.values().any(|failing| failing.contains(listed))
+    }
+}
+
+/// Merges `lists` in the order of `filter`, up to its limit.
+fn first(
+    lists: &[&BTreeSet<Listed>],
+    filter: &SummaryFilter,
+    is_wanted: impl Fn(&Listed) -> bool,
+) -> Vec<Listed> {
+    let position = filter.before.map_or(Bound::Unbounded, Bound::Excluded);
+    let mut heads: Vec<_> = (lists.iter())
+        .filter_map(|list| {
+            let mut rest: Box<dyn Iterator<Item = &Listed>> = match filter.oldest_first {
+                true => Box::new(list.range((position, Bound::Unbounded))),
+                false => Box::new(list.range((Bound::Unbounded, position)).rev()),
+            };
+            Some((rest.next()?, rest))
+        })
+        .collect();
+    let mut first = Vec::new();
+    while first.len() < filter.limit
+        && let Some(next) =
+            (0..heads.len()).min_by(|one, other| filter.compare(heads[*one].0, heads[*other].0))
+    {
+        let (head, rest) = &mut heads[next];
+        let listed = *head;
+        match rest.next() {
+            Some(following) => *head = following,
+            None => drop(heads.swap_remove(next)),
+        }
+        if is_wanted(listed) {
+            first.push(*listed);
+        }
+    }
+    first
+}

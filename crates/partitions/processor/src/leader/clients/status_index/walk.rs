@@ -1,0 +1,257 @@
+//! Counts and lists the stored invocations of a partition, some rows at a time, while commands change them.
+//!
+//! With the index of the state machine, a walk reads the tallies, the unfinished invocations, and the last completed ones of
+//! each service, however many others there are. Start at [`Walk::step`].
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use abide_partition_client::summary::Listed;
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::{self as state, PageLink, Status};
+use abide_state_machine::{
+    Store, StoreError, TallyId, Trouble, counted_until, decode_tally, is_indexed, listed_status,
+    read_page,
+};
+use abide_types::{InvocationId, PartitionKey, Timestamp};
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::lists::{LATEST_MAX, Services};
+use crate::leader::clients::troubles::Troubles;
+
+/// Rows that are read in one step. The partition does nothing else meanwhile.
+pub(super) const ROWS_A_STEP: usize = 500;
+/// A step ends early after this many bytes: rows can contain the results of their invocations.
+pub(super) const BYTES_A_STEP: usize = 1 << 20;
+
+/// What a walk reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// The index, if it has all invocations when the walk begins.
+    Undecided,
+    Index,
+    /// The rows of all invocations.
+    Rows,
+}
+
+/// What a walk has counted, and where it continues.
+pub(super) struct Walk {
+    pub(super) counted: Services,
+    pub(super) troubles: Troubles,
+    source: Source,
+    /// The time of the first tallies that it has not read. `None` after the last one.
+    next_tallies: Option<Timestamp>,
+    /// The same for invocations.
+    next: Option<InvocationId>,
+    /// By service.
+    pages: BTreeMap<String, Pages>,
+}
+
+/// The pages with the completed invocations of a service.
+#[derive(Default)]
+struct Pages {
+    /// The last page of each tally that is not read, by [`PageLink::created_until`].
+    unread: BTreeMap<(u64, TallyId), PageLink>,
+    /// The same time for the pages that have expired. The pages before them cannot be found.
+    lost_until: u64,
+    /// The invocations on those that are read.
+    examined: usize,
+}
+
+/// What a step has read.
+#[derive(Default)]
+struct Cost {
+    rows: usize,
+    bytes: usize,
+}
+
+impl Cost {
+    fn add(&mut self, bytes: usize) {
+        self.rows += 1;
+        self.bytes += bytes;
+    }
+
+    fn is_reached(&self) -> bool {
+        ROWS_A_STEP <= self.rows || BYTES_A_STEP <= self.bytes
+    }
+}
+
+impl Walk {
+    pub(super) fn new(source: Source) -> Self {
+        Self {
+            counted: Services::default(),
+            troubles: Troubles::default(),
+            source,
+            next_tallies: None,
+            next: Some(InvocationId::new(PartitionKey(0), [0; 16])),
+            pages: BTreeMap::new(),
+        }
+    }
+
+    /// Whether it has counted an invocation, or would have. A completed one is counted `until` a time.
+    pub(super) fn has_passed(&self, id: &InvocationId, until: Option<Timestamp>) -> bool {
+        match until.filter(|_| self.source == Source::Index) {
+            Some(until) => self.next_tallies.is_none_or(|next| until < next),
+            None => self.next.is_none_or(|next| *id < next),
+        }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.next.is_none() && self.pages.is_empty()
+    }
+
+    /// Reads the next rows, and returns their number.
+    pub(super) fn step(&mut self, store: &dyn Store) -> Result<usize, StoreError> {
+        if self.source == Source::Undecided {
+            self.source = Source::Rows;
+            if is_indexed(store)? {
+                // The tallies before have the invocations without a retention.
+                (self.source, self.next_tallies) = (Source::Index, Some(Timestamp(1)));
+            }
+        }
+        let mut cost = Cost::default();
+        while !cost.is_reached() && !self.has_ended() {
+            match (self.next_tallies, self.next) {
+                (Some(from), _) => self.read_tallies(store, from, &mut cost)?,
+                (None, Some(from)) => self.read_invocations(store, &from, &mut cost)?,
+                (None, None) => self.read_next_page(store, &mut cost)?,
+            }
+        }
+        Ok(cost.rows)
+    }
+
+    /// Stops only between two times, so that [`Self::has_passed`] needs no more than that.
+    fn read_tallies(
+        &mut self,
+        store: &dyn Store,
+        from: Timestamp,
+        cost: &mut Cost,
+    ) -> Result<(), StoreError> {
+        let (mut rows, mut last) = (Vec::new(), None);
+        self.next_tallies = None;
+        store.scan(
+            &keys::tallies_until(from),
+            &keys::table_end(Table::Tally),
+            &mut |key, row| {
+                let until = keys::number_in(key);
+                if cost.is_reached() && until != last {
+                    self.next_tallies = until.map(Timestamp);
+                    return ControlFlow::Break(());
+                }
+                last = until;
+                cost.add(row.len());
+                rows.push(decode_tally(key, row.clone()));
+                ControlFlow::Continue(())
+            },
+        )?;
+        for row in rows {
+            let (id, tally) = row?;
+            (self.counted).count_completed(&tally.service, id.until, tally.count);
+            self.troubles.add_tally(id.until, &tally);
+            let unread = &mut self.pages.entry(tally.service).or_default().unread;
+            unread.extend(tally.last.map(|last| ((last.created_until, id), last)));
+        }
+        Ok(())
+    }
+
+    fn read_invocations(
+        &mut self,
+        store: &dyn Store,
+        from: &InvocationId,
+        cost: &mut Cost,
+    ) -> Result<(), StoreError> {
+        let is_indexed = self.source == Source::Index;
+        let (from, to) = match is_indexed {
+            true => (keys::unfinished(from), keys::table_end(Table::Unfinished)),
+            false => (keys::invocation(from), keys::table_end(Table::Invocation)),
+        };
+        let mut failure = None;
+        self.next = None;
+        store.scan(&from, &to, &mut |key, row| {
+            let Some(id) = keys::parse_invocation(key) else {
+                return ControlFlow::Continue(());
+            };
+            if cost.is_reached() {
+                self.next = Some(id);
+                return ControlFlow::Break(());
+            }
+            cost.add(row.len());
+            let row = match is_indexed {
+                true => read_row(store, &id, cost),
+                false => Ok(decode(row.clone())),
+            };
+            match row {
+                Ok(row) => row.into_iter().for_each(|row| self.count(id, row)),
+                Err(error) => failure = Some(error),
+            }
+            ControlFlow::Continue(())
+        })?;
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn count(&mut self, id: InvocationId, row: state::Invocation) {
+        self.troubles.change(None, Trouble::of(&row).as_ref());
+        let created_at = Timestamp(row.created_at);
+        let (status, until) = (listed_status(&row), counted_until(&row));
+        let service = row.target.map(|target| target.service);
+        let listed = Listed { created_at, id };
+        (self.counted).change(service.unwrap_or_default(), listed, until, None, status);
+    }
+
+    /// Lists the invocations on the page of a service that can have the latest ones.
+    fn read_next_page(&mut self, store: &dyn Store, cost: &mut Cost) -> Result<(), StoreError> {
+        let Some((service, mut pages)) = self.pages.pop_first() else {
+            return Ok(());
+        };
+        let next = pages.unread.pop_last();
+        let Some(((_, tally), link)) = next.filter(|_| pages.examined < LATEST_MAX) else {
+            let until = next.map_or(0, |(_, link)| link.created_until);
+            (self.counted).forget_completed(&service, Timestamp(until.max(pages.lost_until)));
+            return Ok(());
+        };
+        cost.add(0);
+        match read_page(store, tally, &link)? {
+            None => pages.lost_until = pages.lost_until.max(link.created_until),
+            Some(page) => {
+                pages.examined += page.ids.len();
+                (pages.unread).extend(
+                    page.previous
+                        .map(|link| ((link.created_until, tally), link)),
+                );
+                for id in page
+                    .ids
+                    .iter()
+                    .filter_map(|id| InvocationId::from_bytes(id))
+                {
+                    // An operator can have deleted it, and another invocation can have its id.
+                    let is_listed = |row: &state::Invocation| {
+                        listed_status(row) == Some(Status::Completed)
+                            && row.target.as_ref().is_some_and(|it| it.service == service)
+                    };
+                    if let Some(row) = read_row(store, &id, cost)?.filter(is_listed) {
+                        let created_at = Timestamp(row.created_at);
+                        (self.counted).remember_completed(&service, Listed { created_at, id });
+                    }
+                }
+            }
+        }
+        self.pages.insert(service, pages);
+        Ok(())
+    }
+}
+
+fn read_row(
+    store: &dyn Store,
+    id: &InvocationId,
+    cost: &mut Cost,
+) -> Result<Option<state::Invocation>, StoreError> {
+    let row = store.get(&keys::invocation(id))?;
+    cost.add(row.as_ref().map_or(0, Bytes::len));
+    Ok(row.and_then(decode))
+}
+
+/// A damaged row is skipped here. It stops the partition when it is used.
+fn decode(row: Bytes) -> Option<state::Invocation> {
+    state::Invocation::decode(row).ok()
+}

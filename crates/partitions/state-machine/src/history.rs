@@ -1,0 +1,261 @@
+//! What a new leader reads instead of all invocations: the ids of the unfinished ones, and counts of the completed ones.
+//!
+//! A *tally* counts the completed invocations of a service whose retention ends at the same time, and which have succeeded or
+//! failed for the same cause. A retention has a thousand such times. The tally also points to the pages on which its
+//! invocations wait for their [expiry](crate::expiry), the latest first.
+//!
+//! Invocations of earlier versions are added in the order of their ids, some with each record. Start at
+//! [`Transaction::index_completion`] and [`Transaction::index_earlier`].
+
+use std::ops::ControlFlow;
+
+use abide_types::{Feature, InvocationId, PartitionKey, Timestamp};
+use bytes::Bytes;
+use prost::Message as _;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::action::Trouble;
+use crate::apply::Transaction;
+use crate::cause::cause_of;
+use crate::keys::{self, Table};
+use crate::lifecycle::{counted_until, decode_row, listed_status};
+use crate::proto::{Failures, Invocation, Status, Tally};
+use crate::store::{Store, StoreError};
+
+/// One record reads at most this many bytes of earlier invocations, which contain their results.
+const EARLIER_BYTES_MAX: usize = 1 << 20;
+
+/// Which invocations are in the index and the tallies. The first row of [`Table::Unfinished`] has this.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Indexed {
+    /// The version has no index.
+    None,
+    /// Those with lower ids.
+    Below(InvocationId),
+    All,
+}
+
+impl Indexed {
+    pub(crate) fn read(store: &dyn Store) -> Result<Self, StoreError> {
+        match store.get(&keys::table_start(Table::Unfinished))? {
+            None => Ok(Self::None),
+            Some(row) if row.is_empty() => Ok(Self::All),
+            Some(row) => InvocationId::from_bytes(&row)
+                .map(Self::Below)
+                .ok_or_else(|| StoreError::damaged("decode the progress of the index", &row)),
+        }
+    }
+
+    pub(crate) fn contains(self, id: &InvocationId) -> bool {
+        match self {
+            Self::None => false,
+            Self::Below(next) => *id < next,
+            Self::All => true,
+        }
+    }
+}
+
+/// Whether [`Table::Unfinished`] and the tallies have all invocations.
+///
+/// # Errors
+/// The row cannot be read.
+pub fn is_indexed(store: &dyn Store) -> Result<bool, StoreError> {
+    Ok(Indexed::read(store)? == Indexed::All)
+}
+
+/// Identifies a tally.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TallyId {
+    /// See [`counted_until`]. 0 for invocations without a retention, which are not listed.
+    pub until: Timestamp,
+    /// Of that time, the service, and what the failures have in common.
+    pub(crate) hash: u128,
+}
+
+impl TallyId {
+    pub(crate) fn of(row: &Invocation, trouble: Option<&Trouble>) -> Self {
+        let until = listed_status(row).map_or(Timestamp(0), |_| counted_until(row));
+        let service = row.target.as_ref().map_or("", |target| &target.service);
+        let mut group = [&until.0.to_be_bytes(), service.as_bytes()].concat();
+        if let Some(trouble) = trouble
+            && let Some((code, message)) = &trouble.failure
+        {
+            let (handler, cause) = (&trouble.handler, cause_of(message));
+            let deployment = trouble.deployment.map_or(0, |id| id.0);
+            group.extend(format!("\n{handler}\n{deployment}\n{code}\n{cause}").bytes());
+        }
+        Self {
+            until,
+            hash: xxh3_128(&group),
+        }
+    }
+}
+
+/// Decodes a row of [`Table::Tally`].
+///
+/// # Errors
+/// The row is damaged.
+pub fn decode_tally(key: &[u8], row: Bytes) -> Result<(TallyId, Tally), StoreError> {
+    let tally = keys::parse_tally(key).zip(Tally::decode(row).ok());
+    tally.ok_or_else(|| StoreError::damaged("decode a tally", key))
+}
+
+impl Failures {
+    fn add(&mut self, trouble: &Trouble) {
+        let message = trouble.failure.as_ref().map(|(_, message)| message);
+        self.messages_differ |= message != Some(&self.message);
+        self.since = self.since.min(trouble.since.0);
+        self.latest = self.latest.max(trouble.since.0);
+    }
+
+    fn of(trouble: &Trouble) -> Self {
+        let (code, message) = trouble.failure.clone().unwrap_or_default();
+        Self {
+            handler: trouble.handler.clone(),
+            deployment: trouble.deployment.map(Bytes::from).unwrap_or_default(),
+            code,
+            message,
+            messages_differ: false,
+            since: trouble.since.0,
+            latest: trouble.since.0,
+        }
+    }
+}
+
+impl Transaction<'_> {
+    /// Creates the index when its version is announced for the first time.
+    pub(crate) fn begin_index(&mut self) -> Result<(), StoreError> {
+        if self.has(Feature::History) && self.indexed == Indexed::None {
+            self.indexed = Indexed::Below(InvocationId::new(PartitionKey(0), [0; 16]));
+            self.index_earlier(0)?;
+        }
+        Ok(())
+    }
+
+    /// Adds up to `count` invocations that an earlier version has stored to the index and to the table of names.
+    pub(crate) fn index_earlier(&mut self, count: usize) -> Result<(), StoreError> {
+        let Indexed::Below(first) = self.indexed else {
+            return Ok(());
+        };
+        let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
+        let (from, to) = (keys::invocation(&first), keys::table_end(Table::Invocation));
+        self.store.scan(&from, &to, &mut |key, row| {
+            let id = keys::parse_invocation(key);
+            if rows.len() == count || EARLIER_BYTES_MAX <= bytes {
+                next = id;
+                return ControlFlow::Break(());
+            }
+            bytes += row.len();
+            rows.extend(id.map(|id| (id, row.clone())));
+            ControlFlow::Continue(())
+        })?;
+        self.indexed = next.map_or(Indexed::All, Indexed::Below);
+        let progress = next.map(Bytes::from).unwrap_or_default();
+        self.store
+            .put(keys::table_start(Table::Unfinished), progress);
+        for (id, row) in rows {
+            let row: Invocation = decode_row("decode invocation", &id, row)?;
+            match row.status() {
+                Status::Completed => self.count(&id, &row)?,
+                _ => self.index_creation(&id),
+            }
+            self.add_missing_names(&id, row);
+        }
+        if next.is_none() {
+            self.complete_names();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn index_creation(&mut self, id: &InvocationId) {
+        if self.indexed.contains(id) {
+            self.store.create(keys::unfinished(id), Bytes::new());
+        }
+    }
+
+    pub(crate) fn index_completion(
+        &mut self,
+        id: &InvocationId,
+        row: &Invocation,
+    ) -> Result<(), StoreError> {
+        if self.indexed.contains(id) {
+            self.store.delete(keys::unfinished(id));
+        }
+        self.count(id, row)
+    }
+
+    /// Adds a completed invocation to its tally.
+    pub(crate) fn count(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
+        if !self.indexed.contains(id) {
+            return Ok(());
+        }
+        let trouble = Trouble::of(row);
+        let tally_id = TallyId::of(row, trouble.as_ref());
+        let mut tally = self.load_tally(tally_id)?.unwrap_or_else(|| Tally {
+            service: (row.target.as_ref()).map_or_else(String::new, |it| it.service.clone()),
+            failures: trouble.as_ref().map(Failures::of),
+            ..Tally::default()
+        });
+        tally.count += 1;
+        if let Some((failures, trouble)) = tally.failures.as_mut().zip(trouble) {
+            failures.add(&trouble);
+        }
+        self.enqueue(id, row, (tally_id, &mut tally))?;
+        self.save_tally(tally_id, &tally);
+        Ok(())
+    }
+
+    /// Removes a completed invocation from its tally.
+    pub(crate) fn uncount(
+        &mut self,
+        id: &InvocationId,
+        row: &Invocation,
+    ) -> Result<(), StoreError> {
+        if self.indexed.contains(id) {
+            let (tally_id, mut tally) = self.tally_with(id, row)?;
+            tally.count = tally.count.saturating_sub(1);
+            self.save_tally(tally_id, &tally);
+        }
+        Ok(())
+    }
+
+    /// Lets a counted invocation whose journal has expired wait for the expiry of the rest.
+    pub(crate) fn enqueue_again(
+        &mut self,
+        id: &InvocationId,
+        row: &Invocation,
+    ) -> Result<(), StoreError> {
+        let (tally_id, mut tally) = self.tally_with(id, row)?;
+        self.enqueue(id, row, (tally_id, &mut tally))?;
+        self.save_tally(tally_id, &tally);
+        Ok(())
+    }
+
+    fn tally_with(
+        &self,
+        id: &InvocationId,
+        row: &Invocation,
+    ) -> Result<(TallyId, Tally), StoreError> {
+        let tally_id = TallyId::of(row, Trouble::of(row).as_ref());
+        let tally = self.load_tally(tally_id)?;
+        let tally = tally.ok_or_else(|| {
+            StoreError::damaged("find the tally of an invocation", &id.to_bytes())
+        })?;
+        Ok((tally_id, tally))
+    }
+
+    fn load_tally(&self, id: TallyId) -> Result<Option<Tally>, StoreError> {
+        let key = keys::tally(id);
+        let row = self.store.get(&key)?;
+        row.map(|row| Ok(decode_tally(&key, row)?.1)).transpose()
+    }
+
+    fn save_tally(&mut self, id: TallyId, tally: &Tally) {
+        match tally.count {
+            0 => self.store.delete(keys::tally(id)),
+            _ => self
+                .store
+                .put(keys::tally(id), tally.encode_to_vec().into()),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The index and the tallies agree with the invocations.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Check, CheckError, ensure};
+use crate::action::Trouble;
+use crate::expiry::{decode_page, page_time};
+use crate::history::{Indexed, TallyId, decode_tally};
+use crate::keys::{self, Table};
+use crate::lifecycle::expires_at;
+use crate::proto::Status;
+use crate::retention::journal_expires_at;
+
+impl Check<'_> {
+    pub(super) fn history(&mut self) -> Result<(), CheckError> {
+        let indexed = Indexed::read(self.store)?;
+        let mut expiring = BTreeSet::new();
+        for (key, row) in self.rows(Table::Expiry)? {
+            let ids = decode_page(&key, row)?.ids;
+            ensure!(!ids.is_empty(), "the page {key:x?} is empty");
+            expiring.extend(ids.into_iter().map(|id| (keys::number_in(&key), id)));
+        }
+        let (mut unfinished, mut counts) = (BTreeSet::new(), BTreeMap::new());
+        for (id, row) in (self.invocations.iter()).filter(|(id, _)| indexed.contains(id)) {
+            if row.status() != Status::Completed {
+                unfinished.insert(keys::unfinished(id));
+                continue;
+            }
+            *counts
+                .entry(TallyId::of(row, Trouble::of(row).as_ref()))
+                .or_default() += 1;
+            let is_due_at = |at| expiring.contains(&(Some(page_time(at)), id.into()));
+            ensure!(
+                is_due_at(expires_at(row))
+                    || is_due_at(journal_expires_at(row).min(expires_at(row))),
+                "{id} will never expire"
+            );
+        }
+        let mut found = self.rows(Table::Unfinished)?;
+        found.remove(&keys::table_start(Table::Unfinished));
+        let found: BTreeSet<_> = found.into_keys().collect();
+        ensure!(
+            found == unfinished,
+            "the index has {found:x?} instead of {unfinished:x?}"
+        );
+        let mut found = BTreeMap::new();
+        for (key, row) in self.rows(Table::Tally)? {
+            let (id, tally) = decode_tally(&key, row)?;
+            found.insert(id, tally.count);
+        }
+        ensure!(
+            found == counts,
+            "the tallies are {found:?} instead of {counts:?}"
+        );
+        Ok(())
+    }
+}

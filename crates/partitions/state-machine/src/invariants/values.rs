@@ -1,0 +1,103 @@
+//! No reference is without its value, and no value is without a reference.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::{Check, CheckError, ensure};
+use crate::journal_rows::{journal_rows, unpack_entries};
+use crate::keys::{self, Table};
+use crate::proto::{SharedValue, outcome::Outcome};
+use crate::values::{Use, children};
+
+impl Check<'_> {
+    pub(super) fn values(&mut self) -> Result<(), CheckError> {
+        let pieces = self.rows(Table::Piece)?;
+        let mut references = BTreeMap::<Bytes, u64>::new();
+        for value in self.shared_values()? {
+            let size = size_of(&pieces, &value.root);
+            ensure!(
+                size == Some(value.size),
+                "the pieces of {value:?} have the size {size:?}"
+            );
+            *references.entry(value.root).or_default() += 1;
+        }
+        for child in pieces.iter().flat_map(|(key, it)| children(&key[1..], it)) {
+            *references.entry(Bytes::copy_from_slice(child)).or_default() += 1;
+        }
+        let mut garbage = BTreeSet::new();
+        for id in pieces.keys().map(|key| key.slice(1..)) {
+            match (Use::read(self.store, &id)?, references.remove(&id)) {
+                (Some(Use::References(counted)), Some(count)) if counted == count => {}
+                (Some(Use::GarbageSince(since)), None) => {
+                    _ = garbage.insert(keys::garbage(since, &id))
+                }
+                (stored, count) => ensure!(
+                    false,
+                    "the piece {id:x?} has {count:?} references, and stores {stored:?}"
+                ),
+            }
+        }
+        ensure!(
+            references.is_empty(),
+            "the pieces {references:x?} are missing"
+        );
+        ensure!(
+            self.rows(Table::PieceUse)?.len() == pieces.len(),
+            "a count has no piece"
+        );
+        let found: BTreeSet<_> = self.rows(Table::Garbage)?.into_keys().collect();
+        ensure!(
+            found == garbage,
+            "the garbage is {found:x?} instead of {garbage:x?}"
+        );
+        Ok(())
+    }
+
+    /// The references of states, results and journals.
+    fn shared_values(&mut self) -> Result<Vec<SharedValue>, CheckError> {
+        let mut values = Vec::new();
+        for (key, row) in self.rows(Table::StateValue)? {
+            let entry = self
+                .store
+                .get(&[&[Table::State as u8], &key[1..]].concat())?;
+            ensure!(
+                entry.is_some_and(|it| it.is_empty()),
+                "the reference {key:x?} belongs to no state entry"
+            );
+            values.push(
+                SharedValue::decode(row)
+                    .map_err(|error| CheckError::Violated(error.to_string()))?,
+            );
+        }
+        for (id, row) in &self.invocations {
+            if let Some(value) = &row.shared_outcome {
+                let outcome = row.outcome.as_ref().and_then(|it| it.outcome.as_ref());
+                ensure!(
+                    outcome == Some(&Outcome::Success(Bytes::new())),
+                    "{id} has two results"
+                );
+                values.push(SharedValue::clone(value));
+            }
+            // References that the flag hides would be missing from the counts.
+            for index in journal_rows(row).filter(|_| row.shares_values) {
+                let entries = self.store.get(&keys::journal(id, index))?;
+                values.extend(
+                    unpack_entries(id, entries.unwrap_or_default())?
+                        .filter_map(|it| it.shared.map(|it| *it)),
+                );
+            }
+        }
+        Ok(values)
+    }
+}
+
+/// `None` if a piece is missing.
+fn size_of(pieces: &BTreeMap<Bytes, Bytes>, id: &[u8]) -> Option<u64> {
+    let content = pieces.get(&keys::piece(Table::Piece, id))?;
+    match children(id, content) {
+        [] => Some(content.len() as u64),
+        children => children.iter().map(|child| size_of(pieces, child)).sum(),
+    }
+}
