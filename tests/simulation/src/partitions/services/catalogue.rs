@@ -131,6 +131,9 @@ fn services() -> Value {
                 {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": RETENTION.as_millis()},
             ]},
             {"name": "Session", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "touch", "ty": "EXCLUSIVE"}]},
+            {"name": "Page", "ty": "VIRTUAL_OBJECT", "handlers": [
+                {"name": "edit", "ty": "EXCLUSIVE", "journalRetention": 0}, {"name": "read", "ty": "SHARED"},
+            ]},
             {"name": "Scoped", "ty": "SERVICE", "handlers": [{"name": "run"}]},
             failing("Flaky", BACK_OFF, "PAUSE"),
             failing("Doomed", BACK_OFF, "KILL"),

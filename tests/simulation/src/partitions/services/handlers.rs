@@ -34,6 +34,8 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Vote/run" => count_vote(context, token).await,
         "Vote/cast" => cast_vote(context, token).await,
         "Receipt/run" | "Session/touch" => swap(context, token).await,
+        "Page/edit" => edit_page(context, token).await,
+        "Page/read" => context.get("text").await,
         "Scoped/run" => run_scoped(context, token).await,
         "Limited/run" => context.run(token, 0).await.map(|()| encode(token)),
         // A client leaves the note when the handler may succeed.
@@ -262,6 +264,23 @@ async fn swap(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     let former = context.get("token").await?;
     context.set("token", encode(token))?;
     Ok(former)
+}
+
+/// Replaces a large value with a similar one. Only some calls read it first, so that not all journals keep the former one.
+async fn edit_page(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    let former = match token.is_multiple_of(2) {
+        true => context.get("text").await?,
+        false => Bytes::new(),
+    };
+    context.set("text", page(token))?;
+    Ok(former)
+}
+
+/// A large value that begins with a token. Its end is the same for all tokens, so that they share pieces.
+pub(crate) fn page(token: Token) -> Bytes {
+    let words = (token % 500..2000).map(|number| number.wrapping_mul(0x9e37_79b9));
+    let words = std::iter::once(token).chain(words);
+    words.flat_map(u32::to_be_bytes).collect()
 }
 
 fn expect(context: &Context, token: Token, result: &[u8]) {

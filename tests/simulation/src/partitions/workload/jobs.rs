@@ -19,7 +19,7 @@ use crate::partitions::ledger::Ledger;
 use crate::partitions::node::attempts::Attempts;
 use crate::partitions::program::{Author, Item, Program, Step, Token};
 use crate::partitions::services::catalogue::RETENTION;
-use crate::partitions::services::handlers::{CANCELLED, UNDONE, decode, encode, ticks};
+use crate::partitions::services::handlers::{CANCELLED, UNDONE, decode, encode, page, ticks};
 
 /// How often a client looks whether something has happened.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -62,6 +62,8 @@ pub(super) enum Job {
     Outlive(Token),
     /// Uses an object twice, whose state can expire in between.
     Touch([Token; 2], Duration),
+    /// Replaces a large value twice while a shared handler reads it, and reads it again.
+    Edit([Token; 4]),
     /// Creates a schedule, and waits for its runs. They have the tokens after this one.
     Schedule(Token, Overlap),
 }
@@ -71,7 +73,7 @@ impl Job {
     pub(super) fn random(author: &Author<'_>, is_latest: bool) -> Self {
         let (random, token) = (author.random, author.next_token);
         let crowd = |path| Self::Crowd(path, (0..4).map(|_| token()).collect());
-        match random.index(if is_latest { 26 } else { 23 }) {
+        match random.index(if is_latest { 28 } else { 23 }) {
             0..=4 => Self::Append(author.item()),
             5..=11 => Self::Call(Program::random(author, 2)),
             12 => {
@@ -107,6 +109,7 @@ impl Job {
             22 => Self::Outlive(token()),
             23 => crowd("Limited/run"),
             24 => Self::Touch([token(), token()], random.millis(0..2500)),
+            25 | 26 => Self::Edit([(); 4].map(|()| token())),
             _ => {
                 let tokens: Vec<Token> = (0..=RUNS.0).map(|_| token()).collect();
                 let overlap = random.one_of([Overlap::Allow, Overlap::Skip, Overlap::QueueOne]);
@@ -166,6 +169,7 @@ impl Job {
             }
             Self::Outlive(token) => tools.outlive(*token).await,
             Self::Touch(tokens, pause) => tools.touch(*tokens, *pause).await,
+            Self::Edit(tokens) => tools.edit(*tokens).await,
             Self::Schedule(token, overlap) => tools.schedule(*token, *overlap).await,
         }
     }
@@ -365,6 +369,27 @@ impl Tools {
             former => return Err(format!("the state {first} has become {former}")),
         }
         Ok(())
+    }
+
+    async fn edit(&self, [first, second, early, late]: [Token; 4]) -> Result<(), String> {
+        let call = async |path, token| {
+            let invocation = self.api.invocation(path, Some(first), token);
+            value(self.api.call(&invocation).await)
+        };
+        call("Page/edit", first).await?;
+        let (former, read) = join(call("Page/edit", second), call("Page/read", early)).await;
+        let (former, read, last) = (former?, read?, call("Page/read", late).await?);
+        let (first, second) = (page(first), page(second));
+        match (former.is_empty() || former == first)
+            && (read == first || read == second)
+            && last == second
+        {
+            true => Ok(()),
+            false => Err(format!(
+                "the page {} has other bytes than were stored",
+                decode(&first)
+            )),
+        }
     }
 
     async fn schedule(&self, token: Token, overlap: Overlap) -> Result<(), String> {
