@@ -104,6 +104,20 @@ pub async fn invocation(cluster: &Cluster, id: &str, status: &str) -> Value {
     shown(cluster, &path, |it| it["status"] == status).await
 }
 
+/// The sum of a node's series of a metric. Panics if it has none.
+pub async fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
+    let url = format!("http://{}/metrics", cluster.node_address(node));
+    let text = cluster.api().get(&url).await.text();
+    let series = text.lines().filter_map(|line| {
+        let rest = line
+            .strip_prefix(name)
+            .filter(|rest| rest.starts_with(['{', ' ']))?;
+        rest.rsplit(' ').next()?.parse::<f64>().ok()
+    });
+    let sum = series.reduce(|sum, value| sum + value);
+    sum.unwrap_or_else(|| panic!("the node has no metric {name}"))
+}
+
 /// Waits until a node has logged a text.
 pub async fn logged(cluster: &Cluster, node: usize, text: &str) {
     let has_logged = async || cluster.output(node).contains(text);

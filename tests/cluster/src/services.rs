@@ -15,6 +15,8 @@ use crate::process::Process;
 pub enum Language {
     /// The services of `conformance-services`, written with `restate-sdk`.
     Rust,
+    /// The services of `tests/it/storage.rs`, in TypeScript.
+    Chats,
     /// The services of `tests/it/ingress.rs`, in TypeScript.
     Ingress,
     /// The services of `tests/it/interventions`, in TypeScript.
@@ -32,6 +34,7 @@ impl Language {
             _ => {
                 let mut command = Command::new(node());
                 command.arg(package_folder("services/typescript").join(match self {
+                    Language::Chats => "chats.js",
                     Language::Interventions => "interventions.js",
                     Language::Lifecycle => "lifecycle.js",
                     Language::Orders => "orders.js",

@@ -37,6 +37,7 @@ mod schedules;
 mod scheduling;
 mod shortages;
 mod snapshots;
+mod storage;
 mod supervision;
 mod surroundings;
 mod tls;

@@ -1,0 +1,146 @@
+//! Large values are written once, and what has expired is deleted.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use abide_test_cluster::observe::{self, eventually, metric, require};
+use abide_test_cluster::{Cluster, Language, Options, Services};
+use http::Method;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const CHATS: [&str; 2] = ["Chat", "LazyChat"];
+const LOG_BYTES: &str = "abide_log_server_commit_bytes_total";
+
+/// 10 kB that differ for each turn.
+fn text(turn: usize) -> String {
+    let word = |number: usize| {
+        let mut hasher = DefaultHasher::new();
+        (turn, number).hash(&mut hasher);
+        format!("{:016x}", hasher.finish())
+    };
+    (0..625).map(word).collect()
+}
+
+async fn start(nodes: usize) -> (Cluster, Services) {
+    let services = Services::start(Language::Chats).await;
+    let cluster = Cluster::start(nodes, Options::small().with_partitions(1)).await;
+    cluster.register(&services.uri()).await;
+    // The version of the state machine is raised shortly after the start.
+    let url = format!("{}/api/v1/state/Chat/other/history", cluster.admin(0));
+    eventually("an entry can be set", async || {
+        let set = cluster.api().request(Method::PUT, &url, &[], "[]").await;
+        let set = set.map_err(|error| error.to_string())?;
+        require(set.status == 200, set.text())
+    })
+    .await;
+    observe::all_partitions_serve(&cluster, &Vec::from_iter(0..nodes)).await;
+    (cluster, services)
+}
+
+/// Adds a turn to both chats, at the start, in the middle or at the end.
+async fn say(cluster: &Cluster, node: usize, history: &mut Vec<String>) {
+    let turn = history.len();
+    let at = [0, turn / 2, turn][turn % 3];
+    history.insert(at, text(turn));
+    for chat in CHATS {
+        let input = json!({"at": at, "text": history[at]});
+        let length = cluster
+            .call(node, &format!("{chat}/k/insert"), &input)
+            .await;
+        assert_eq!(length.expect_success(), history.len());
+    }
+}
+
+/// Checks the state as handlers, SQL and the admin API see it. Returns the bytes of the journals of all turns.
+async fn check(cluster: &Cluster, history: &[String]) -> Vec<Value> {
+    let expected = json!(history).to_string();
+    for chat in CHATS {
+        let url = format!("{}/{chat}/k/read", cluster.ingress(0));
+        assert!(
+            cluster.api().post_empty(&url).await.text() == expected,
+            "{chat}"
+        );
+        let url = format!("{}/api/v1/state/{chat}/k/history", cluster.admin(0));
+        assert!(cluster.api().get(&url).await.text() == expected, "{chat}");
+    }
+    let states = cluster
+        .query(0, "select value_utf8 from state where service_key = 'k'")
+        .await;
+    assert!(states == vec![json!({"value_utf8": expected}); 2]);
+    let turns = "select id from sys_invocation where target_handler_name = 'insert'";
+    let entries =
+        format!("select id, index, raw from sys_journal where id in ({turns}) order by id, index");
+    let entries = cluster.query(0, &entries).await;
+    // SQL shows bytes in hexadecimal.
+    let last: String = expected.bytes().map(|byte| format!("{byte:02x}")).collect();
+    let has_last = |entry: &&Value| entry["raw"].as_str().unwrap().contains(&last);
+    assert_eq!(entries.iter().filter(has_last).count(), CHATS.len());
+    entries
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chat_is_logged_once_and_keeps_its_bytes_through_kills_and_a_restore() {
+    let (mut cluster, _services) = start(3).await;
+    let mut history = Vec::new();
+    for _ in 0..20 {
+        say(&cluster, 0, &mut history).await;
+    }
+    let logged = metric(&cluster, 0, LOG_BYTES).await;
+    assert!(logged < (5 * CHATS.len() * 20 * 10_000) as f64, "{logged}");
+    check(&cluster, &history).await;
+    let read = metric(&cluster, 0, LOG_BYTES).await - logged;
+    // The last turn can arrive at this node late.
+    assert!(read < 100_000.0, "two reads of 200 kB have logged {read}");
+
+    let leader = cluster.leader_of(0).await.node;
+    cluster.kill(leader);
+    say(&cluster, (leader + 1) % 3, &mut history).await;
+    (0..3)
+        .filter(|node| *node != leader)
+        .for_each(|node| cluster.kill(node));
+    cluster.start_nodes().await;
+    say(&cluster, 0, &mut history).await;
+    let journals = check(&cluster, &history).await;
+
+    let place = TempDir::new().unwrap();
+    let url = format!("file://{}", place.path().display());
+    cluster
+        .operate_until_done(&["backup", "create", "--to", &url])
+        .await;
+    drop(cluster);
+    let options = Options {
+        unprovisioned: true,
+        ..Options::small().with_partitions(1)
+    };
+    let mut restored = Cluster::start(3, options).await;
+    let restore = ["--yes", "backup", "restore", "--from", &url];
+    observe::rows(&restored, &restore, |_| true).await;
+    restored.wait_until_serving().await;
+    assert!(check(&restored, &history).await == journals);
+    say(&restored, 0, &mut history).await;
+    check(&restored, &history).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_invocations_of_one_key_are_deleted_by_the_next_leader() {
+    const CALLS: usize = 300;
+    let (mut cluster, _services) = start(3).await;
+    for turn in 0..CALLS {
+        let echo = cluster.call(0, "Brief/k/echo", &json!(text(turn))).await;
+        assert_eq!(echo.expect_success(), text(turn));
+    }
+    let former = cluster.leader_of(0).await.node;
+    cluster.kill(former);
+    // Results are kept for at least a minute.
+    eventually("all are deleted", async || {
+        let (mut deleted, mut read, mut lag) = (0.0, 0.0, 0.0);
+        for node in (0..3).filter(|node| *node != former) {
+            deleted += metric(&cluster, node, "abide_partition_expired_invocations_total").await;
+            read += metric(&cluster, node, "abide_partition_expiry_rows_read_total").await;
+            lag += metric(&cluster, node, "abide_partition_expiry_lag_seconds").await;
+        }
+        assert!(read < 15.0 * CALLS as f64, "{read} rows were read");
+        require(deleted >= CALLS as f64 && lag == 0.0, (deleted, lag))
+    })
+    .await;
+}
