@@ -422,6 +422,8 @@ fn is_same(a: &AppendRequest, b: &AppendRequest) -> bool {
 #[derive(Default)]
 pub struct Mailbox {
     replies: Mutex<Vec<(NodeId, AppendReply)>>,
+    /// See [`Self::mute`].
+    muted: Mutex<Option<NodeId>>,
     arrived: Notify,
 }
 
@@ -439,6 +441,7 @@ impl Mailbox {
 
     /// Adds a reply.
     pub fn put(&self, from: NodeId, reply: AppendReply) {
+        let is_stored = matches!(reply.outcome, AppendOutcome::Stored { .. });
         let mut replies = self.replies.lock();
         let last = replies.iter().rposition(|(node, _)| *node == from);
         match last {
@@ -448,7 +451,15 @@ impl Mailbox {
             _ => return,
         }
         drop(replies);
-        self.arrived.notify_one();
+        // Read after the reply is added: a leader that changes it looks for replies next.
+        if !is_stored || *self.muted.lock() != Some(from) {
+            self.arrived.notify_one();
+        }
+    }
+
+    /// Acknowledgements of `node` no longer end a wait in [`Self::take`]. They are returned with the next other reply.
+    pub(crate) fn mute(&self, node: Option<NodeId>) {
+        *self.muted.lock() = node;
     }
 
     /// Far above what a slow leader accumulates; limits the memory that a faulty peer can use.

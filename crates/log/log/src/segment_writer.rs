@@ -6,13 +6,14 @@
 //! [`SegmentWriter::send`], and waits for [`SegmentWriter::changed`].
 //!
 //! A commit needs only a write quorum. The replicas of the last one get each record at once, and the
-//! others in batches. A replica that is faster with a batch takes the place of a slower one.
+//! others in batches, or as soon as a commit is late. A replica that is faster with a batch takes the
+//! place of a slower one.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{Instant, now, simulated, sleep, timeout};
-use abide_types::NodeId;
+use abide_types::{Lsn, NodeId};
 use tokio::task::JoinSet;
 
 use crate::chain::StorageId;
@@ -23,8 +24,11 @@ use crate::reader::{LogReader, ReadError};
 use crate::record::Record;
 use crate::sequencer::{CatchUp, Fenced, Sequencer};
 
-/// How long spare replicas wait for records, and all for the commit position if no record carries it.
-const BATCH_INTERVAL: Duration = Duration::from_millis(10);
+/// How long spare replicas wait for records, and all for the commit position if no record carries it. Each batch costs
+/// them a sync, so it should span several calls even if the partition has few.
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// Records that one check finds uncommitted are late at the next one, after this time.
+const LATE_AFTER: Duration = Duration::from_millis(10);
 /// Larger batches are sent at once.
 const BATCH_BYTES_MAX: u64 = 256 << 10;
 /// How often lost messages and broken connections are looked for while replicas lack records.
@@ -46,6 +50,9 @@ pub struct SegmentWriter {
     /// The other remote replicas, while their records wait for `next_batch`.
     delayed: Vec<NodeId>,
     next_batch: Instant,
+    /// When to check that the records below an LSN are committed. It outlasts their commit, because each new timer costs a
+    /// wake-up.
+    next_check: Option<(Instant, Lsn)>,
     next_tick: Instant,
     replies: Vec<(NodeId, AppendReply)>,
     requests: Vec<(NodeId, AppendRequest)>,
@@ -75,6 +82,7 @@ impl SegmentWriter {
             quorum: Vec::new(),
             delayed: Vec::new(),
             next_batch: now(),
+            next_check: None,
             next_tick: now() + TICK,
             replies: Vec::new(),
             requests: Vec::new(),
@@ -95,6 +103,7 @@ impl SegmentWriter {
 
     /// Waits for a reply of a replica. Cancel-safe.
     pub async fn changed(&mut self) {
+        self.mailbox.mute(self.insufficient_node());
         tokio::select! {
             biased;
             () = self.mailbox.take(&mut self.replies) => {}
@@ -138,7 +147,8 @@ impl SegmentWriter {
             self.sequencer.tick();
         }
         self.find_delayed();
-        if self.next_batch <= now && self.has_batch() {
+        let is_late = self.check_commits(now);
+        if (is_late || self.next_batch <= now) && self.has_batch() {
             self.next_batch = now + BATCH_INTERVAL;
             self.delayed.clear();
             self.client.send(&mut self.sequencer, &mut self.requests);
@@ -147,6 +157,9 @@ impl SegmentWriter {
             }
         } else {
             (self.client).send_except(&self.delayed, &mut self.sequencer, &mut self.requests);
+        }
+        if !self.delayed.is_empty() && self.sequencer.committed() < self.sequencer.next() {
+            (self.next_check).get_or_insert((now + LATE_AFTER, self.sequencer.next()));
         }
         self.read_for_replicas();
         self.promote();
@@ -163,7 +176,27 @@ impl SegmentWriter {
             .replicas()
             .any(|(_, connected, ..)| !connected);
         let tick = (is_cut_off || !self.sequencer.is_settled()).then_some(self.next_tick);
-        [batch, tick].into_iter().flatten().min()
+        let check = self.next_check.map(|(at, _)| at);
+        [batch, check, tick].into_iter().flatten().min()
+    }
+
+    /// Runs the check if it is due. Returns whether a commit is late.
+    fn check_commits(&mut self, now: Instant) -> bool {
+        let due = self.next_check.take_if(|(at, _)| *at <= now);
+        due.is_some_and(|(_, end)| self.sequencer.committed() < end)
+    }
+
+    /// This node, if its acknowledgement can neither commit a record nor release one for sending. The first reply of another
+    /// replica then wakes the leader for both.
+    fn insufficient_node(&self) -> Option<NodeId> {
+        let (sequencer, own) = (&self.sequencer, self.client.node());
+        let committed = sequencer.committed();
+        let is_ahead = |(node, _, _, acked)| node != own && committed < acked;
+        let is_insufficient = 1 < sequencer.write_quorum()
+            && committed < sequencer.next()
+            && sequencer.unsent_bytes(own) == Some(0)
+            && !sequencer.replicas().any(is_ahead);
+        is_insufficient.then_some(own)
     }
 
     /// Finds the replicas whose records can wait, because the last quorum is still there.
@@ -262,3 +295,7 @@ impl SegmentWriter {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "segment_writer_tests.rs"]
+mod tests;

@@ -217,6 +217,11 @@ impl Sequencer {
         self.limits
     }
 
+    /// The number of voters that must store a record.
+    pub(crate) fn write_quorum(&self) -> usize {
+        self.write_quorum
+    }
+
     /// The first LSN of the segment.
     pub fn base(&self) -> Lsn {
         self.base
