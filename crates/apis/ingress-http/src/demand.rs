@@ -1,48 +1,57 @@
 //! Chooses the node for an invocation that can be in any partition: this one, unless it has more than its share of them.
 //!
-//! Forwarding costs two messages, which is most of the cost of a refused call. Busy ingresses therefore tell each other how many
-//! invocations they receive, and pass only their excess to the nodes that receive fewer. Start at [`Demand::choose`].
+//! Forwarding costs two messages and a round trip. The ingresses tell each other which nodes they have chosen, so that each
+//! knows the recent load of all nodes. The excess of a node goes to the node with the least load. Start at [`Demand::choose`].
 
-use std::collections::BTreeMap;
-use std::f64::consts::GOLDEN_RATIO;
 use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_rpc::{Fabric, Handler, Reply, Service};
 use abide_types::NodeId;
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
 
-/// The time for which an ingress counts before it reports.
-const PERIOD: Duration = Duration::from_millis(500);
-/// An ingress that has not reported for this long counts as idle.
-const VALID_FOR: Duration = PERIOD.saturating_mul(3);
-/// A node keeps up to this multiple of the mean, so that chance causes little forwarding.
-const TOLERANCE: f64 = 1.1;
+/// An invocation counts half after this time. Much longer than the pauses of an overloaded node.
+const HALF_LIFE: Duration = Duration::from_secs(4);
+/// Time does not reduce the mean load below this, so that low rates are compared by enough invocations.
+const MEAN_LOAD_MIN: f64 = 100.0;
+/// A node keeps invocations up to this multiple of the mean load, so that chance and late reports cause little forwarding.
+const TOLERANCE: f64 = 1.15;
+/// It also keeps this many more, which matters for the first invocations.
+const SLACK: f64 = 4.0;
+/// An ingress reports when its choices add up to this part of the mean load: about once a second for a node's share.
+const REPORTED_PART: f64 = 0.125;
+/// A report has a node and a count for each node that was chosen.
+const ENTRY_BYTES: usize = 8;
 
 /// The invocations that the ingresses of a cluster receive.
 pub(crate) struct Demand {
-    counts: Mutex<Counts>,
+    loads: Mutex<Loads>,
 }
 
-struct Counts {
+/// What one ingress knows.
+struct Loads {
     own: NodeId,
-    period_end: Instant,
-    /// The invocations of this period and of the last one.
-    received: [u32; 2],
-    /// The last report of each other ingress, and when it arrived.
-    reports: BTreeMap<NodeId, (u32, Instant)>,
-    /// Decides about the next invocation. Steps of the golden ratio cover its range from 0 to 1 evenly.
-    lot: f64,
+    /// The nodes that lead partitions.
+    nodes: Vec<Load>,
+    aged_at: Instant,
+}
+
+struct Load {
+    node: NodeId,
+    /// The invocations for which any ingress has chosen the node. Older ones count less.
+    recent: f64,
+    /// Those of this ingress since its last report.
+    unreported: u32,
 }
 
 impl Demand {
     /// Follows the reports that arrive through `fabric`.
     pub(crate) fn new(fabric: &Fabric) -> Arc<Self> {
-        let counts = Counts::new(fabric.identity().node, abide_clock::now());
+        let loads = Loads::new(fabric.identity().node, abide_clock::now());
         let demand = Arc::new(Self {
-            counts: Mutex::new(counts),
+            loads: Mutex::new(loads),
         });
         fabric.register(Service::Demand, demand.clone());
         demand
@@ -50,15 +59,14 @@ impl Demand {
 
     /// Counts an invocation, and returns the index of its node among the `nodes` that lead partitions.
     pub(crate) fn choose(&self, nodes: &[NodeId], fabric: &Fabric) -> usize {
-        let now = abide_clock::now();
-        let mut counts = self.counts.lock();
-        let (report, chosen, own) = (counts.add(now), counts.choose(nodes, now), counts.own);
-        drop(counts);
-        if let Some(count) = report {
-            let payload = Bytes::copy_from_slice(&count.to_be_bytes());
+        let mut loads = self.loads.lock();
+        let chosen = loads.choose(nodes, abide_clock::now());
+        let (report, own) = (loads.take_report(), loads.own);
+        drop(loads);
+        if let Some(report) = report {
             for node in nodes.iter().filter(|node| **node != own) {
                 // A node without the report only forwards more.
-                let _ = fabric.send(*node, Service::Demand, payload.clone());
+                let _ = fabric.send(*node, Service::Demand, report.clone());
             }
         }
         chosen
@@ -66,11 +74,8 @@ impl Demand {
 }
 
 impl Handler for Demand {
-    fn on_message(&self, from: NodeId, payload: Bytes) {
-        if let Some(count) = payload.first_chunk().copied().map(u32::from_be_bytes) {
-            let report = (count, abide_clock::now());
-            self.counts.lock().reports.insert(from, report);
-        }
+    fn on_message(&self, _: NodeId, payload: Bytes) {
+        self.loads.lock().add_report(payload, abide_clock::now());
     }
 
     fn on_call(&self, _: NodeId, _: Bytes, reply: Reply) {
@@ -78,99 +83,77 @@ impl Handler for Demand {
     }
 }
 
-impl Counts {
+impl Loads {
     fn new(own: NodeId, now: Instant) -> Self {
         Self {
             own,
-            period_end: now,
-            received: [0; 2],
-            reports: BTreeMap::new(),
-            lot: 0.0,
+            nodes: Vec::new(),
+            aged_at: now,
         }
-    }
-
-    /// Counts an invocation. Returns the count to report, if a period has ended.
-    fn add(&mut self, now: Instant) -> Option<u32> {
-        let has_ended = self.period_end <= now;
-        if has_ended {
-            let is_recent = now < self.period_end + PERIOD;
-            self.received = [0, if is_recent { self.received[0] } else { 0 }];
-            self.period_end = now + PERIOD;
-        }
-        self.received[0] = self.received[0].saturating_add(1);
-        has_ended.then_some(self.received[1])
     }
 
     fn choose(&mut self, nodes: &[NodeId], now: Instant) -> usize {
-        self.lot = (self.lot + GOLDEN_RATIO).fract();
-        self.reports.retain(|_, (_, at)| now < *at + VALID_FOR);
-        let own = f64::from(self.received[0].max(self.received[1]));
-        let reported = |node| self.reports.get(node).map_or(0.0, |it| f64::from(it.0));
-        let mean = (own + self.reports.keys().map(reported).sum::<f64>()) / nodes.len() as f64;
-        let kept = (TOLERANCE * mean).min(own) / own;
-        // Each node gets a part of the excess that is proportional to what it lacks of the mean.
-        let lacks = |node| match node == &self.own {
-            true => 0.0,
-            false => (mean - reported(node)).max(0.0),
+        if !self.nodes.iter().map(|load| &load.node).eq(nodes) {
+            // All start from zero. Otherwise a node that joins would receive all invocations until it has caught up.
+            let idle = |&node| Load {
+                node,
+                recent: 0.0,
+                unreported: 0,
+            };
+            self.nodes = nodes.iter().map(idle).collect();
+        }
+        self.age(now);
+        let share = TOLERANCE * self.mean() + SLACK;
+        let loads = || self.nodes.iter().enumerate();
+        let own = loads().find(|(_, load)| load.node == self.own && load.recent < share);
+        let least = || loads().min_by(|a, b| a.1.recent.total_cmp(&b.1.recent));
+        let Some((index, _)) = own.or_else(least) else {
+            return 0;
         };
-        let lot = match nodes.iter().position(|node| *node == self.own) {
-            Some(index) if self.lot < kept => return index,
-            Some(_) => (self.lot - kept) / (1.0 - kept),
-            None => self.lot,
-        };
-        let mut left = lot * nodes.iter().map(lacks).sum::<f64>();
-        let is_drawn = |node| {
-            left -= lacks(node);
-            left < 0.0
-        };
-        nodes.iter().position(is_drawn).unwrap_or(0)
+        self.nodes[index].recent += 1.0;
+        self.nodes[index].unreported += 1;
+        index
+    }
+
+    /// The choices since the last report, if they are enough for another one.
+    fn take_report(&mut self) -> Option<Bytes> {
+        let unreported: u32 = self.nodes.iter().map(|load| load.unreported).sum();
+        if f64::from(unreported) < REPORTED_PART * self.mean() {
+            return None;
+        }
+        let mut report = Vec::new();
+        for load in self.nodes.iter_mut().filter(|load| 0 < load.unreported) {
+            report.put_u32(load.node.0);
+            report.put_u32(std::mem::take(&mut load.unreported));
+        }
+        Some(report.into())
+    }
+
+    fn add_report(&mut self, mut report: Bytes, now: Instant) {
+        self.age(now);
+        while ENTRY_BYTES <= report.len() {
+            let (node, count) = (NodeId(report.get_u32()), report.get_u32());
+            if let Some(load) = self.nodes.iter_mut().find(|load| load.node == node) {
+                load.recent += f64::from(count);
+            }
+        }
+    }
+
+    fn age(&mut self, now: Instant) {
+        let passed = now.saturating_duration_since(std::mem::replace(&mut self.aged_at, now));
+        let mean = self.mean();
+        if MEAN_LOAD_MIN < mean {
+            let factor = (-passed.div_duration_f64(HALF_LIFE)).exp2();
+            let factor = factor.max(MEAN_LOAD_MIN / mean);
+            self.nodes.iter_mut().for_each(|load| load.recent *= factor);
+        }
+    }
+
+    fn mean(&self) -> f64 {
+        let sum: f64 = self.nodes.iter().map(|load| load.recent).sum();
+        sum / self.nodes.len().max(1) as f64
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
-
-    /// The percentage that each node gets of the 1,000 invocations of an ingress in a period.
-    fn percentages(own: u32, reports: &[(u32, u32)], age: Duration) -> [u32; 3] {
-        let start = abide_clock::now();
-        let mut counts = Counts::new(NodeId(own), start);
-        let reports = reports
-            .iter()
-            .map(|&(node, it)| (NodeId(node), (it, start)));
-        counts.reports.extend(reports);
-        counts.received = [0, 1000];
-        let mut chosen = [0; 3];
-        (0..1000).for_each(|_| chosen[counts.choose(&NODES, start + age)] += 1);
-        chosen.map(|count| (count + 5) / 10)
-    }
-
-    #[test]
-    fn an_ingress_keeps_what_is_near_the_mean() {
-        assert_eq!(percentages(2, &[(1, 900), (3, 850)], PERIOD), [0, 100, 0]);
-        assert_eq!(percentages(2, &[(1, 9000)], PERIOD), [0, 100, 0]);
-    }
-
-    #[test]
-    fn the_excess_goes_to_the_nodes_that_receive_less() {
-        assert_eq!(percentages(1, &[], PERIOD), [37, 32, 32]);
-        assert_eq!(percentages(1, &[(2, 1000)], PERIOD), [73, 0, 27]);
-        assert_eq!(percentages(1, &[(2, 1000)], VALID_FOR), [37, 32, 32]);
-    }
-
-    #[test]
-    fn an_ingress_without_leaders_evens_out_the_others() {
-        assert_eq!(percentages(4, &[], PERIOD), [33; 3]);
-        assert_eq!(percentages(4, &[(1, 500)], PERIOD), [0, 50, 50]);
-    }
-
-    #[test]
-    fn a_period_is_reported_once_and_forgotten_after_a_pause() {
-        let start = abide_clock::now();
-        let mut counts = Counts::new(NODES[0], start);
-        let reports = [0, 0, 1, 1, 3].map(|periods| counts.add(start + periods * PERIOD));
-        assert_eq!(reports, [Some(0), None, Some(2), None, Some(0)]);
-    }
-}
+mod tests;

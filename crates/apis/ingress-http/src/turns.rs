@@ -1,6 +1,6 @@
 //! Chooses the partitions of invocations that can be in any.
 //!
-//! A record costs much more than a command in it. A busy ingress therefore sends such invocations to only a few partitions of
+//! A record costs much more than a command in it. An ingress therefore sends such invocations to only a few partitions of
 //! each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones. `demand` chooses
 //! the node. Start at [`Turns::steer`].
 
@@ -15,12 +15,10 @@ use ulid::ULID_LEN;
 
 /// The length of a turn. Much longer than a call, and short enough to spread the data evenly.
 const TURN_MS: u64 = 4000;
-/// An ingress is busy after this many invocations in this turn or in the last one.
-const BUSY_FROM: u32 = 128;
 /// The number of cores that one leader can keep busy.
 const CORES_A_LEADER: usize = 4;
 /// The search for a key ends after this many times the expected tries. A partition can have no keys of a service.
-const TRIES_FACTOR: usize = 4;
+const TRIES_FACTOR: usize = 8;
 
 /// The partitions that have their turn.
 pub(crate) struct Turns {
@@ -32,9 +30,7 @@ pub(crate) struct Turns {
 
 struct State {
     leaders: watch::Receiver<Leaders>,
-    turn: u64,
-    /// The invocations of this turn and of the last one.
-    counts: [u32; 2],
+    turn: Option<u64>,
     chosen: Arc<Chosen>,
 }
 
@@ -54,8 +50,7 @@ impl Turns {
     ) -> Self {
         let state = State {
             leaders,
-            turn: 0,
-            counts: [0; 2],
+            turn: None,
             chosen: Arc::default(),
         };
         Self {
@@ -88,15 +83,10 @@ impl Turns {
         (unique..).take(tries).find(has_turn).unwrap_or(unique)
     }
 
-    /// Counts an invocation. Returns the partitions of this turn if the ingress is busy.
+    /// The partitions of this turn, unless no partition has a leader.
     fn chosen(&self, turn: u64) -> Option<Arc<Chosen>> {
         let mut state = self.state.lock();
-        if state.turn != turn || state.leaders.has_changed().unwrap_or(false) {
-            state.counts = match turn.abs_diff(state.turn) {
-                0 => state.counts,
-                1 => [0, state.counts[0].max(state.counts[1] / 2)],
-                _ => [0, 0],
-            };
+        if state.turn != Some(turn) || state.leaders.has_changed().unwrap_or(false) {
             let nodes = state.leaders.borrow_and_update().by_node();
             let first = turn as usize * self.width;
             let partitions = nodes.values().map(|led| {
@@ -107,11 +97,9 @@ impl Turns {
                 partitions: partitions.collect(),
                 nodes: nodes.into_keys().collect(),
             };
-            (state.turn, state.chosen) = (turn, Arc::new(chosen));
+            (state.turn, state.chosen) = (Some(turn), Arc::new(chosen));
         }
-        state.counts[0] = state.counts[0].saturating_add(1);
-        let is_busy = state.counts.iter().any(|count| BUSY_FROM <= *count);
-        (is_busy && !state.chosen.nodes.is_empty()).then(|| state.chosen.clone())
+        (!state.chosen.nodes.is_empty()).then(|| state.chosen.clone())
     }
 }
 
@@ -147,11 +135,10 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_ingress_uses_one_partition_of_each_node_in_turn() {
+    fn an_ingress_uses_one_partition_of_each_node_in_turn() {
         let (sender, receiver) = watch::channel(leaders(3));
         let turns = Turns::new(receiver, 24, NonZeroUsize::MIN);
-        assert_eq!(preferred(&turns, 8, BUSY_FROM - 1), [0; 0]);
-        assert_eq!(preferred(&turns, 8, 1000), [0, 1, 2]);
+        assert_eq!(preferred(&turns, 8, 3), [0, 1, 2]);
         assert_eq!(preferred(&turns, 9, 100), [3, 4, 5]);
         sender.send_replace(leaders(2));
         assert_eq!(preferred(&turns, 9, 100), [18, 19]);

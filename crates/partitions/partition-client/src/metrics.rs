@@ -1,4 +1,4 @@
-//! Counts requests to partitions by result.
+//! Counts requests to partitions by result, and new invocations by the place of their leader.
 
 use abide_types::PartitionId;
 use metrics::{Counter, counter};
@@ -6,10 +6,13 @@ use metrics::{Counter, counter};
 use crate::protocol::Response;
 
 const REQUESTS: &str = "restate_invocation_client_requests_total";
+const ROUTED: &str = "abide_invocations_routed_total";
 
 /// The counters of one node. Created once, because a lookup by label is slow.
 pub(crate) struct ClientMetrics {
     partitions: Vec<[Counter; STATUSES.len()]>,
+    routed_locally: Counter,
+    forwarded: Counter,
 }
 
 /// The result of one attempt to send a request to a leader.
@@ -51,6 +54,16 @@ impl ClientMetrics {
         };
         Self {
             partitions: (0..partitions).map(of).collect(),
+            routed_locally: counter!(ROUTED, "leader" => "local"),
+            forwarded: counter!(ROUTED, "leader" => "remote"),
+        }
+    }
+
+    /// Counts an attempt to send a new invocation to a leader.
+    pub(crate) fn routed(&self, is_local: bool) {
+        match is_local {
+            true => self.routed_locally.increment(1),
+            false => self.forwarded.increment(1),
         }
     }
 

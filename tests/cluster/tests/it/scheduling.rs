@@ -239,7 +239,7 @@ async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
     };
     eventually("even load stays local", async || {
         let shares = shares(3).await;
-        require(0.8 < (0..3).map(|it| shares[it][it]).sum::<f64>(), shares)
+        require(0.9 < (0..3).map(|it| shares[it][it]).sum::<f64>(), shares)
     })
     .await;
     eventually("load through one node spreads", async || {
@@ -247,4 +247,14 @@ async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
         require(shares.iter().all(|share| 0.25 < *share), shares)
     })
     .await;
+    let metrics = format!("http://{}/metrics", cluster.node_address(0));
+    let metrics = cluster.api().get(&metrics).await.text();
+    let routed = |leader: &str| -> u32 {
+        let mut lines = metrics.lines();
+        let line =
+            lines.find(|it| it.starts_with("abide_invocations_routed") && it.contains(leader));
+        line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
+    };
+    assert!(150 < routed(r#"leader="local""#));
+    assert!(300 < routed(r#"leader="remote""#));
 }

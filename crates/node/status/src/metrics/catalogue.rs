@@ -140,6 +140,7 @@ pub const FAMILIES: &[Family] = &[
     counter("abide_ingestion_records_total", &[], "Records accepted durably over gRPC.").when(INGRESS),
     counter("abide_ingestion_repetitions_total", &[], "Records received again over gRPC and ignored.").when(INGRESS),
     counter("restate_invocation_client_requests_total", &["partition_id", "status"], "Requests from this node to partition leaders by result: success, not-leader, no-leader, overloaded, stopped. All except success are retried."),
+    counter("abide_invocations_routed_total", &["leader"], "Calls and sends that this node has passed to a leader: local, or remote if it forwarded them. Retries count again."),
     // Invoker.
     counter("abide_handler_completions_total", &["service", "handler", "deployment", "outcome"], "Completed invocations by outcome: succeeded or failed.").when(INVOKED),
     counter("abide_handler_failed_attempts_total", &["service", "handler", "deployment"], "Failed attempts.").when(INVOKED),

@@ -141,7 +141,11 @@ impl PartitionClient {
         request: &Request,
     ) -> Option<Response> {
         let node = leaders.borrow_and_update().node_of(partition)?;
-        if node == self.inner.fabric.identity().node {
+        let is_local = node == self.inner.fabric.identity().node;
+        if let Request::Invoke { .. } = request {
+            self.inner.metrics.routed(is_local);
+        }
+        if is_local {
             return self.ask_local(partition, request.clone()).await;
         }
         tokio::select! {

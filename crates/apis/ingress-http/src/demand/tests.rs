@@ -1,0 +1,158 @@
+//! Ingresses that exchange their reports, on a clock of their own.
+
+use std::collections::VecDeque;
+
+use super::*;
+
+/// Calls a second of the whole cluster.
+const RATES: [f64; 5] = [0.01, 1.0, 50.0, 1000.0, 10_000.0];
+
+struct Cluster {
+    /// The nodes that lead partitions. They are the first ingresses.
+    leaders: Vec<NodeId>,
+    ingresses: Vec<Loads>,
+    now: Instant,
+    /// How long reports travel.
+    delay: Duration,
+    reports: VecDeque<(Instant, usize, Bytes)>,
+}
+
+/// What became of some calls, in percent.
+#[derive(Debug)]
+struct Shares {
+    forwarded: usize,
+    /// The calls of the node with the most.
+    busiest: usize,
+    reports: usize,
+}
+
+impl Cluster {
+    fn new(leaders: u32) -> Self {
+        let now = abide_clock::now();
+        let ingress = |node| Loads::new(NodeId(node), now);
+        Self {
+            leaders: (0..leaders).map(NodeId).collect(),
+            ingresses: (0..=leaders).map(ingress).collect(),
+            now,
+            delay: Duration::from_millis(1),
+            reports: VecDeque::new(),
+        }
+    }
+
+    /// Sends calls for 20 seconds, and at least 600. `ingress` maps the number of a call to the index of its ingress.
+    fn call(&mut self, rate: f64, ingress: impl Fn(usize) -> usize) -> Shares {
+        let calls = ((rate * 20.0) as usize).max(600);
+        let (mut forwarded, mut reports) = (0, 0);
+        let mut received = vec![0; self.leaders.len()];
+        for from in (0..calls).map(ingress) {
+            self.now += Duration::from_secs_f64(1.0 / rate);
+            self.deliver();
+            let to = self.ingresses[from].choose(&self.leaders, self.now);
+            received[to] += 1;
+            forwarded += usize::from(to != from);
+            if let Some(report) = self.ingresses[from].take_report() {
+                (self.reports).push_back((self.now + self.delay, from, report));
+                reports += 1;
+            }
+        }
+        Shares {
+            forwarded: 100 * forwarded / calls,
+            busiest: 100 * received.into_iter().max().unwrap_or(0) / calls,
+            reports: 100 * reports / calls,
+        }
+    }
+
+    fn deliver(&mut self) {
+        while let Some((_, from, report)) = self.reports.pop_front_if(|it| it.0 <= self.now) {
+            for to in (0..self.leaders.len()).filter(|to| *to != from) {
+                self.ingresses[to].add_report(report.clone(), self.now);
+            }
+        }
+    }
+}
+
+/// One of `count` ingresses, as if by chance.
+fn any_of(count: usize) -> impl Fn(usize) -> usize {
+    move |call| {
+        let key = abide_types::PartitionKey::of_key(&call.to_string());
+        (key.0 % count as u64) as usize
+    }
+}
+
+#[test]
+fn even_load_stays_on_its_nodes_at_any_rate() {
+    for rate in RATES {
+        let in_turn = Cluster::new(3).call(rate, |call| call % 3);
+        assert_eq!(in_turn.forwarded, 0, "{rate} a second");
+        let by_chance = Cluster::new(3).call(rate, any_of(3));
+        assert!(by_chance.forwarded < 3, "{rate} a second: {by_chance:?}");
+    }
+}
+
+#[test]
+fn bursts_and_late_reports_of_overloaded_nodes_cause_little_forwarding() {
+    let mut cluster = Cluster::new(3);
+    cluster.delay = Duration::from_millis(500);
+    let shares = cluster.call(10_000.0, |call| call / 1000 % 3);
+    assert!(shares.forwarded < 10, "{shares:?}");
+}
+
+#[test]
+fn load_through_one_node_spreads_at_any_rate() {
+    for rate in RATES {
+        let shares = Cluster::new(3).call(rate, |_| 0);
+        assert!(shares.busiest < 40, "{rate} a second: {shares:?}");
+    }
+}
+
+#[test]
+fn the_choice_follows_a_change_of_the_load() {
+    for rate in RATES {
+        let mut cluster = Cluster::new(3);
+        cluster.call(rate, any_of(3));
+        let uneven = cluster.call(rate, |_| 1);
+        assert!(uneven.busiest < 45, "{rate} a second: {uneven:?}");
+        let even = cluster.call(rate, any_of(3));
+        assert!(even.forwarded < 5, "{rate} a second: {even:?}");
+    }
+}
+
+#[test]
+fn busy_ingresses_share_the_idle_nodes() {
+    let shares = Cluster::new(10).call(1000.0, any_of(5));
+    assert!(shares.busiest < 13, "{shares:?}");
+}
+
+#[test]
+fn an_ingress_without_leaders_uses_all_nodes() {
+    assert_eq!(Cluster::new(3).call(50.0, |_| 3).busiest, 33);
+}
+
+#[test]
+fn a_node_that_joins_receives_only_its_share() {
+    let mut cluster = Cluster::new(3);
+    cluster.leaders.pop();
+    cluster.call(10_000.0, any_of(2));
+    cluster.leaders.push(NodeId(2));
+    let shares = cluster.call(30.0, any_of(2));
+    assert!(shares.busiest < 42, "{shares:?}");
+}
+
+#[test]
+fn reports_are_much_rarer_than_calls() {
+    for (rate, percent_max) in [(1.0, 8), (1000.0, 0)] {
+        let mut cluster = Cluster::new(3);
+        cluster.call(rate, any_of(3));
+        let shares = cluster.call(rate, any_of(3));
+        assert!(shares.reports <= percent_max, "{rate} a second: {shares:?}");
+    }
+}
+
+#[test]
+fn a_report_that_is_cut_or_names_unknown_nodes_changes_nothing() {
+    let mut cluster = Cluster::new(3);
+    let loads = &mut cluster.ingresses[0];
+    loads.choose(&cluster.leaders, cluster.now);
+    loads.add_report(Bytes::from_static(&[0xFF; 15]), cluster.now);
+    assert_eq!(loads.nodes.iter().map(|it| it.recent).sum::<f64>(), 1.0);
+}
