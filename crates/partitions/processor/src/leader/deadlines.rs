@@ -35,7 +35,7 @@ pub(crate) enum Deadline {
     Backup,
     /// Snapshots and trimming are considered.
     Archive,
-    /// Log servers lack records or the commit position.
+    /// Lazy commands have waited long enough, or log servers lack records or the commit position.
     Log,
 }
 

@@ -125,6 +125,13 @@ impl<'a> Leader<'a> {
             &mut self.parts.attempts.scheduler,
         );
         let end = self.lead().await;
+        if matches!(end, Ok(StepDown::Reassigned))
+            && self.partition.proposals.lazy_until().is_some()
+        {
+            // The successor finds them, unless it has fenced the log already.
+            self.partition.proposals.flush();
+            self.append();
+        }
         self.parts.waiters.dismiss();
         self.partition.proposals.dismiss();
         end
@@ -493,7 +500,10 @@ impl<'a> Leader<'a> {
             Deadline::StateExpiry => Some(self.maintenance.next_state_expiry()),
             Deadline::Backup => self.maintenance.hold_expiry(),
             Deadline::Archive => Some(self.maintenance.next_archive()),
-            Deadline::Log => self.log.next_wake(),
+            Deadline::Log => {
+                let wakes = [self.log.next_wake(), partition.proposals.lazy_until()];
+                wakes.into_iter().flatten().min()
+            }
         }
     }
 
@@ -505,7 +515,10 @@ impl<'a> Leader<'a> {
     /// Appends the queued commands to the log and sends the log servers what they lack.
     fn append(&mut self) {
         self.report();
-        if !self.maintenance.holds() {
+        if self.maintenance.holds() {
+            // Otherwise their deadline would stay in the past until the backup releases the partition.
+            self.partition.proposals.flush();
+        } else {
             let clock = self.partition.context.now;
             (self.partition.proposals).append(self.log.sequencer_mut(), clock);
         }

@@ -2,11 +2,12 @@
 //!
 //! [`Proposals::propose`] queues a command with a [`Callback`]. [`Proposals::append`] puts everything that waits into one
 //! record. [`Proposals::pop_committed`] returns the record when a quorum has stored it; the leader then applies it and runs
-//! the callbacks.
+//! the callbacks. A command that nothing waits for can share the record of a later one: see [`Proposals::propose_lazily`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
+use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_log::Sequencer;
@@ -23,6 +24,9 @@ use super::attempts::running::Start;
 use crate::context::Clock;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Appended;
+
+/// How long lazy commands wait for another command.
+const LAZY_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// What to do when a command is applied.
 pub(crate) enum Callback {
@@ -95,6 +99,8 @@ pub(crate) struct Proposals<'a> {
     options: &'a ProcessorOptions,
     waiting: VecDeque<Proposal>,
     waiting_bytes: usize,
+    /// Set while only lazy commands wait: when they get a record of their own.
+    lazy_until: Option<Instant>,
     in_flight: VecDeque<Record>,
 }
 
@@ -105,6 +111,7 @@ impl<'a> Proposals<'a> {
             options,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            lazy_until: None,
             in_flight: VecDeque::new(),
         }
     }
@@ -112,6 +119,7 @@ impl<'a> Proposals<'a> {
     /// Queues a command for the next record. One that is too large for the log is rejected: the
     /// limits for payloads are lower, so that only a client that ignores them can send it.
     pub(crate) fn propose(&mut self, kind: Kind, callback: Callback) {
+        self.flush();
         let command = state::Command { kind: Some(kind) };
         let bytes = command.encoded_len();
         let limit = self.options.command_bytes_max();
@@ -136,6 +144,34 @@ impl<'a> Proposals<'a> {
         }
     }
 
+    /// Queues a command that nothing waits for, and whose loss equals a slightly earlier crash. It keeps its place in the order,
+    /// but gets a record only with another command, when it fills one, or after [`LAZY_WAIT_MAX`].
+    pub(crate) fn propose_lazily(&mut self, kind: Kind, callback: Callback) {
+        let until = match self.waiting.is_empty() {
+            true => Some(abide_clock::now() + LAZY_WAIT_MAX),
+            false => self.lazy_until,
+        };
+        self.propose(kind, callback);
+        self.lazy_until = until.filter(|_| self.can_wait());
+    }
+
+    /// Whether the queued commands leave room for another one, in the queue and in their record.
+    fn can_wait(&self) -> bool {
+        self.has_room()
+            && (1..self.options.record_commands_max).contains(&self.waiting.len())
+            && self.waiting_bytes < self.options.record_bytes_max
+    }
+
+    /// Ends the wait of lazy commands.
+    pub(crate) fn flush(&mut self) {
+        self.lazy_until = None;
+    }
+
+    /// When the wait of lazy commands ends. `None` unless only such commands are queued.
+    pub(crate) fn lazy_until(&self) -> Option<Instant> {
+        self.lazy_until
+    }
+
     /// Whether more commands may be queued.
     pub(crate) fn has_room(&self) -> bool {
         self.waiting.len() < self.options.proposals_max
@@ -144,6 +180,10 @@ impl<'a> Proposals<'a> {
 
     /// Appends the queued commands to the log, in as few records as possible.
     pub(crate) fn append(&mut self, sequencer: &mut Sequencer, clock: Clock) {
+        self.lazy_until.take_if(|at| *at <= abide_clock::now());
+        if self.lazy_until.is_some() {
+            return;
+        }
         while !self.waiting.is_empty() && self.in_flight.len() < self.options.records_in_flight_max
         {
             let (commands, callbacks) = self.take_record();
@@ -207,6 +247,11 @@ impl<'a> Proposals<'a> {
         self.in_flight.is_empty()
     }
 
+    /// Whether no command is on its way into the log. Lazy commands that still wait do not count.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_applied() && (self.waiting.is_empty() || self.lazy_until.is_some())
+    }
+
     /// When the oldest record that is not applied was appended.
     pub(crate) fn oldest_in_flight(&self) -> Option<Instant> {
         self.in_flight.front().map(|record| record.appended_at)
@@ -250,10 +295,15 @@ impl<'a> Proposals<'a> {
         let bytes = self.waiting.iter().map(|next| next.bytes);
         assert_eq!(self.waiting_bytes, bytes.sum::<usize>());
         assert!(
+            self.lazy_until.is_none() || self.can_wait(),
+            "lazy commands never keep others out"
+        );
+        assert!(
             self.waiting.is_empty()
                 || is_held
+                || self.lazy_until.is_some()
                 || self.in_flight.len() == self.options.records_in_flight_max,
-            "commands wait only for a backup or for records in flight"
+            "commands wait only for a backup, for another command or for records in flight"
         );
     }
 

@@ -18,12 +18,13 @@ use bytes::Bytes;
 use super::counts;
 use super::failures::{shorten_failure, stored_failure};
 use super::invoked::Attempts;
+use super::lazy;
 use super::running::{Running, Start};
 use super::sharing;
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
 use crate::leader::partition::Partition;
-use crate::leader::proposals::Callback;
+use crate::leader::proposals::{Callback, Proposals};
 use crate::leader::rows::read_invocation;
 
 /// Retries in a row that may start without a delay. The minimum delay of further ones doubles from a millisecond up to
@@ -84,7 +85,12 @@ pub(crate) fn on_effects(
         running.last_entry = abide_clock::now();
     }
     if !proposed.is_empty() {
-        partition.proposals.propose(
+        let propose = match proposed.iter().all(lazy::is_lazy) {
+            true => Proposals::propose_lazily,
+            false => Proposals::propose,
+        };
+        propose(
+            &mut partition.proposals,
             Kind::AttemptEffects(state::AttemptEffects {
                 id: Bytes::from(id),
                 incarnation: start.incarnation,
@@ -106,6 +112,8 @@ pub(crate) fn on_effects(
     }
     if ended {
         attempts.ended(&id);
+        // The next attempt waits for all entries of this one.
+        partition.proposals.flush();
     }
     if let Some(failure) = failure {
         on_failure(partition, attempts, id, start, *failure);

@@ -11,6 +11,7 @@ pub(super) mod effects;
 mod failures;
 pub(super) mod grants;
 pub(super) mod invoked;
+mod lazy;
 pub(super) mod running;
 mod sharing;
 pub(super) mod spans;

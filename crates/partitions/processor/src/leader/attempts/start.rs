@@ -41,8 +41,7 @@ pub(crate) fn run(
     now: Instant,
 ) -> Result<(), StoreError> {
     let time = partition.context.now();
-    let is_idle = partition.proposals.commands().next().is_none();
-    attempts.scheduler.wake(is_idle, now);
+    attempts.scheduler.wake(partition.proposals.is_idle(), now);
     attempts.update_awaited(|id| waiters.is_awaited(id), partition.store, now, time)?;
     // Those in memory come first: they are older than the backlog.
     loop {

@@ -195,7 +195,7 @@ impl<'a> Outbox<'a> {
                 to_partition: acks.to,
                 positions: delivered.into_iter().map(Into::into).collect(),
             };
-            proposals.propose(Kind::OutboxAcked(acked), Callback::None);
+            proposals.propose_lazily(Kind::OutboxAcked(acked), Callback::None);
         }
     }
 

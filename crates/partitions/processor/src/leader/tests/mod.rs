@@ -1,6 +1,7 @@
 //! What clients and handlers see of a partition's leader.
 
 mod backlog;
+mod lazy;
 mod memory_log;
 mod memory_rows;
 mod services;

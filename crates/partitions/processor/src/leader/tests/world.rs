@@ -33,7 +33,7 @@ use abide_service_protocol::{Failure, MessageType, Notification, RawEntry, proto
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{StateMachine, VERSION};
 use abide_types::{
-    DeploymentId, Epoch, Generation, HandlerKind, InvocationId, InvocationTarget, NodeId,
+    DeploymentId, Epoch, Generation, HandlerKind, InvocationId, InvocationTarget, Lsn, NodeId,
     NodeIncarnation, PartitionId, PartitionKey, ServiceKind, Timestamp,
 };
 use bytes::Bytes;
@@ -175,6 +175,8 @@ pub struct World {
     clients: Vec<(usize, oneshot::Receiver<Response>)>,
     /// Number of requests, which makes their ids unique.
     requests: u64,
+    /// The last record that a count included.
+    counted: Lsn,
     step: usize,
     transcript: String,
     _dir: tempfile::TempDir,
@@ -239,11 +241,13 @@ impl World {
             received: Vec::new(),
             clients: Vec::new(),
             requests: 0,
+            counted: Lsn::ZERO,
             step: 0,
             transcript: String::new(),
             _dir: dir,
         };
         world.lead(store, incoming).await;
+        world.count_records();
         world.transcript.clear();
         world
     }
@@ -342,6 +346,34 @@ impl World {
                     self.report(name, effects).await;
                 }
             }
+            ["begin", "step", "of", name] => self.begin_step(name, false).await,
+            ["begin", "step", "of", name, "with", "ack"] => self.begin_step(name, true).await,
+            ["end", "step", "of", name] => {
+                let entry = Notification::run(1, Outcome::Value(Bytes::new())).into_entry();
+                self.report(name, vec![Effect::RunProposal { entry }]).await;
+            }
+            ["read", size, "kB", "in", name] => {
+                let size: usize = size.parse().expect("a number");
+                let read = protocol::GetEagerStateCommand {
+                    key: vec![b'k'; 1000 * size].into(),
+                    name: String::new(),
+                    result: Some(protocol::get_eager_state_command::Result::Void(
+                        protocol::Void::default(),
+                    )),
+                };
+                let read = command(MessageType::GetEagerState, &read, false);
+                self.report(name, vec![read]).await;
+            }
+            ["set", "state", "in", name] => {
+                let set = protocol::SetStateCommand {
+                    value: Some(protocol::Value::default()),
+                    ..Default::default()
+                };
+                let set = command(MessageType::SetState, &set, false);
+                self.report(name, vec![set]).await;
+            }
+            ["break", "stream", "of", name] => self.end_attempt(name, Retry::Resend).await,
+            ["count", "records"] => self.count_records(),
             ["signal", peer, "from", name] => self.signal(name, peer).await,
             ["cancel", name] => self.operate(name, state::Operation::Cancel),
             ["kill", name] => self.operate(name, state::Operation::Kill),
@@ -394,6 +426,13 @@ impl World {
             self.transcript,
             "{step} {invoked} invoked, {on_disk} on disk"
         );
+    }
+
+    /// Notes the number of records that were applied since the last count.
+    fn count_records(&mut self) {
+        let applied = self.context.statuses.all()[&PARTITION].applied;
+        let count = std::mem::replace(&mut self.counted, applied).until(applied);
+        let _ = writeln!(self.transcript, "{} records: {count}", self.step);
     }
 
     fn set_time(&self, time: Timestamp) {
@@ -496,16 +535,29 @@ impl World {
 
     /// The attempt fails and is repeated after `delay`.
     async fn fail(&mut self, name: &str, delay: Duration) {
+        self.end_attempt(name, Retry::After(delay)).await;
+    }
+
+    async fn end_attempt(&mut self, name: &str, retry: Retry) {
         let failure = AttemptFailure {
             failure: Failure::new(500, "failed"),
             code: None,
             related: RelatedCommand::default(),
             deployment: None,
-            retry: Retry::After(delay),
+            retry,
             bumps_retry_count: true,
         };
         self.report(name, vec![Effect::Failed(failure)]).await;
         self.running.remove(name);
+    }
+
+    async fn begin_step(&self, name: &str, ack: bool) {
+        let run = protocol::RunCommand {
+            result_completion_id: 1,
+            ..Default::default()
+        };
+        let effects = vec![pinned(), command(MessageType::Run, &run, ack)];
+        self.report(name, effects).await;
     }
 
     /// The handler sends a signal to an invocation of the other partition.
@@ -521,16 +573,8 @@ impl World {
             )),
             ..Default::default()
         };
-        let entry = RawEntry {
-            ty: MessageType::SendSignal.code(),
-            payload: signal.encode_to_vec().into(),
-        };
-        let command = Effect::Command {
-            entry,
-            callee: None,
-            ack: false,
-        };
-        self.report(name, vec![command]).await;
+        let signal = command(MessageType::SendSignal, &signal, false);
+        self.report(name, vec![signal]).await;
     }
 
     /// The handler of an invocation returns `result`.
@@ -541,15 +585,7 @@ impl World {
             })),
             ..Default::default()
         };
-        let entry = RawEntry {
-            ty: MessageType::Output.code(),
-            payload: output.encode_to_vec().into(),
-        };
-        let output = Effect::Command {
-            entry,
-            callee: None,
-            ack: false,
-        };
+        let output = command(MessageType::Output, &output, false);
         let effects = vec![pinned(), output, Effect::End];
         self.report(name, effects).await;
         self.running.remove(name);
@@ -718,6 +754,18 @@ fn clock(key: &str) -> InvocationTarget {
         handler: "tick".to_owned(),
         service_kind: ServiceKind::VirtualObject,
         handler_kind: HandlerKind::Shared,
+    }
+}
+
+fn command(ty: MessageType, message: &impl prost::Message, ack: bool) -> Effect {
+    let entry = RawEntry {
+        ty: ty.code(),
+        payload: message.encode_to_vec().into(),
+    };
+    Effect::Command {
+        entry,
+        callee: None,
+        ack,
     }
 }
 
