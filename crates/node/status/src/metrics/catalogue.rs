@@ -229,7 +229,9 @@ pub const FAMILIES: &[Family] = &[
     counter("abide_log_server_fences_total", &[], "Fences by new leaders.").when(LOG_SERVER),
     counter("abide_log_server_trims_total", &[], "Trims that removed records.").when(LOG_SERVER),
     counter("abide_log_server_journal_rotations_total", &[], "Journal files that were closed because they were full.").when(LOG_SERVER),
-    counter("abide_log_server_flushes_total", &["outcome"], "Journal files moved to the database: done, failed.").when(LOG_SERVER),
+    gauge("abide_log_server_sealed_files", &[], "Full journal files, usually of 32 MiB, that are kept until their records are trimmed.").when(LOG_SERVER),
+    counter("abide_log_server_copied_bytes_total", &[], "Bytes of records that were copied from journal files to the database.").when(LOG_SERVER),
+    counter("abide_log_server_flushes_total", &["outcome"], "Flushes of the database after journal files were sealed or emptied: done, failed.").when(LOG_SERVER),
     gauge("abide_log_server_disk_full", &[], "1 while the log server rejects appends because the disk is nearly full.").when(LOG_SERVER),
     gauge("abide_log_server_disk_free_bytes", &[], "Free bytes on the disk of the log server.").when(LOG_SERVER),
     // The metadata plane.
