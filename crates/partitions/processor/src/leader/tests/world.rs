@@ -175,6 +175,8 @@ pub struct World {
     clients: Vec<(usize, oneshot::Receiver<Response>)>,
     /// Number of requests, which makes their ids unique.
     requests: u64,
+    /// The completion of the last step that a handler began.
+    last_run: u32,
     /// The last record that a count included.
     counted: Lsn,
     step: usize,
@@ -241,6 +243,7 @@ impl World {
             received: Vec::new(),
             clients: Vec::new(),
             requests: 0,
+            last_run: 0,
             counted: Lsn::ZERO,
             step: 0,
             transcript: String::new(),
@@ -349,7 +352,8 @@ impl World {
             ["begin", "step", "of", name] => self.begin_step(name, false).await,
             ["begin", "step", "of", name, "with", "ack"] => self.begin_step(name, true).await,
             ["end", "step", "of", name] => {
-                let entry = Notification::run(1, Outcome::Value(Bytes::new())).into_entry();
+                let result = Outcome::Value(Bytes::new());
+                let entry = Notification::run(self.last_run, result).into_entry();
                 self.report(name, vec![Effect::RunProposal { entry }]).await;
             }
             ["read", size, "kB", "in", name] => {
@@ -551,9 +555,10 @@ impl World {
         self.running.remove(name);
     }
 
-    async fn begin_step(&self, name: &str, ack: bool) {
+    async fn begin_step(&mut self, name: &str, ack: bool) {
+        self.last_run += 1;
         let run = protocol::RunCommand {
-            result_completion_id: 1,
+            result_completion_id: self.last_run,
             ..Default::default()
         };
         let effects = vec![pinned(), command(MessageType::Run, &run, ack)];
