@@ -125,6 +125,12 @@ impl Network {
             connections: watch::Sender::default(),
         };
         state.nodes.insert(process.node(), node);
+        // A restart can be faster than a tick, which would have closed the connections of the former process.
+        for ((from, to), link) in &mut state.links {
+            if [*from, *to].contains(&process.node()) {
+                link.close();
+            }
+        }
         if !state.ticking {
             state.ticking = true;
             tokio::spawn(self.clone().tick());
