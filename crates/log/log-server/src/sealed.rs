@@ -9,6 +9,7 @@ use std::io;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 
+use abide_probe::{self as probe, Probe};
 use abide_types::{Lsn, PartitionId};
 
 use crate::index::Extent;
@@ -71,6 +72,7 @@ impl SealedFiles {
         };
         let mut last = stored.last_key_value().map_or(0, |(file, _)| *file);
         for (file, extents) in stored {
+            probe::reached(Probe::StartedWithSealedFiles);
             sealed.insert(file, extents).is_renamed = true;
         }
         let mut spare = Vec::new();

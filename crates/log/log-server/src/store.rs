@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use abide_log::{PublishedChain, Record, ReplicaLog, StorageId};
-use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
 use rocksdb::WriteBatch;
@@ -128,9 +127,6 @@ impl Store {
         }
         let path = directory.join("journal");
         let stored = SealedFiles::stored(&*db).map_err(failed)?;
-        if !stored.is_empty() {
-            probe::reached(Probe::StartedWithSealedFiles);
-        }
         let found = SealedFiles::open(&**disk, &path, stored)?;
         let retained = Retained::new(disk.clone(), db.clone(), found.sealed, metrics.clone());
         let retained = Arc::new(retained);

@@ -286,11 +286,7 @@ impl Writer {
         if promised <= epoch && Lsn::ZERO < request.trimmed {
             self.trim(partition, &view, request.trimmed, after);
         }
-        if 0 < count && self.space.is_full() {
-            self.metrics.disk_full.increment(1);
-            probe::reached(Probe::LogDiskFull);
-            // Something else may have filled the disk since spare files were last counted.
-            self.store.review_files();
+        if 0 < count && self.refuses_for_space() {
             let refused = AppendOutcome::Refused(Refusal::DiskFull);
             after.appends.push((reply, answer(refused)));
             return;
@@ -336,6 +332,18 @@ impl Writer {
             skip,
             opens,
         });
+    }
+
+    /// Whether the disk is too full for an append.
+    fn refuses_for_space(&mut self) -> bool {
+        let is_full = self.space.is_full();
+        if is_full {
+            self.metrics.disk_full.increment(1);
+            probe::reached(Probe::LogDiskFull);
+            // Something else may have filled the disk since spare files were last counted.
+            self.store.review_files();
+        }
+        is_full
     }
 
     fn trim(
