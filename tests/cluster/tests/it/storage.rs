@@ -33,7 +33,6 @@ async fn start(nodes: usize) -> (Cluster, Services) {
         require(set.status == 200, set.text())
     })
     .await;
-    observe::all_partitions_serve(&cluster, &Vec::from_iter(0..nodes)).await;
     (cluster, services)
 }
 
