@@ -103,9 +103,7 @@ async fn a_chat_is_logged_once_and_keeps_its_bytes_through_kills_and_a_restore()
 
     let place = TempDir::new().unwrap();
     let url = format!("file://{}", place.path().display());
-    cluster
-        .operate_until_done(&["backup", "create", "--to", &url])
-        .await;
+    cluster.operator(&["backup", "create", "--to", &url]).await;
     drop(cluster);
     let options = Options {
         unprovisioned: true,
