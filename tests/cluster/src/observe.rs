@@ -104,6 +104,12 @@ pub async fn invocation(cluster: &Cluster, id: &str, status: &str) -> Value {
     shown(cluster, &path, |it| it["status"] == status).await
 }
 
+/// The lowest trim point among the replicas in a row of `logs describe`. A replica outside the quorum learns of a trim later.
+pub fn trimmed_everywhere(log: &Value) -> Option<u64> {
+    let replicas = log["replicas"].as_array()?.iter();
+    replicas.map(|replica| replica["trimmed"].as_u64()).min()?
+}
+
 /// The sum of a node's series of a metric. Panics if it has none.
 pub async fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
     let url = format!("http://{}/metrics", cluster.node_address(node));

@@ -76,7 +76,7 @@ impl World {
                 self.count(1).await;
             }
             let logs = self.cluster.operator("logs describe").await;
-            let is_trimmed = |log: &Value| Some(1) < log["trimmed"].as_u64();
+            let is_trimmed = |log: &Value| Some(1) < observe::trimmed_everywhere(log);
             require(logs.iter().all(is_trimmed), &logs)
         })
         .await;

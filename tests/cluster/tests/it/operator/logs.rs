@@ -136,7 +136,7 @@ async fn logs_are_listed_dumped_sealed_and_trimmed() {
     let begins = typed.json()[0]["first"].as_u64().unwrap();
     assert_eq!(begins, applied + 1, "{typed:?}");
     observe::rows(cluster, "logs describe 0", |rows| {
-        rows[0]["trimmed"].as_u64() >= Some(begins)
+        observe::trimmed_everywhere(&rows[0]) >= Some(begins)
     })
     .await;
     rejects_after_header(cluster, "logs dump 0 --from 1", 1, "log 0 begins at").await;
