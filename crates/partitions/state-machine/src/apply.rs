@@ -14,13 +14,13 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::action::{Action, Reply, Trouble};
-use crate::history::Indexed;
+use crate::heads::Heads;
+use crate::indexed::Indexed;
 use crate::keys::{self, Table};
 use crate::position::OutboxPosition;
 use crate::proto::{self, command::Kind};
 use crate::store::{Counting, Store, StoreError};
 use crate::term::{Term, VERSION};
-use crate::upkeep::{Allowance, Expired, Heads, Upkeep};
 use crate::waits::Waits;
 
 /// Why a record could not be applied. The partition stops at this record; other partitions
@@ -64,6 +64,32 @@ pub struct Applied {
     pub replies: Vec<Reply>,
     /// What it has deleted besides.
     pub expired: Expired,
+}
+
+/// The upkeep that the commands of a record have earned or ordered.
+#[derive(Default)]
+pub(crate) struct Allowance {
+    pub(crate) rows: usize,
+    /// The last record that their leader had applied when it proposed them, if one of them says so.
+    pub(crate) seen: Option<Lsn>,
+}
+
+/// The upkeep that a partition has ahead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Upkeep {
+    /// When the next invocations expire.
+    pub expires_at: Option<Timestamp>,
+    /// Whether it has garbage, or invocations to index.
+    pub has_other_work: bool,
+}
+
+/// What the upkeep of a record has deleted.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Expired {
+    /// Completed invocations.
+    pub invocations: u64,
+    /// The rows that it has read for this.
+    pub rows_read: u64,
 }
 
 /// The state machine of one partition. All state is in the store; this remembers some of it. Create

@@ -9,8 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::apply::Transaction;
-use crate::history::TallyId;
-use crate::keys;
+use crate::keys::{self, TallyId};
 use crate::lifecycle::{expires_at, purge_at};
 use crate::proto::{ExpiryPage, Invocation, PageLink, Status, Tally};
 use crate::retention::journal_expires_at;

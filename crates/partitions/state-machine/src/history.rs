@@ -17,60 +17,14 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::action::Trouble;
 use crate::apply::Transaction;
 use crate::cause::cause_of;
-use crate::keys::{self, Table};
+use crate::indexed::Indexed;
+use crate::keys::{self, Table, TallyId};
 use crate::lifecycle::{counted_until, decode_row, listed_status};
 use crate::proto::{Failures, Invocation, Status, Tally};
-use crate::store::{Store, StoreError};
+use crate::store::StoreError;
 
 /// One record reads at most this many bytes of earlier invocations, which contain their results.
 const EARLIER_BYTES_MAX: usize = 1 << 20;
-
-/// Which invocations are in the index and the tallies. The first row of [`Table::Unfinished`] has this.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Indexed {
-    /// The version has no index.
-    None,
-    /// Those with lower ids.
-    Below(InvocationId),
-    All,
-}
-
-impl Indexed {
-    pub(crate) fn read(store: &dyn Store) -> Result<Self, StoreError> {
-        match store.get(&keys::table_start(Table::Unfinished))? {
-            None => Ok(Self::None),
-            Some(row) if row.is_empty() => Ok(Self::All),
-            Some(row) => InvocationId::from_bytes(&row)
-                .map(Self::Below)
-                .ok_or_else(|| StoreError::damaged("decode the progress of the index", &row)),
-        }
-    }
-
-    pub(crate) fn contains(self, id: &InvocationId) -> bool {
-        match self {
-            Self::None => false,
-            Self::Below(next) => *id < next,
-            Self::All => true,
-        }
-    }
-}
-
-/// Whether [`Table::Unfinished`] and the tallies have all invocations.
-///
-/// # Errors
-/// The row cannot be read.
-pub fn is_indexed(store: &dyn Store) -> Result<bool, StoreError> {
-    Ok(Indexed::read(store)? == Indexed::All)
-}
-
-/// Identifies a tally.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TallyId {
-    /// See [`counted_until`]. 0 for invocations without a retention, which are not listed.
-    pub until: Timestamp,
-    /// Of that time, the service, and what the failures have in common.
-    pub(crate) hash: u128,
-}
 
 impl TallyId {
     pub(crate) fn of(row: &Invocation, trouble: Option<&Trouble>) -> Self {

@@ -8,7 +8,6 @@ use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, Timesta
 use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
 
-use crate::history::TallyId;
 use crate::lane::LaneId;
 use crate::position::OutboxPosition;
 use crate::proto;
@@ -112,6 +111,15 @@ pub struct TimerKey {
     pub invocation: InvocationId,
     /// The completion id of the sleep.
     pub completion_id: u32,
+}
+
+/// The fields of a tally's key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TallyId {
+    /// See [`crate::counted_until`]. 0 for invocations without a retention, which are not listed.
+    pub until: Timestamp,
+    /// Of that time, the service, and what the failures have in common.
+    pub(crate) hash: u128,
 }
 
 fn start(table: Table, capacity: usize) -> BytesMut {

@@ -16,9 +16,9 @@
 //! - `object_state`: the state of objects and its limits
 //! - `state_rows`: how the entries of a state are stored
 //! - `values`, `sharing`: large values, which are stored once
-//! - `history`: the ids of unfinished invocations, and the counts of completed ones
+//! - `history`, `indexed`: the ids of unfinished invocations, and the counts of completed ones
 //! - `expiry`, `retention`: which completed invocations expire next, and their deletion
-//! - `upkeep`: what each record deletes beside its commands
+//! - `upkeep`, `heads`: what each record deletes beside its commands
 //! - `schedules`: when the leader starts invocations by itself
 //! - `instances`: which instances of services clients discover by name
 //! - `events`: failures, pauses and suspensions, stored beside the journal
@@ -40,8 +40,10 @@ mod cause;
 mod convert;
 mod events;
 mod expiry;
+mod heads;
 mod history;
 mod identity;
+mod indexed;
 mod instances;
 mod invariants;
 mod journal;
@@ -81,13 +83,14 @@ pub use action::{
     Action, Finished, Invoked, OperateOutcome, Queue, Reply, RestartOutcome, ScheduleOutcome,
     Trouble, TroubleKind,
 };
-pub use apply::{Applied, ApplyError, StateMachine};
+pub use apply::{Applied, ApplyError, Expired, StateMachine, Upkeep};
 pub use backlog::read_lanes;
 pub use cause::{CAUSE_CHARS_MAX, cause_of};
 pub use convert::{outcome_from_stored, outcome_to_stored};
 pub use events::EVENTS_MAX;
 pub use expiry::read_page;
-pub use history::{TallyId, decode_tally, is_indexed};
+pub use history::decode_tally;
+pub use indexed::is_indexed;
 pub use invariants::{CheckError, check_invariants};
 pub use journal::is_notification;
 pub use journal_commands::attach_target_id;
@@ -107,4 +110,3 @@ pub use state_rows::{StateValue, VisitState, read_state, visit_state};
 pub use store::{Damaged, Lookup, Store, StoreError};
 pub use term::VERSION;
 pub use trace::context_of;
-pub use upkeep::{Expired, Upkeep};

@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use abide_partition_client::summary::Listed;
-use abide_state_machine::keys::{self, Table};
+use abide_state_machine::keys::{self, Table, TallyId};
 use abide_state_machine::proto::{self as state, PageLink, Status};
 use abide_state_machine::{
-    Store, StoreError, TallyId, Trouble, counted_until, decode_tally, is_indexed, listed_status,
-    read_page,
+    Store, StoreError, Trouble, counted_until, decode_tally, is_indexed, listed_status, read_page,
 };
 use abide_types::{InvocationId, PartitionKey, Timestamp};
 use bytes::Bytes;
