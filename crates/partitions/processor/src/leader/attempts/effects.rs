@@ -24,7 +24,7 @@ use super::sharing;
 use super::state_reads::{self, StateRead};
 use crate::leader::deadlines::Deadline;
 use crate::leader::partition::Partition;
-use crate::leader::proposals::{Callback, Proposals};
+use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
 
 /// Retries in a row that may start without a delay. The minimum delay of further ones doubles from a millisecond up to
@@ -77,7 +77,6 @@ pub(crate) fn on_effects(
             }
         }
     }
-    sharing::share(partition, &id, start, &mut proposed)?;
     if stored {
         // A failure after the entry counts from one.
         running.retry_count = 0;
@@ -85,23 +84,16 @@ pub(crate) fn on_effects(
         running.last_entry = abide_clock::now();
     }
     if !proposed.is_empty() {
-        let propose = match proposed.iter().all(lazy::is_lazy) {
-            true => Proposals::propose_lazily,
-            false => Proposals::propose,
+        let command = state::AttemptEffects {
+            id: Bytes::from(id),
+            incarnation: start.incarnation,
+            effects: proposed,
+            span: running.span,
+            start: start.number,
+            state_limits: running.state_limits,
+            replayed,
         };
-        propose(
-            &mut partition.proposals,
-            Kind::AttemptEffects(state::AttemptEffects {
-                id: Bytes::from(id),
-                incarnation: start.incarnation,
-                effects: proposed,
-                span: running.span,
-                start: start.number,
-                state_limits: running.state_limits,
-                replayed,
-            }),
-            Callback::Effects(id, start),
-        );
+        propose(partition, &id, start, command)?;
         attempts.scheduler.hold(&id);
     }
     if !reads.is_empty() {
@@ -117,6 +109,23 @@ pub(crate) fn on_effects(
     }
     if let Some(failure) = failure {
         on_failure(partition, attempts, id, start, *failure);
+    }
+    Ok(())
+}
+
+/// Proposes effects without the large values that the partition has, and lazily if nothing waits for them.
+fn propose(
+    partition: &mut Partition<'_>,
+    id: &InvocationId,
+    start: Start,
+    mut command: state::AttemptEffects,
+) -> Result<(), StoreError> {
+    sharing::share(partition, id, start, &mut command.effects)?;
+    let is_lazy = command.effects.iter().all(lazy::is_lazy);
+    let (command, callback) = (Kind::AttemptEffects(command), Callback::Effects(*id, start));
+    match is_lazy {
+        true => partition.proposals.propose_lazily(command, callback),
+        false => partition.proposals.propose(command, callback),
     }
     Ok(())
 }

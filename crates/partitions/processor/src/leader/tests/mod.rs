@@ -4,6 +4,7 @@ mod backlog;
 mod lazy;
 mod memory_log;
 mod memory_rows;
+mod samples;
 mod services;
 mod world;
 

@@ -12,8 +12,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use abide_clock::agreement::Times;
 use abide_invoker::api::{
-    Attempt, AttemptFailure, AttemptHandle, AttemptId, Effect, Effects, PinnedDeployment,
-    RelatedCommand, Retry, ToAttempt,
+    Attempt, AttemptFailure, AttemptHandle, AttemptId, Effect, Effects, RelatedCommand, Retry,
+    ToAttempt,
 };
 use abide_log::{
     BoxFuture, FenceRequest, LocalLog as _, LogClient, SegmentWriter, TakeOverRequest, take_over,
@@ -33,8 +33,8 @@ use abide_service_protocol::{Failure, MessageType, Notification, RawEntry, proto
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{StateMachine, VERSION};
 use abide_types::{
-    DeploymentId, Epoch, Generation, HandlerKind, InvocationId, InvocationTarget, Lsn, NodeId,
-    NodeIncarnation, PartitionId, PartitionKey, ServiceKind, Timestamp,
+    Epoch, Generation, InvocationId, InvocationTarget, Lsn, NodeId, NodeIncarnation, PartitionId,
+    PartitionKey, Timestamp,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -44,6 +44,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::memory_log::{MemoryChains, MemoryLog};
+use super::samples::{clock, command, greeter, id, name, pinned};
 use super::services::{schema, state_of};
 use crate::context::{Context, RunAttempts};
 use crate::event::{Event, Incoming, Notice, queues};
@@ -742,46 +743,6 @@ fn describe(response: Response) -> String {
     }
 }
 
-fn greeter() -> InvocationTarget {
-    InvocationTarget {
-        service: "Greeter".to_owned(),
-        key: None,
-        handler: "greet".to_owned(),
-        service_kind: ServiceKind::Service,
-        handler_kind: HandlerKind::Plain,
-    }
-}
-
-fn clock(key: &str) -> InvocationTarget {
-    InvocationTarget {
-        service: "Clock".to_owned(),
-        key: Some(key.to_owned()),
-        handler: "tick".to_owned(),
-        service_kind: ServiceKind::VirtualObject,
-        handler_kind: HandlerKind::Shared,
-    }
-}
-
-fn command(ty: MessageType, message: &impl prost::Message, ack: bool) -> Effect {
-    let entry = RawEntry {
-        ty: ty.code(),
-        payload: message.encode_to_vec().into(),
-    };
-    Effect::Command {
-        entry,
-        callee: None,
-        ack,
-    }
-}
-
-/// The first effect of an attempt.
-fn pinned() -> Effect {
-    Effect::Pinned(PinnedDeployment {
-        deployment: DeploymentId(7),
-        protocol: 5,
-    })
-}
-
 /// This node leads both partitions, one of them in this epoch.
 fn table(epoch: Epoch) -> Arc<PartitionTable> {
     let entry = |epoch| PartitionEntry {
@@ -822,17 +783,4 @@ fn show(message: Bytes) -> String {
 fn seconds(text: &str) -> Duration {
     let seconds = text.strip_suffix('s').and_then(|text| text.parse().ok());
     Duration::from_secs(seconds.expect("seconds, as in '10s'"))
-}
-
-/// An id that contains the name.
-fn id(name: &str) -> InvocationId {
-    let mut uuid = [0; 16];
-    uuid[..name.len()].copy_from_slice(name.as_bytes());
-    InvocationId::new(PartitionKey(1), uuid)
-}
-
-fn name(id: InvocationId) -> String {
-    let uuid = id.uuid();
-    let name = uuid.iter().take_while(|byte| **byte != 0);
-    name.map(|byte| char::from(*byte)).collect()
 }
