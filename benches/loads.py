@@ -101,8 +101,9 @@ def measure_forwarding(measuring: Round) -> None:
     with measuring.bench() as bench:
         # Leaders are balanced shortly after the start.
         time.sleep(5)
-        for entry, through in {"even": [0, 1, 2], "one node": [0]}.items():
-            for rate, options in {"50 per second": LOW_RATE, "256 in flight": IN_FLIGHT}.items():
+        # The low rate comes first. After a high one, it would be too small a part of the recent load to be forwarded.
+        for rate, options in {"50 per second": LOW_RATE, "256 in flight": IN_FLIGHT}.items():
+            for entry, through in {"even": [0, 1, 2], "one node": [0]}.items():
                 before = bench.cluster.metrics()
                 bench.load("echo", options, measuring.arguments.duration, 0, through)
                 after = bench.cluster.metrics()
