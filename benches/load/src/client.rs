@@ -7,6 +7,7 @@ use std::error::Error;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use http::Uri;
@@ -19,6 +20,12 @@ use tokio_rustls::TlsConnector;
 
 use crate::response::Response;
 
+/// A connection that was idle for longer is not used again. The server could close it while the request is on its way.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// Connections without a request, and since when.
+type Idle = Vec<(Box<dyn Stream>, Instant)>;
+
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
@@ -29,7 +36,7 @@ pub struct Server {
     pub address: String,
     base_path: String,
     tls: Option<(TlsConnector, ServerName<'static>)>,
-    idle: Mutex<Vec<Box<dyn Stream>>>,
+    idle: Mutex<Idle>,
 }
 
 impl Server {
@@ -67,7 +74,7 @@ impl Server {
         stream.flush().await?;
         let response = Response::read(&mut stream).await?;
         if !response.closes {
-            self.idle().push(stream);
+            self.idle().push((stream, Instant::now()));
         }
         Ok(response)
     }
@@ -75,14 +82,14 @@ impl Server {
     /// The most recent connection that the server has not closed.
     fn take_idle(&self) -> Option<Box<dyn Stream>> {
         loop {
-            let mut stream = self.idle().pop()?;
-            if stream.read_u8().now_or_never().is_none() {
+            let (mut stream, since) = self.idle().pop()?;
+            if since.elapsed() < IDLE_MAX && stream.read_u8().now_or_never().is_none() {
                 return Some(stream);
             }
         }
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<Box<dyn Stream>>> {
+    fn idle(&self) -> MutexGuard<'_, Idle> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
