@@ -455,6 +455,13 @@ impl Config {
             ByteCount::kib(64),
             ByteCount(u64::MAX),
         )?;
+        // With less, a piece of a copy could wait for its turn until its request times out.
+        size_between(
+            "worker.copy-bandwidth-limit",
+            self.worker.copy_bandwidth_limit,
+            ByteCount(u64::from(self.worker.concurrent_copies_limit.get()) * (256 << 10)),
+            ByteCount(u64::MAX),
+        )?;
         let invoker = &self.worker.invoker;
         check(
             invoker.per_invocation_memory_limit <= invoker.memory_limit,

@@ -41,6 +41,14 @@ pub struct WorkerConfig {
     /// Size of records that are trimmed even if they are fewer than `min-trim-records`. Higher
     /// values write less often. Lower values save disk space.
     pub min_trim_size: ByteCount,
+    /// Copies of partitions that a node receives at a time when replicas move, and as many that it
+    /// sends. Use the same value on all nodes. Higher values add and drain nodes sooner. Lower
+    /// values disturb fewer partitions at once.
+    pub concurrent_copies_limit: NonZeroU32,
+    /// Bytes per second that a node receives for replicas that are new or behind, from other nodes
+    /// and from snapshots. It sends its own state no faster. Higher values add and drain nodes
+    /// sooner. Lower values leave more of the network and the disks to calls.
+    pub copy_bandwidth_limit: ByteCount,
     /// Snapshots of partitions.
     pub snapshots: SnapshotsConfig,
     /// Storage of the state of partitions.
@@ -59,6 +67,8 @@ impl Default for WorkerConfig {
             trim_check_interval: Duration::from_secs(1),
             min_trim_records: NonZeroU32::new(1000).expect("not zero"),
             min_trim_size: ByteCount::kib(256),
+            concurrent_copies_limit: NonZeroU32::new(8).expect("not zero"),
+            copy_bandwidth_limit: ByteCount::mib(128),
             snapshots: SnapshotsConfig::default(),
             storage: PartitionStoreConfig::default(),
             invoker: InvokerConfig::default(),

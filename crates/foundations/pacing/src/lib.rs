@@ -1,7 +1,9 @@
-//! Spreads work over time: [`Backoff`] spaces retries, and [`Bucket`] limits rates.
+//! Spreads work over time: [`Backoff`] spaces retries, [`Bucket`] limits rates of starts, and [`Bandwidth`] those of bytes.
 
 mod backoff;
+mod bandwidth;
 mod bucket;
 
 pub use self::backoff::{Backoff, jittered};
+pub use self::bandwidth::Bandwidth;
 pub use self::bucket::{Bucket, Pace};

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use abide_controller::ReplicaReport;
 use abide_log::LocalLog;
+pub use abide_processor::MAX_SETTLED_LAG_RECORDS;
 use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
 use abide_rpc::proto::cluster::{LogCopy, ReplicaStatus, SnapshotState};
 use abide_types::{Lsn, PartitionId};
@@ -12,22 +14,40 @@ use crate::state::Member;
 
 /// A follower that has more records left to apply is shown as catching up.
 const MAX_LAG_RECORDS: u64 = 2000;
-/// A replica with at most this many records left to apply has caught up and can replace another one. Higher than the
-/// number of records that are in flight at any moment.
-pub const MAX_SETTLED_LAG_RECORDS: u64 = 200;
 
 /// All replicas on this node.
 pub fn statuses(member: &Member) -> Vec<ReplicaStatus> {
     let Some(processors) = member.processors.get() else {
         return Vec::new();
     };
-    let server = member.log_server.as_deref();
     let statuses = processors.statuses().into_iter();
-    let statuses = statuses.map(|(partition, status)| {
-        let committed = server.map(|server| *LocalLog::subscribe(server, partition).borrow());
-        replica(partition, status, committed)
-    });
+    let statuses = statuses
+        .map(|(partition, status)| replica(partition, status, committed(member, partition)));
     statuses.collect()
+}
+
+/// The replicas of this node that lag, and those that have caught up.
+pub fn report(member: &Member) -> ReplicaReport {
+    let mut report = ReplicaReport::default();
+    let Some(processors) = member.processors.get() else {
+        return report;
+    };
+    for (partition, status) in processors.statuses() {
+        if processors.has_caught_up(partition, &status) {
+            report.caught_up.insert(partition);
+            continue;
+        }
+        let state = replica(partition, status, committed(member, partition)).state;
+        if matches!(&*state, "catching-up" | "rebuilding" | "stopped") {
+            report.behind.insert(partition);
+        }
+    }
+    report
+}
+
+fn committed(member: &Member, partition: PartitionId) -> Option<Lsn> {
+    let server = member.log_server.as_deref()?;
+    Some(*LocalLog::subscribe(server, partition).borrow())
 }
 
 /// `committed` is the end of the committed records that this node's log server knows of.
@@ -116,6 +136,7 @@ mod tests {
             rule_book_version: None,
             stopped: None,
             restore_failure: None,
+            copied_bytes: 0,
             load: PartitionLoad::default(),
             said_at: Instant::now(),
         }

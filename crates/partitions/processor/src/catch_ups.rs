@@ -1,28 +1,41 @@
-//! Shares the threads among the replicas of a node that are behind, as all are after a restart.
+//! Shares the threads and the network among the replicas of a node that are behind, as all are after a restart.
 //!
 //! Clients wait for leaders, so these go first. Followers then get half of the threads: with all, they would delay
 //! heartbeats and elections for seconds. Start at [`CatchUps::follower`].
 
+use abide_pacing::Bandwidth;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
+
+use crate::limits::ProcessorOptions;
 
 /// The replicas of a node that apply many records.
 pub(crate) struct CatchUps {
     /// Each leader holds a receiver.
     leaders: watch::Sender<()>,
     followers: Semaphore,
+    copies: Semaphore,
+    /// For everything that replicas fetch because they are new or behind, unless they are about to lead.
+    pub(crate) bandwidth: Bandwidth,
 }
 
 impl CatchUps {
-    pub(crate) fn new(threads: usize) -> Self {
+    pub(crate) fn new(threads: usize, options: &ProcessorOptions) -> Self {
         Self {
             leaders: watch::Sender::new(()),
             followers: Semaphore::new(threads.div_ceil(2)),
+            copies: Semaphore::new(options.copies_max),
+            bandwidth: Bandwidth::new(options.copy_bytes_per_second),
         }
     }
 
     /// Lets followers wait until the result is dropped.
     pub(crate) fn leader(&self) -> impl Send + use<> {
         self.leaders.subscribe()
+    }
+
+    /// Waits for a permit to copy the store of another replica.
+    pub(crate) async fn copy(&self) -> Option<SemaphorePermit<'_>> {
+        self.copies.acquire().await.ok()
     }
 
     /// Waits for a permit to apply many records.
@@ -41,7 +54,7 @@ mod tests {
 
     #[test]
     fn followers_wait_for_all_leaders_and_for_each_other() {
-        let catch_ups = CatchUps::new(2);
+        let catch_ups = CatchUps::new(2, &ProcessorOptions::default());
         for _ in 0..2 {
             let mut leaders = vec![catch_ups.leader(), catch_ups.leader()];
             while let Some(_leader) = leaders.pop() {

@@ -21,6 +21,7 @@ use prost::Message as _;
 use tokio::sync::mpsc::{Sender, error::TrySendError};
 
 use crate::event::{Event, Notice, Senders};
+use crate::limits::ProcessorOptions;
 use crate::readers::{Scans, Transfers, unavailable};
 
 /// A partition of this node.
@@ -38,18 +39,16 @@ pub(crate) struct Inbox {
     scans: Scans,
 }
 
-impl Default for Inbox {
-    fn default() -> Self {
+impl Inbox {
+    pub(crate) fn new(options: &ProcessorOptions) -> Self {
         Self {
             refused: metrics::counter!("abide_queue_refused_total", "queue" => "partition-events"),
             partitions: RwLock::default(),
-            transfers: Arc::default(),
+            transfers: Arc::new(Transfers::new(options)),
             scans: Scans::default(),
         }
     }
-}
 
-impl Inbox {
     pub(crate) fn insert(&self, partition: PartitionId, senders: Senders, reader: PartitionReader) {
         (self.partitions.write()).insert(partition, Entry { senders, reader });
     }

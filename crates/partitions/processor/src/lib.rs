@@ -40,6 +40,7 @@ pub use context::{DiskFull, Fatal, RunAttempts};
 pub use limits::ProcessorOptions;
 pub use log_trim::DurabilityMode;
 pub use manager::{Dependencies, PartitionManager};
+pub use replica::MAX_SETTLED_LAG_RECORDS;
 pub use snapshots::{ArchiveOptions, Origin, SnapshotRepository};
 pub use status::{
     LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth,

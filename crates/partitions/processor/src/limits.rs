@@ -47,6 +47,10 @@ pub struct ProcessorOptions {
     pub sequencer: SequencerLimits,
     /// Bytes of the log that a replica reads at a time.
     pub read_bytes_max: usize,
+    /// Stores that the node copies from other nodes at a time, and as many that it sends.
+    pub copies_max: usize,
+    /// The bandwidth of those that it sends. Stores, snapshots and records that it fetches share as much.
+    pub copy_bytes_per_second: u64,
     /// How often a follower reports its progress, on which trimming depends.
     pub progress_interval: Duration,
     /// Messages to one other partition that are in memory; later ones stay in the store.
@@ -99,6 +103,8 @@ impl Default for ProcessorOptions {
             records_in_flight_max: PartitionLoad::RECORDS_MAX,
             sequencer: SequencerLimits::default(),
             read_bytes_max: 1 << 20,
+            copies_max: 8,
+            copy_bytes_per_second: 128 << 20,
             progress_interval: Duration::from_secs(5),
             outbox_window_max: 4096,
             outbox_window_bytes_max: 256 << 10,

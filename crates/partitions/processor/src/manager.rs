@@ -72,7 +72,7 @@ impl PartitionManager {
         dependencies: Dependencies,
         worker: Option<(Arc<PartitionStores>, Arc<dyn RunAttempts>)>,
     ) -> Arc<Self> {
-        let inbox = Arc::<Inbox>::default();
+        let inbox = Arc::new(Inbox::new(&dependencies.options));
         dependencies
             .fabric
             .register(Service::Partition, inbox.clone());
@@ -101,6 +101,7 @@ impl PartitionManager {
                 schema: dependencies.schema,
                 inbox,
                 load: Arc::default(),
+                catch_ups: CatchUps::new(threads(), &dependencies.options),
                 options: dependencies.options,
                 snapshots: dependencies.archive,
                 disk_full: dependencies.disk_full,
@@ -109,7 +110,6 @@ impl PartitionManager {
                 metrics: Metrics::new(dependencies.partitions),
                 figures: figures.clone(),
                 statuses: Statuses::default(),
-                catch_ups: CatchUps::new(threads()),
             });
             let placement = Placement {
                 context: shared.clone(),
@@ -150,6 +150,12 @@ impl PartitionManager {
             .as_ref()
             .map(|context| context.statuses.all())
             .unwrap_or_default()
+    }
+
+    /// Whether the replica with this status could replace any other replica of the partition.
+    pub fn has_caught_up(&self, partition: PartitionId, status: &PartitionStatus) -> bool {
+        (self.context.as_ref())
+            .is_some_and(|context| replica::has_caught_up(context, partition, status))
     }
 
     /// Reads the rows of a partition. `None` if the partition does not run on this node.

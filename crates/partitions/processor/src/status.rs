@@ -35,6 +35,8 @@ pub struct PartitionStatus {
     pub stopped: Option<String>,
     /// Why no snapshot or backup could be restored, while no other replica sends its state either.
     pub restore_failure: Option<String>,
+    /// The bytes that it has fetched from other nodes and from snapshots since it started here.
+    pub copied_bytes: u64,
     /// What waits in its queues.
     pub load: PartitionLoad,
     /// When the partition last updated its status.
@@ -211,6 +213,7 @@ impl Statuses {
                 rule_book_version: None,
                 stopped: None,
                 restore_failure: None,
+                copied_bytes: 0,
                 load: PartitionLoad::default(),
                 said_at: now,
             });

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use abide_pacing::Bandwidth;
 use abide_types::{Epoch, Lsn, PartitionId};
 
 use crate::blocking;
@@ -357,7 +358,7 @@ impl PartitionSnapshots {
         Ok(metadata)
     }
 
-    /// Downloads all files of a snapshot to the existing, empty directory `to`.
+    /// Downloads all files of a snapshot to the existing, empty directory `to`, with pauses between them for `bandwidth`.
     ///
     /// # Errors
     /// A file is missing or damaged. The downloaded files must not be used then.
@@ -365,6 +366,7 @@ impl PartitionSnapshots {
         &self,
         snapshot: &SnapshotRef,
         to: &Path,
+        bandwidth: &Bandwidth,
     ) -> Result<SnapshotMetadata, RepositoryError> {
         let metadata = self.metadata(snapshot).await?;
         for file in &metadata.files {
@@ -376,6 +378,7 @@ impl PartitionSnapshots {
                 note_damage(&self.destination, &from).await;
             }
             downloaded?;
+            bandwidth.pay(file.bytes).await;
         }
         Ok(metadata)
     }

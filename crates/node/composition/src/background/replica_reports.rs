@@ -6,13 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_controller::ReplicaReport;
-use abide_log::{LocalLog, LogChain};
-use abide_metadata::{View, keys};
-use abide_node_status::peer_calls;
-use abide_node_status::replicas::{self, MAX_SETTLED_LAG_RECORDS};
-use abide_node_status::state::{Member, NodeState};
-use abide_rpc::proto::cluster::ReplicaStatus;
-use abide_types::{PartitionId, Role};
+use abide_node_status::state::NodeState;
+use abide_node_status::{peer_calls, replicas};
+use abide_types::Role;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -40,7 +36,7 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
                 Err(_) => return,
             },
         };
-        let report = report(member);
+        let report = replicas::report(member);
         checks_since_report += 1;
         if report == last_report && !connected && checks_since_report < REPEAT_AFTER_CHECKS {
             continue;
@@ -53,49 +49,4 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
         peer_calls::send_notice(&member.fabric, servers, notice);
         last_report = report;
     }
-}
-
-fn report(member: &Member) -> ReplicaReport {
-    let view = member.metadata.view();
-    let mut report = ReplicaReport::default();
-    for status in replicas::statuses(member) {
-        let Ok(id) = u16::try_from(status.partition) else {
-            continue;
-        };
-        let partition = PartitionId(id);
-        if matches!(&*status.state, "catching-up" | "rebuilding" | "stopped") {
-            report.behind.insert(partition);
-        } else if has_caught_up(&view, member, partition, &status) {
-            report.caught_up.insert(partition);
-        }
-    }
-    report
-}
-
-/// Whether this replica could replace any other replica of the partition.
-///
-/// It follows the latest epoch, its log server is a voter of that epoch's segment and knows of commits in it, and
-/// almost all committed records are applied.
-fn has_caught_up(
-    view: &View,
-    member: &Member,
-    partition: PartitionId,
-    status: &ReplicaStatus,
-) -> bool {
-    let granted = view.partition_table.partitions.get(&partition);
-    let chain = view
-        .raw(&keys::log(partition))
-        .and_then(|stored| LogChain::from_json(&stored.value).ok());
-    let (Some(granted), Some(chain), Some(server)) = (granted, chain, &member.log_server) else {
-        return false;
-    };
-    let Some(open) = chain.last() else {
-        return false;
-    };
-    let committed = *LocalLog::subscribe(&**server, partition).borrow();
-    granted.epoch == open.epoch()
-        && status.epoch == open.epoch().0
-        && open.storage(member.joined.node).is_some()
-        && open.base() < committed
-        && committed.0.saturating_sub(status.applied + 1) <= MAX_SETTLED_LAG_RECORDS
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::random::HashMap;
+use abide_pacing::Bandwidth;
 use abide_partition_client::protocol::Malformed;
 use abide_partition_store::{PartitionReader, View};
 use abide_rpc::Reply;
@@ -21,11 +22,9 @@ use prost::Message as _;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
+use crate::limits::ProcessorOptions;
 use crate::store_writes::may_block;
 
-/// Concurrent transfers. Each keeps RocksDB from deleting overwritten rows, and competes with requests for disk and
-/// network.
-const TRANSFERS_MAX: usize = 2;
 /// A transfer ends after this time without a call.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// Approximate size of one piece in bytes; a single row may be larger.
@@ -36,6 +35,9 @@ const END: &[u8] = &[u8::MAX; 64];
 /// The transfers from this node.
 pub(crate) struct Transfers {
     running: Mutex<Running>,
+    /// Each transfer keeps RocksDB from deleting overwritten rows, and competes with requests for disk and network.
+    running_max: usize,
+    bandwidth: Bandwidth,
 }
 
 struct Running {
@@ -54,19 +56,19 @@ struct Ask {
     reply: Reply,
 }
 
-impl Default for Transfers {
-    fn default() -> Self {
+impl Transfers {
+    pub(crate) fn new(options: &ProcessorOptions) -> Self {
         Self {
             running: Mutex::new(Running {
                 // Random, so that a call for a transfer from before this node's restart does not match a new one.
                 next: abide_clock::random::bits() >> 1,
                 transfers: HashMap::default(),
             }),
+            running_max: options.copies_max,
+            bandwidth: Bandwidth::new(options.copy_bytes_per_second),
         }
     }
-}
 
-impl Transfers {
     /// Starts or continues a transfer.
     pub(crate) fn serve(
         self: &Arc<Self>,
@@ -124,7 +126,7 @@ impl Transfers {
         // A node that starts a transfer has abandoned its former one.
         (running.transfers)
             .retain(|_, transfer| (transfer.to, transfer.partition) != (to, partition));
-        if TRANSFERS_MAX <= running.transfers.len() {
+        if self.running_max <= running.transfers.len() {
             return Err("too many transfers are running");
         }
         running.next += 1;
@@ -132,7 +134,7 @@ impl Transfers {
         let (sender, asks) = mpsc::channel(1);
         let (transfers, reader) = (Arc::clone(self), reader.clone());
         tokio::spawn(async move {
-            send_pieces(&reader, id, first, asks).await;
+            send_pieces(&reader, id, first, asks, &transfers.bandwidth).await;
             transfers.running.lock().transfers.remove(&id);
         });
         let asks = sender.clone();
@@ -150,7 +152,13 @@ impl Transfers {
 }
 
 /// Answers calls until the last piece is sent or no call arrives.
-async fn send_pieces(reader: &PartitionReader, transfer: u64, first: Lsn, mut asks: Receiver<Ask>) {
+async fn send_pieces(
+    reader: &PartitionReader,
+    transfer: u64,
+    first: Lsn,
+    mut asks: Receiver<Ask>,
+    bandwidth: &Bandwidth,
+) {
     let view = may_block(|| reader.view());
     while let Ok(Some(ask)) = abide_clock::timeout(IDLE_MAX, asks.recv()).await {
         let piece = match &view {
@@ -167,6 +175,7 @@ async fn send_pieces(reader: &PartitionReader, transfer: u64, first: Lsn, mut as
         match piece {
             Ok(piece) => {
                 let done = piece.done;
+                bandwidth.pay(piece.rows.len() as u64).await;
                 ask.reply.send(answer(Kind::Piece(piece)));
                 if done {
                     return;

@@ -9,7 +9,7 @@ use abide_clock::Instant;
 use abide_log::{Found, LogReader, ReadError, Record};
 use abide_partition_client::protocol::Response;
 use abide_state_machine::StateMachine;
-use abide_types::{Epoch, Lsn};
+use abide_types::{Epoch, Lsn, PartitionId};
 use tokio::sync::SemaphorePermit;
 
 use super::apply::{READ_AGAIN_AFTER, TURN_BYTES, apply_found, check_history};
@@ -88,9 +88,10 @@ pub(super) async fn follow(
                     let chain = newest.borrow().clone();
                     if !check_history(&mut replica.store, &chain)? {
                         let pause = pause_after(&context, &found);
+                        let paid_at = spend_bandwidth(&context, partition, &found);
                         apply_found(&context, &mut machine, &mut replica.store, found).await?;
                         let now = abide_clock::now();
-                        read_after = now + pause;
+                        read_after = paid_at.max(now + pause);
                         schedule.on_records(now);
                     }
                 }
@@ -111,6 +112,17 @@ fn pause_after(context: &Context, found: &Found) -> Duration {
         true => FOLLOW_INTERVAL,
         false => Duration::from_millis(1),
     }
+}
+
+/// Counts records that came from other nodes. Returns when the bandwidth allows the next read.
+fn spend_bandwidth(context: &Context, partition: PartitionId, found: &Found) -> Instant {
+    let now = abide_clock::now();
+    if !found.borrowed {
+        return now;
+    }
+    let bytes = weight(found);
+    progress::count_copied(context, partition, bytes);
+    context.catch_ups.bandwidth.spend(bytes as u64, now)
 }
 
 fn weight(found: &Found) -> usize {

@@ -24,6 +24,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::assignment::{Assignment, hand_over_leadership};
 use self::follow::DISK_FULL_INTERVAL;
+pub use self::progress::MAX_SETTLED_LAG_RECORDS;
+pub(crate) use self::progress::has_caught_up;
 use self::rebuild::{Cause, is_state_available, rebuild};
 pub(crate) use self::state::Replica;
 use crate::context::Context;

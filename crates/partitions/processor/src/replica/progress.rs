@@ -1,12 +1,18 @@
-//! Reports to the leader how much of the log a replica has applied.
+//! How far a replica has come: for its leader, for the controller and for operators.
 
 use abide_partition_store::PartitionStore;
 use abide_rpc::Service;
 use abide_rpc::proto::partition as wire;
+use abide_types::PartitionId;
 use prost::Message as _;
 
 use super::assignment::Assignment;
 use crate::context::Context;
+use crate::status::{PartitionRole, PartitionStatus};
+
+/// A replica with at most this many records left to apply has caught up and can replace another one. Higher than the
+/// number of records that are in flight at any moment.
+pub const MAX_SETTLED_LAG_RECORDS: u64 = 200;
 
 /// Reports to the leader how much of the log is applied and durable here. The leader trims the log accordingly.
 pub(super) fn report(context: &Context, store: &PartitionStore, assignment: Option<&Assignment>) {
@@ -23,4 +29,36 @@ pub(super) fn report(context: &Context, store: &PartitionStore, assignment: Opti
     };
     // The next report makes up for a lost one.
     let _ = (context.fabric).send(leader.node, Service::Partition, post.encode_to_vec().into());
+}
+
+/// Whether this replica could replace any other replica of the partition.
+///
+/// It follows the latest epoch, and its log server is a voter of that epoch's segment. It has applied all earlier segments,
+/// which only other nodes may have, and almost all committed records of this one.
+pub(crate) fn has_caught_up(
+    context: &Context,
+    partition: PartitionId,
+    status: &PartitionStatus,
+) -> bool {
+    let chain = context.chains.subscribe(partition).borrow().clone();
+    let assignment = Assignment::of(context, partition);
+    let (Some(assignment), Some(open), Some(server)) =
+        (assignment, chain.last(), context.log.local())
+    else {
+        return false;
+    };
+    let committed = *server.subscribe(partition).borrow();
+    matches!(status.role, PartitionRole::Follower | PartitionRole::Leader)
+        && assignment.epoch == open.epoch()
+        && status.epoch == open.epoch()
+        && open.storage(context.node.node).is_some()
+        && open.base() < committed
+        && open.base() <= status.applied
+        && status.applied.next().until(committed) <= MAX_SETTLED_LAG_RECORDS
+}
+
+/// Counts bytes that the replica has fetched from another node or from a snapshot.
+pub(super) fn count_copied(context: &Context, partition: PartitionId, bytes: usize) {
+    metrics::counter!("abide_partition_copied_bytes_total").increment(bytes as u64);
+    (context.statuses).report(partition, |status| status.copied_bytes += bytes as u64);
 }

@@ -184,6 +184,7 @@ async fn fetch_from_any(
     failures: &mut Vec<String>,
 ) -> Result<bool, PartitionError> {
     let partition = store.partition();
+    let _permit = context.catch_ups.copy().await;
     for node in sources {
         match fetch(context, store, *node, first).await {
             Ok(Fetched { applied, rows }) => {
@@ -235,6 +236,12 @@ async fn fetch(
         count += rows.len();
         let slices = rows.iter().map(|(key, value)| (&key[..], &value[..]));
         may_block(|| store.load(slices)).map_err(FetchError::Store)?;
+        progress::count_copied(context, partition, piece.rows.len());
+        context
+            .catch_ups
+            .bandwidth
+            .pay(piece.rows.len() as u64)
+            .await;
         if piece.done {
             let applied = Lsn(expected);
             if applied.next() < first {

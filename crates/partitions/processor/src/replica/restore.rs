@@ -5,6 +5,7 @@ use abide_probe::{self as probe, Probe};
 use abide_snapshots::{Backups, PartitionSnapshots, SnapshotRef};
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
+use super::progress;
 use crate::chain_store::superseded;
 use crate::context::Context;
 use crate::error::PartitionError;
@@ -104,7 +105,8 @@ async fn restore(
 ) -> Result<usize, SnapshotError> {
     let partition = store.partition();
     let _permit = context.snapshots.transfer_permit().await;
-    let fetched = context.snapshots.fetch(partition, snapshots, snapshot);
+    let bandwidth = &context.catch_ups.bandwidth;
+    let fetched = (context.snapshots).fetch(partition, snapshots, snapshot, bandwidth);
     let (metadata, staged) = fetched.await?;
     let unexpected = |found: String| ExportError::Unexpected {
         dir: staged.path().to_owned(),
@@ -132,10 +134,14 @@ async fn restore(
         return Err(unexpected(found).into());
     }
     store.set_history(history);
-    load(store, &mut exported).await
+    load(context, store, &mut exported).await
 }
 
-async fn load(store: &mut PartitionStore, exported: &mut Exported) -> Result<usize, SnapshotError> {
+async fn load(
+    context: &Context,
+    store: &mut PartitionStore,
+    exported: &mut Exported,
+) -> Result<usize, SnapshotError> {
     let mut count = 0;
     loop {
         let rows = exported.next_rows(ROWS_BYTES)?;
@@ -145,6 +151,8 @@ async fn load(store: &mut PartitionStore, exported: &mut Exported) -> Result<usi
         count += rows.len();
         let slices = rows.iter().map(|(key, value)| (&key[..], &value[..]));
         may_block(|| store.load(slices)).map_err(SnapshotError::Store)?;
+        let bytes = rows.iter().map(|(key, value)| key.len() + value.len());
+        progress::count_copied(context, store.partition(), bytes.sum());
         // Other partitions of the node share this thread.
         tokio::task::yield_now().await;
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_metadata::View;
+use abide_pacing::Bandwidth;
 use abide_partition_store::{Export, PartitionStore};
 use abide_snapshots::{
     Backups, ClusterId, Destination, KnownFiles, PartitionSnapshots, Pointer, RepositoryError,
@@ -162,6 +163,7 @@ impl SnapshotRepository {
         partition: PartitionId,
         snapshots: &PartitionSnapshots,
         snapshot: &SnapshotRef,
+        bandwidth: &Bandwidth,
     ) -> Result<(SnapshotMetadata, Staged), SnapshotError> {
         let dir = self.folder(partition, self.ticket());
         std::fs::create_dir_all(&dir).map_err(|source| RepositoryError::Io {
@@ -170,8 +172,8 @@ impl SnapshotRepository {
             source,
         })?;
         let staged = Staged(dir);
-        let fetched = within(TRANSFERRED_WITHIN, snapshots.fetch(snapshot, staged.path()));
-        Ok((fetched.await?, staged))
+        let fetched = snapshots.fetch(snapshot, staged.path(), bandwidth);
+        Ok((within(TRANSFERRED_WITHIN, fetched).await?, staged))
     }
 }
 

@@ -158,7 +158,7 @@ impl World {
     /// Returns the hour of the state.
     async fn fetch(&self, from: &PartitionSnapshots, snapshot: &SnapshotRef) -> Outcome<u64> {
         let to = TempDir::new().unwrap();
-        from.fetch(snapshot, to.path()).await?;
+        from.fetch(snapshot, to.path(), &crate::unlimited()).await?;
         for file in self.state(snapshot.lsn).files {
             assert!(fs::read(to.path().join(file.name)).unwrap() == fs::read(file.path).unwrap());
         }

@@ -6,3 +6,7 @@ mod faults;
 mod faulty_store;
 mod partition_snapshots;
 mod stores;
+
+fn unlimited() -> abide_pacing::Bandwidth {
+    abide_pacing::Bandwidth::new(u64::MAX)
+}

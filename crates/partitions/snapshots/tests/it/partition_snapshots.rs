@@ -130,7 +130,10 @@ async fn only_new_files_are_uploaded_and_unused_ones_are_deleted() {
     );
 
     let to = TempDir::new().unwrap();
-    let fetched = snapshots.fetch(&second.snapshot, to.path()).await.unwrap();
+    let fetched = snapshots
+        .fetch(&second.snapshot, to.path(), &crate::unlimited())
+        .await
+        .unwrap();
     assert_eq!((fetched.lsn, fetched.partitions), (20, 4));
     assert_eq!(
         fs::read_to_string(to.path().join("c.sst")).unwrap(),
@@ -290,7 +293,7 @@ async fn damaged_files_are_reported() {
     flipped[500] ^= 1;
     fs::write(&path, flipped).unwrap();
     let error = snapshots
-        .fetch(&saved, to.path())
+        .fetch(&saved, to.path(), &crate::unlimited())
         .await
         .unwrap_err()
         .to_string();
@@ -305,7 +308,10 @@ async fn damaged_files_are_reported() {
         format!("{file} is damaged: it has 10 bytes instead of 1000")
     );
     fs::remove_file(&path).unwrap();
-    let error = snapshots.fetch(&saved, to.path()).await.unwrap_err();
+    let error = snapshots
+        .fetch(&saved, to.path(), &crate::unlimited())
+        .await
+        .unwrap_err();
     assert!(matches!(error, RepositoryError::Missing { .. }), "{error}");
     fs::write(&path, whole).unwrap();
     snapshots.verify(&saved).await.unwrap();

@@ -145,13 +145,19 @@ async fn check_snapshots(destination: &Destination, dir: &Path) {
     assert_eq!(second.sent_bytes, 200);
 
     let to = TempDir::new().unwrap();
-    snapshots.fetch(&second.snapshot, to.path()).await.unwrap();
+    snapshots
+        .fetch(&second.snapshot, to.path(), &crate::unlimited())
+        .await
+        .unwrap();
     for (name, _) in files {
         let (stored, fetched) = (fs::read(dir.join(name)), fs::read(to.path().join(name)));
         assert!(stored.unwrap() == fetched.unwrap(), "{name} differs");
     }
     assert!(
-        snapshots.fetch(&first.snapshot, to.path()).await.is_err(),
+        snapshots
+            .fetch(&first.snapshot, to.path(), &crate::unlimited())
+            .await
+            .is_err(),
         "the first snapshot was not deleted"
     );
 

@@ -109,7 +109,7 @@ impl Member {
                 self.program.accept(&fabric),
                 self.follow_releases(&schema, &partitions),
                 reports.support(version),
-                reports.replicas(&partitions, &log_server),
+                reports.replicas(&partitions),
                 surroundings.ingress.serve(host, partitions.router()),
             )
         };

@@ -1,18 +1,16 @@
 //! What a node tells the others about itself, as the background tasks of `abide-node` do.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::sleep;
 use abide_controller::ReplicaReport;
-use abide_log::{BoxFuture, LocalLog, LogChain};
-use abide_log_server::LogServer;
-use abide_metadata::{Metadata, Nodes, Txn, View, keys};
+use abide_log::BoxFuture;
+use abide_metadata::{Metadata, Nodes, Txn};
 use abide_processor::{PartitionManager, PartitionRole};
 use abide_rpc::proto::cluster::{Behind, Leaving, Notice, notice};
 use abide_rpc::{Fabric, Service};
-use abide_types::{NodeId, NodeIncarnation, PartitionId};
+use abide_types::{NodeIncarnation, PartitionId};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -48,9 +46,9 @@ impl Reports<'_> {
     }
 
     /// Reports to the controllers which replicas could lead.
-    pub(super) async fn replicas(&self, partitions: &PartitionManager, server: &Arc<LogServer>) {
+    pub(super) async fn replicas(&self, partitions: &PartitionManager) {
         loop {
-            let report = report(&self.metadata.view(), self.own.node, partitions, server);
+            let report = report(partitions);
             self.notify(notice::Body::Behind(Behind {
                 partitions: numbers(&report.behind),
                 caught_up: numbers(&report.caught_up),
@@ -92,12 +90,7 @@ fn numbers(partitions: &BTreeSet<PartitionId>) -> Vec<u32> {
         .collect()
 }
 
-fn report(
-    view: &View,
-    own: NodeId,
-    partitions: &PartitionManager,
-    server: &Arc<LogServer>,
-) -> ReplicaReport {
+fn report(partitions: &PartitionManager) -> ReplicaReport {
     let mut report = ReplicaReport::default();
     for (partition, status) in partitions.statuses() {
         if matches!(
@@ -105,20 +98,7 @@ fn report(
             PartitionRole::Rebuilding | PartitionRole::Stopped
         ) {
             report.behind.insert(partition);
-            continue;
-        }
-        let stored = view.raw(&keys::log(partition));
-        let chain = stored.and_then(|stored| LogChain::from_json(&stored.value).ok());
-        let committed = *LocalLog::subscribe(&**server, partition).borrow();
-        let entry = view.partition_table.partitions.get(&partition);
-        if let Some(chain) = chain
-            && let Some(open) = chain.last()
-            && entry.is_some_and(|entry| entry.epoch == open.epoch())
-            && status.epoch == open.epoch()
-            && open.storage(own).is_some()
-            && open.base() < committed
-            && committed.0 <= status.applied.0 + 200
-        {
+        } else if partitions.has_caught_up(partition, &status) {
             report.caught_up.insert(partition);
         }
     }

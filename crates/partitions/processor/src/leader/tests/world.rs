@@ -201,7 +201,7 @@ impl World {
         let log = Arc::new(MemoryLog::default());
         let handlers = Arc::new(Handlers::new());
         let views = watch::Sender::new(Arc::new(view(Epoch(1))));
-        let inbox = Arc::<Inbox>::default();
+        let inbox = Arc::new(Inbox::new(&options));
         let (senders, incoming) = queues(&options);
         inbox.insert(PARTITION, senders, store.reader());
         let (senders, peer) = queues(&options);
@@ -212,7 +212,7 @@ impl World {
         });
         let context = Arc::new(Context {
             figures: Arc::default(),
-            catch_ups: crate::catch_ups::CatchUps::new(1),
+            catch_ups: crate::catch_ups::CatchUps::new(1, &options),
             node: NODE,
             partitions: 2,
             log: LogClient::new(NODE.node, fabric.clone(), Some(log.clone())),

@@ -1,0 +1,62 @@
+//! Limits the bytes per second that several transfers move together. Start at [`Bandwidth::spend`].
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use abide_clock::Instant;
+
+/// A transfer can make up for this much time in which it did something else, such as writing the last piece.
+const CREDIT: Duration = Duration::from_millis(250);
+
+/// A rate of bytes. A transfer moves a piece first and waits afterwards, so it need not know the size in advance.
+#[derive(Debug)]
+pub struct Bandwidth {
+    bytes_per_second: u64,
+    /// When all pieces so far would have been moved at exactly the rate.
+    paid_at: Mutex<Option<Instant>>,
+}
+
+impl Bandwidth {
+    /// A limit of `bytes_per_second`, and at least one.
+    pub fn new(bytes_per_second: u64) -> Self {
+        Self {
+            bytes_per_second: bytes_per_second.max(1),
+            paid_at: Mutex::new(None),
+        }
+    }
+
+    /// Counts a piece. Returns when its transfer may move the next one.
+    pub fn spend(&self, bytes: u64, now: Instant) -> Instant {
+        let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+        let mut paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let begins = paid_at.filter(|at| now < *at).unwrap_or(now);
+        *paid_at = Some(begins + cost);
+        now + (begins + cost - now).saturating_sub(CREDIT)
+    }
+
+    /// Counts a piece, and waits until its transfer may move the next one.
+    pub async fn pay(&self, bytes: u64) {
+        let now = abide_clock::now();
+        let next = self.spend(bytes, now);
+        if now < next {
+            abide_clock::sleep_until(next).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transfers_share_the_rate_and_save_up_only_the_credit() {
+        let (bandwidth, start) = (Bandwidth::new(1000), abide_clock::now());
+        let waits = |bytes, at| {
+            let now = start + Duration::from_millis(at);
+            (bandwidth.spend(bytes, now) - now).as_millis()
+        };
+        assert_eq!([250, 500, 500].map(|bytes| waits(bytes, 0)), [0, 500, 1000]);
+        assert_eq!(waits(500, 1000), 500);
+        assert_eq!(waits(1000, 60_000), 750);
+    }
+}
