@@ -30,6 +30,8 @@ pub struct Cluster {
     pub caught_up: BTreeSet<(PartitionId, NodeId)>,
     /// Leaders that did not take over the log in time. They lead only if no other replica can.
     pub overdue: BTreeSet<(PartitionId, NodeIncarnation)>,
+    /// Partitions whose leader has not taken over the log yet.
+    pub taking_over: BTreeSet<PartitionId>,
     /// Nodes that run, and should not lead.
     pub unfit: BTreeMap<NodeId, Unfit>,
     /// When the leader of each partition last moved to another node, as far as this is known.
@@ -37,8 +39,10 @@ pub struct Cluster {
     pub moved_at: BTreeMap<PartitionId, Instant>,
     /// The rules of operators.
     pub rules: BTreeMap<PartitionId, Rule>,
-    /// The number of moves allowed for balancing.
-    pub budget: Budget,
+    /// The moves that one node may take part in at a time.
+    pub limits: MoveLimits,
+    /// Whether the plan may contain moves that only improve the balance.
+    pub balances: bool,
 }
 
 /// Why a node that runs should not lead. Later variants are worse.
@@ -150,29 +154,35 @@ impl Placement {
     }
 }
 
-/// The number of moves that a plan may make only to improve the balance.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Budget {
-    /// Partitions whose leader may move.
-    pub leaders: usize,
-    /// Partitions with a replica that may move.
-    pub replicas: usize,
+/// The moves that one node may take part in at a time. The cluster has no limit of its own, so a larger one moves more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MoveLimits {
+    /// Copies of partitions that a node receives, and as many that it sends.
+    pub copies: usize,
+    /// Partitions that a node takes over. Only moves for balance wait for this.
+    pub takeovers: usize,
 }
 
-impl Budget {
-    /// No moves.
-    pub const NONE: Self = Self {
-        leaders: 0,
-        replicas: 0,
-    };
-    /// All moves that improve the balance.
-    pub const UNLIMITED: Self = Self {
-        leaders: usize::MAX,
-        replicas: usize::MAX,
-    };
+impl Default for MoveLimits {
+    fn default() -> Self {
+        Self {
+            copies: 8,
+            takeovers: 4,
+        }
+    }
 }
 
 impl Cluster {
+    /// The health of `node`. A node that is not a member is lost.
+    pub fn health(&self, node: NodeId) -> Health {
+        (self.nodes.get(&node)).map_or(Health::Lost, |member| member.health)
+    }
+
+    /// The node that leads `partition` in the table, even if it should not.
+    pub fn leader_node(&self, partition: PartitionId) -> Option<NodeId> {
+        Some(self.table.get(&partition)?.leader?.node)
+    }
+
     /// Whether `node` can receive a new replica.
     pub fn takes_replicas(&self, node: NodeId) -> bool {
         self.nodes
@@ -203,12 +213,8 @@ impl Cluster {
             .table
             .get(&partition)
             .is_some_and(|placement| placement.replicas.contains(&node));
-        let answers = self
-            .nodes
-            .get(&node)
-            .is_some_and(|member| member.health.answers());
         placed
-            && answers
+            && self.health(node).answers()
             && self.caught_up.contains(&(partition, node))
             && !self.behind.contains(&(partition, node))
     }

@@ -141,6 +141,7 @@ impl Driver {
         let mut cluster = observed::cluster(view, &health, reports)?;
         cluster.unfit = self.monitor.unfit(view);
         cluster.moved_at = self.moves.latest().clone();
+        cluster.limits = self.options.move_limits;
         let document = view.cluster.as_ref()?;
         if let Some(document) = features::due(document, &view.nodes) {
             self.begin(Change::Features(document), view);
@@ -155,6 +156,8 @@ impl Driver {
             self.options.takeover_timeout + self.peers.longest_round_trip() * TAKEOVER_ROUND_TRIPS;
         let (overdue, due) = term.takeovers.overdue(now, &leaders, timeout);
         cluster.overdue = overdue;
+        let taking_over = leaders.iter().filter(|(_, leader)| !leader.has_taken_over);
+        cluster.taking_over = taking_over.map(|(partition, _)| *partition).collect();
         let needed = plan(&cluster);
         if !needed.is_empty() {
             if let Some(until) = self.waits_for_connections(now, &health) {
@@ -163,36 +166,32 @@ impl Driver {
             self.begin(Change::Placements(needed), view);
             return due;
         }
-        earliest(due, self.balance(now, view, &health, cluster))
+        earliest(due, self.balance(now, view, cluster))
     }
 
-    /// Moves a few replicas and leaders if everything is calm. Returns when to try again.
-    fn balance(
-        &mut self,
-        now: Instant,
-        view: &View,
-        health: &BTreeMap<NodeId, Health>,
-        mut cluster: Cluster,
-    ) -> Option<Instant> {
+    /// Moves replicas and leaders to reliable nodes that have too few. Returns when to try again.
+    ///
+    /// It does not wait for the other nodes: in a large or overloaded cluster, there is always one that has just failed.
+    fn balance(&mut self, now: Instant, view: &View, mut cluster: Cluster) -> Option<Instant> {
         let term = self.term.as_mut()?;
-        let unsettled = |health: &Health| matches!(health, Health::Alive | Health::Suspect);
-        let is_calm = !health.values().any(unsettled) && !self.monitor.had_broken_link(now);
-        if term.job.is_some() || !is_calm || has_leaving_node(&cluster) {
+        if term.job.is_some() || has_leaving_node(&cluster) {
             return None;
         }
-        cluster.budget = self.options.balance_step;
-        let moves = plan(&cluster);
-        if moves.is_empty() {
-            return None;
-        }
-        let next = term
-            .balanced_at
-            .map(|at| at + self.options.balance_interval);
+        let next = (term.balanced_at).map(|at| at + self.options.balance_interval);
         if let Some(next) = next.filter(|next| *next > now) {
             return Some(next);
         }
         term.balanced_at = Some(now);
-        self.begin(Change::Placements(moves), view);
+        for (node, member) in &mut cluster.nodes {
+            if self.monitor.had_broken_link(*node, now) {
+                member.health = member.health.max(Health::Alive);
+            }
+        }
+        cluster.balances = true;
+        let moves = plan(&cluster);
+        if !moves.is_empty() {
+            self.begin(Change::Placements(moves), view);
+        }
         None
     }
 

@@ -1,5 +1,5 @@
 //! Selects the leader of each partition. Current leaders stay, partitions without one go to the
-//! least loaded replica, and a few leaders may move for balance. Start at [`Leadership::settle`].
+//! least loaded replica, and some leaders may move for balance. Start at [`Leadership::settle`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,8 @@ pub(crate) struct Leadership<'a> {
     leaders: BTreeMap<PartitionId, NodeIncarnation>,
     /// The number of partitions led by each node.
     load: BTreeMap<NodeId, usize>,
+    /// The number of them that each node has yet to take over.
+    takeovers: BTreeMap<NodeId, usize>,
 }
 
 impl<'a> Leadership<'a> {
@@ -26,6 +28,7 @@ impl<'a> Leadership<'a> {
             replicas,
             leaders: BTreeMap::new(),
             load: cluster.nodes.keys().map(|node| (*node, 0)).collect(),
+            takeovers: BTreeMap::new(),
         }
     }
 
@@ -45,7 +48,9 @@ impl<'a> Leadership<'a> {
                 self.assign(*partition, leader);
             }
         }
-        self.balance();
+        if self.cluster.balances {
+            self.balance();
+        }
         self.leaders
     }
 
@@ -55,9 +60,8 @@ impl<'a> Leadership<'a> {
         let leader = self.incarnation(node)?;
         let current = self.cluster.table.get(&partition)?.leader;
         let leads = current == Some(leader) && self.current_leader(partition).is_some();
-        let takes_over = self.replicas[&partition].contains(&node)
-            && self.takes_over(partition, node)
-            && self.cluster.is_settled(partition, node);
+        let takes_over =
+            self.replicas[&partition].contains(&node) && self.takes_over(partition, node);
         (leads || takes_over).then_some(leader)
     }
 
@@ -178,10 +182,7 @@ impl<'a> Leadership<'a> {
     /// nodes.
     fn balance(&mut self) {
         let mut touched = BTreeSet::new();
-        while touched.len() < self.cluster.budget.leaders {
-            let Some(path) = self.improvement(&touched) else {
-                return;
-            };
+        while let Some(path) = self.improvement(&touched) {
             for (partition, to) in path {
                 let Some(leader) = self.incarnation(to) else {
                     return;
@@ -196,11 +197,9 @@ impl<'a> Leadership<'a> {
     /// The shortest chain of moves that takes a partition from a node that leads at least two more
     /// than another.
     fn improvement(&self, touched: &BTreeSet<PartitionId>) -> Option<Vec<(PartitionId, NodeId)>> {
-        let mut busiest: Vec<(usize, NodeId)> = self
-            .load
-            .iter()
-            .map(|(node, load)| (*load, *node))
-            .collect();
+        let loads = self.load.iter().map(|(node, load)| (*load, *node));
+        let (least, _) = loads.clone().filter(|it| self.has_room(it.1)).min()?;
+        let mut busiest: Vec<(usize, NodeId)> = loads.filter(|it| least + 2 <= it.0).collect();
         busiest.sort_unstable_by(|left, right| right.cmp(left));
         busiest
             .into_iter()
@@ -247,7 +246,7 @@ impl<'a> Leadership<'a> {
             .filter(|(partition, leader)| leader.node == node && !touched.contains(partition))
             .filter(|(partition, _)| {
                 let rule = self.cluster.rule(**partition);
-                !rule.leadership_frozen && rule.pinned != Some(node)
+                !rule.leadership_frozen && rule.pinned != Some(node) && !self.is_busy(**partition)
             });
         let mut led: Vec<PartitionId> = led.map(|(partition, _)| *partition).collect();
         led.sort_by_key(|partition| self.cluster.moved_at.get(partition));
@@ -256,20 +255,39 @@ impl<'a> Leadership<'a> {
                 self.replicas[&partition]
                     .iter()
                     .filter(move |to| **to != node && self.takes_over(partition, **to))
-                    .filter(|to| !self.has_failed_to_lead(**to))
+                    .filter(|to| self.has_room(**to))
                     .map(move |to| (*to, partition))
             })
             .collect()
     }
 
-    fn takes_over(&self, partition: PartitionId, node: NodeId) -> bool {
+    /// Whether `node` can take over another partition only to improve the balance.
+    fn has_room(&self, node: NodeId) -> bool {
+        let takeovers = self.takeovers.get(&node).copied().unwrap_or_default();
+        self.is_reliable(node)
+            && !self.has_failed_to_lead(node)
+            && takeovers < self.cluster.limits.takeovers
+    }
+
+    fn is_reliable(&self, node: NodeId) -> bool {
         self.cluster.takes_replicas(node)
-            && self.cluster.nodes[&node].health == Health::Stable
+            && self.cluster.health(node) == Health::Stable
             && self.unfit(node).is_none()
-            && !self.is_fresh(partition, node)
+    }
+
+    /// Whether the partition waits for a takeover or for a new replica.
+    fn is_busy(&self, partition: PartitionId) -> bool {
+        let placement = self.cluster.table.get(&partition);
+        self.cluster.taking_over.contains(&partition)
+            || placement.is_some_and(|placement| placement.goal() != self.replicas[&partition])
+    }
+
+    /// Whether `node` can lead `partition` without a delay.
+    fn takes_over(&self, partition: PartitionId, node: NodeId) -> bool {
+        self.is_reliable(node)
+            && self.cluster.is_settled(partition, node)
             && !self.is_overdue(partition, node)
             && !self.is_departing(partition, node)
-            && !self.cluster.behind.contains(&(partition, node))
     }
 
     /// Whether `node` keeps its replica only until others have caught up.
@@ -302,6 +320,10 @@ impl<'a> Leadership<'a> {
     fn assign(&mut self, partition: PartitionId, leader: NodeIncarnation) {
         self.leaders.insert(partition, leader);
         *self.load.entry(leader.node).or_default() += 1;
+        let current = self.cluster.table.get(&partition).and_then(|it| it.leader);
+        if current != Some(leader) || self.cluster.taking_over.contains(&partition) {
+            *self.takeovers.entry(leader.node).or_default() += 1;
+        }
     }
 
     fn unassign(&mut self, partition: PartitionId) {

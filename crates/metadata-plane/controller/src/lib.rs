@@ -7,6 +7,7 @@
 
 mod cluster;
 mod controller;
+mod copies;
 mod driver;
 mod elections;
 mod features;
@@ -24,7 +25,7 @@ mod replicas;
 mod step;
 mod takeovers;
 
-pub use cluster::{Budget, Cluster, Health, Member, Placement, Rule, Spread};
+pub use cluster::{Cluster, Health, Member, MoveLimits, Placement, Rule, Spread};
 pub use controller::Controller;
 pub use links::Link;
 pub use liveness::{Contact, Detector, LivenessOptions};

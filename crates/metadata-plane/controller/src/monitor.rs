@@ -26,7 +26,7 @@ use crate::observed::{self, Reports};
 const WRONG_CLOCK_AFTER: Duration = Duration::from_secs(2);
 /// The time that leaders have to move away from a broken link before the node at its other end is not ready.
 const UNREADY_AFTER: Duration = Duration::from_secs(1);
-/// Leaders return to a node when all links have worked for this time.
+/// Leaders return to a node when all its links have worked for this time.
 const CALM_AFTER: Duration = Duration::from_secs(10);
 
 /// The health of all members.
@@ -49,7 +49,8 @@ pub(crate) struct Monitor {
     links: Links,
     contacts: BTreeMap<NodeId, Contact>,
     broken: BrokenLinks,
-    last_broken: Option<Instant>,
+    /// When each node last had a broken link.
+    last_broken: BTreeMap<NodeId, Instant>,
     wrong_clock_since: Option<Instant>,
     wrong_clocks: BTreeSet<NodeId>,
     /// The last report of this node, and when it was sent.
@@ -67,7 +68,7 @@ impl Monitor {
             links: Links::default(),
             contacts: BTreeMap::new(),
             broken: BrokenLinks::new(),
-            last_broken: None,
+            last_broken: BTreeMap::new(),
             wrong_clock_since: None,
             wrong_clocks: BTreeSet::new(),
             reported: None,
@@ -131,9 +132,9 @@ impl Monitor {
         links::unlinked(&self.broken, node).count()
     }
 
-    /// Whether a link was broken so recently that it may break again.
-    pub(crate) fn had_broken_link(&self, now: Instant) -> bool {
-        self.last_broken.is_some_and(|at| now < at + CALM_AFTER)
+    /// Whether a link of `node` was broken so recently that it may break again.
+    pub(crate) fn had_broken_link(&self, node: NodeId, now: Instant) -> bool {
+        (self.last_broken.get(&node)).is_some_and(|at| now < *at + CALM_AFTER)
     }
 
     /// The nodes that run, and should not lead.
@@ -207,9 +208,8 @@ impl Monitor {
         for (one, other) in broken.keys().filter(|it| !self.broken.contains_key(it)) {
             tracing::info!(%one, %other, "the link between two nodes is broken");
         }
-        if !broken.is_empty() {
-            self.last_broken = Some(now);
-        }
+        let ends = broken.keys().flat_map(|(one, other)| [*one, *other]);
+        self.last_broken.extend(ends.map(|node| (node, now)));
         self.broken = broken;
         due
     }

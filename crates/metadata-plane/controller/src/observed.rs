@@ -11,7 +11,7 @@ use abide_rpc::Fabric;
 use abide_rpc::proto::cluster::Heard;
 use abide_types::{NodeId, NodeIncarnation, PartitionId, Role};
 
-use crate::cluster::{Budget, Cluster, Health, Member, Placement, Rule, Spread};
+use crate::cluster::{Cluster, Health, Member, Placement, Rule, Spread};
 use crate::liveness::Contact;
 
 /// Reports received from the nodes.
@@ -149,10 +149,7 @@ pub(crate) fn cluster(
             .collect(),
         behind,
         caught_up,
-        overdue: BTreeSet::new(),
-        unfit: BTreeMap::new(),
-        moved_at: BTreeMap::new(),
-        budget: Budget::NONE,
+        ..Cluster::default()
     })
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use abide_metadata::{Metadata, MetadataServer};
 use abide_rpc::Fabric;
 
-use crate::cluster::Budget;
+use crate::cluster::MoveLimits;
 use crate::liveness::LivenessOptions;
 
 /// Options of the controller.
@@ -16,8 +16,8 @@ pub struct ControllerOptions {
     pub liveness: LivenessOptions,
     /// Interval of changes that only improve the balance.
     pub balance_interval: Duration,
-    /// The number of moves per such change.
-    pub balance_step: Budget,
+    /// The moves that one node may take part in at a time.
+    pub move_limits: MoveLimits,
     /// The number of nodes to wait for before the partitions of a new cluster are placed.
     pub nodes_expected: usize,
     /// How long to wait for them.
@@ -27,6 +27,26 @@ pub struct ControllerOptions {
     /// How long a new leader may take to take over its log before another replica is selected.
     /// Lower: shorter outage if a node does not act, but more moves if log servers are slow.
     pub takeover_timeout: Duration,
+}
+
+impl ControllerOptions {
+    /// The options of a node, with defaults for those that it does not configure.
+    pub fn new(failure_timeout: Duration, nodes_expected: usize) -> Self {
+        Self {
+            liveness: LivenessOptions {
+                failure_timeout,
+                stable_after: Duration::from_secs(3),
+                boot_grace: Duration::from_millis(500),
+                replace_after: Duration::from_secs(10 * 60),
+            },
+            balance_interval: Duration::from_millis(500),
+            move_limits: MoveLimits::default(),
+            nodes_expected,
+            first_placement_wait: Duration::from_secs(2),
+            commit_timeout: Duration::from_secs(3),
+            takeover_timeout: Duration::from_secs(5),
+        }
+    }
 }
 
 /// The components that a controller uses.

@@ -1,12 +1,13 @@
 //! Selects the nodes that should finally store each partition. Existing replicas stay if possible.
 //! [`crate::step`] determines the steps toward this goal. Start at [`Replicas::settle`].
 
+mod balance;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use abide_types::{NodeId, PartitionId};
 
-use crate::cluster::{Cluster, Health};
-use crate::step::exchanges;
+use crate::cluster::Cluster;
 
 /// The replica sets selected so far.
 pub(crate) struct Replicas<'a> {
@@ -15,36 +16,30 @@ pub(crate) struct Replicas<'a> {
     sets: BTreeMap<PartitionId, Vec<NodeId>>,
     /// The number of replicas on each node that can have any.
     load: BTreeMap<NodeId, usize>,
+    /// The number of partitions that two nodes have in common, in both orders.
+    shared: BTreeMap<(NodeId, NodeId), usize>,
 }
 
 impl<'a> Replicas<'a> {
     pub(crate) fn of(cluster: &'a Cluster) -> Self {
-        let mut load: BTreeMap<NodeId, usize> = cluster
-            .nodes
-            .keys()
-            .filter(|node| cluster.keeps_replicas(**node))
-            .map(|node| (*node, 0))
-            .collect();
-        let mut sets = BTreeMap::new();
-        for partition in (0..cluster.partitions).map(PartitionId) {
-            let set = cluster
-                .table
-                .get(&partition)
-                .map(|placement| placement.goal().to_vec())
-                .unwrap_or_default();
-            for node in &set {
-                if let Some(count) = load.get_mut(node) {
-                    *count += 1;
-                }
-            }
-            sets.insert(partition, set);
-        }
-        Self {
+        let homes = (cluster.nodes.keys()).filter(|node| cluster.keeps_replicas(**node));
+        let mut replicas = Self {
             cluster,
             wanted: cluster.replicas_wanted(),
-            sets,
-            load,
+            sets: BTreeMap::new(),
+            load: homes.map(|node| (*node, 0)).collect(),
+            shared: BTreeMap::new(),
+        };
+        for partition in (0..cluster.partitions).map(PartitionId) {
+            let goal = cluster
+                .table
+                .get(&partition)
+                .map_or(&[][..], |it| it.goal());
+            goal.iter().for_each(|node| replicas.add(partition, *node));
+            // A different order would be a change.
+            replicas.sets.insert(partition, goal.to_vec());
         }
+        replicas
     }
 
     pub(crate) fn settle(mut self) -> BTreeMap<PartitionId, Vec<NodeId>> {
@@ -52,11 +47,14 @@ impl<'a> Replicas<'a> {
             if self.is_frozen(partition) {
                 continue;
             }
+            self.turn_back(partition);
             self.fill(partition);
             self.spread(partition);
             self.shrink(partition);
         }
-        self.balance();
+        if self.cluster.balances {
+            self.balance();
+        }
         self.sets
     }
 
@@ -64,6 +62,25 @@ impl<'a> Replicas<'a> {
     /// yet.
     fn is_frozen(&self, partition: PartitionId) -> bool {
         self.cluster.rule(partition).placement_frozen && !self.sets[&partition].is_empty()
+    }
+
+    /// Keeps a replica that was about to leave, in place of one that has died during the change.
+    fn turn_back(&mut self, partition: PartitionId) {
+        let cluster = self.cluster;
+        let placed = cluster.table.get(&partition);
+        for departing in placed.iter().flat_map(|placement| &placement.replicas) {
+            let set = &self.sets[&partition];
+            if set.contains(departing) || !cluster.takes_replicas(*departing) {
+                continue;
+            }
+            let dead = set.iter().copied().find(|node| {
+                cluster.health(*node).is_dead() && self.keeps_spread(set, *node, *departing)
+            });
+            if let Some(dead) = dead {
+                self.remove(partition, dead);
+                self.add(partition, *departing);
+            }
+        }
     }
 
     /// Adds replicas until the partition has enough on nodes that can keep them.
@@ -184,8 +201,24 @@ impl<'a> Replicas<'a> {
         self.load
             .iter()
             .filter(|(node, _)| self.cluster.takes_replicas(**node) && !set.contains(node))
-            .min_by_key(|(node, load)| (self.neighbours(set, **node), **load, **node))
+            .min_by_key(|(node, load)| {
+                let neighbours = self.neighbours(set, **node);
+                (neighbours, **load, self.shared_with(set, **node), **node)
+            })
             .map(|(node, _)| *node)
+    }
+
+    /// The number of replicas that `node` has beside the nodes of `set`. Fewer are better: the leaders of a node that fails
+    /// then go to many nodes, instead of adding half to the load of two.
+    fn shared_with(&self, set: &[NodeId], node: NodeId) -> usize {
+        let shared = |other: &NodeId| self.shared.get(&(node, *other));
+        set.iter().filter_map(shared).sum()
+    }
+
+    /// Whether `set` is spread over locations at least as well with `to` in place of `from`.
+    fn keeps_spread(&self, set: &[NodeId], from: NodeId, to: NodeId) -> bool {
+        let others: Vec<NodeId> = set.iter().copied().filter(|node| *node != from).collect();
+        self.neighbours(&others, to) <= self.neighbours(&others, from)
     }
 
     /// The least useful replica: a dead one, then one at a location with others, and never the
@@ -201,7 +234,7 @@ impl<'a> Replicas<'a> {
                 let others: Vec<NodeId> =
                     set.iter().copied().filter(|other| other != node).collect();
                 (
-                    self.health(*node),
+                    self.cluster.health(*node),
                     self.neighbours(&others, *node),
                     self.cluster.behind.contains(&(partition, *node)),
                     self.load.get(node).copied(),
@@ -228,116 +261,28 @@ impl<'a> Replicas<'a> {
         )
     }
 
-    /// Moves replicas from the most loaded to the least loaded nodes within the budget.
-    fn balance(&mut self) {
-        let mut touched = BTreeSet::new();
-        let under_way = exchanges(self.cluster);
-        while touched.len() + under_way < self.cluster.budget.replicas {
-            let Some((partition, from, to)) = self.improvement(&touched) else {
-                return;
-            };
-            self.remove(partition, from);
-            self.add(partition, to);
-            touched.insert(partition);
-        }
-    }
-
-    /// A partition that can move a replica from a more loaded to a less loaded node. Prefers
-    /// replicas that do not lead, because the leader must move with its replica.
-    fn improvement(
-        &self,
-        touched: &BTreeSet<PartitionId>,
-    ) -> Option<(PartitionId, NodeId, NodeId)> {
-        let leads = |partition, node| self.leader(partition) == Some(node);
-        let frozen = |partition| self.cluster.rule(partition).leadership_frozen;
-        let movable = |partition, from, leaders: bool| {
-            !touched.contains(&partition)
-                && (!leads(partition, from) || (leaders && !frozen(partition)))
-        };
-        self.improvement_among(|partition, from| movable(partition, from, false))
-            .or_else(|| self.improvement_among(|partition, from| movable(partition, from, true)))
-    }
-
-    fn improvement_among(
-        &self,
-        allowed: impl Fn(PartitionId, NodeId) -> bool,
-    ) -> Option<(PartitionId, NodeId, NodeId)> {
-        let takers = self.load.iter().filter(|(node, _)| {
-            self.cluster.takes_replicas(**node) && self.health(**node) == Health::Stable
-        });
-        let mut takers: Vec<(usize, NodeId)> = takers.map(|(node, load)| (*load, *node)).collect();
-        takers.sort_unstable();
-        let mut givers: Vec<(usize, NodeId)> = self
-            .load
-            .iter()
-            // A dead node keeps its replicas for its return.
-            .filter(|(node, _)| self.health(**node).answers())
-            .map(|(node, load)| (*load, *node))
-            .collect();
-        givers.sort_unstable_by(|left, right| right.cmp(left));
-        for (most, from) in &givers {
-            for (least, to) in &takers {
-                if most < &(least + 2) {
-                    break;
-                }
-                let movable = self.sets.keys().copied().find(|partition| {
-                    allowed(*partition, *from) && self.may_move(*partition, *from, *to)
-                });
-                if let Some(partition) = movable {
-                    return Some((partition, *from, *to));
-                }
-            }
-        }
-        None
-    }
-
-    fn may_move(&self, partition: PartitionId, from: NodeId, to: NodeId) -> bool {
-        let set = &self.sets[&partition];
-        let rule = self.cluster.rule(partition);
-        if !set.contains(&from) || set.contains(&to) {
-            return false;
-        }
-        if rule.placement_frozen || rule.pinned == Some(from) {
-            return false;
-        }
-        // Move one replica at a time.
-        let settled = set.iter().all(|node| {
-            self.health(*node).answers() && !self.cluster.behind.contains(&(partition, *node))
-        });
-        if !settled {
-            return false;
-        }
-        let others: Vec<NodeId> = set.iter().copied().filter(|node| *node != from).collect();
-        self.neighbours(&others, to) <= self.neighbours(&others, from)
-    }
-
     fn add(&mut self, partition: PartitionId, node: NodeId) {
-        if let Some(set) = self.sets.get_mut(&partition) {
-            set.push(node);
-            set.sort_unstable();
+        let set = self.sets.entry(partition).or_default();
+        for pair in pairs(set, node) {
+            *self.shared.entry(pair).or_default() += 1;
         }
-        *self.load.entry(node).or_default() += 1;
+        set.push(node);
+        set.sort_unstable();
+        self.load.entry(node).and_modify(|load| *load += 1);
     }
 
     fn remove(&mut self, partition: PartitionId, node: NodeId) {
-        if let Some(set) = self.sets.get_mut(&partition) {
-            set.retain(|other| *other != node);
+        let set = self.sets.entry(partition).or_default();
+        set.retain(|other| *other != node);
+        for pair in pairs(set, node) {
+            self.shared.entry(pair).and_modify(|shared| *shared -= 1);
         }
-        if let Some(load) = self.load.get_mut(&node) {
-            *load = load.saturating_sub(1);
-        }
+        self.load.entry(node).and_modify(|load| *load -= 1);
     }
 
     fn leader(&self, partition: PartitionId) -> Option<NodeId> {
         let leader = self.cluster.table.get(&partition)?.leader?;
         self.cluster.leads(leader).then_some(leader.node)
-    }
-
-    fn health(&self, node: NodeId) -> Health {
-        self.cluster
-            .nodes
-            .get(&node)
-            .map_or(Health::Lost, |member| member.health)
     }
 
     fn location(&self, node: NodeId) -> &str {
@@ -346,6 +291,10 @@ impl<'a> Replicas<'a> {
             .get(&node)
             .map_or("", |member| member.location.as_str())
     }
+}
+
+fn pairs(set: &[NodeId], node: NodeId) -> impl Iterator<Item = (NodeId, NodeId)> {
+    (set.iter()).flat_map(move |other| [(node, *other), (*other, node)])
 }
 
 fn region_of(location: &str) -> &str {

@@ -8,10 +8,7 @@ use std::collections::BTreeSet;
 use abide_types::{NodeId, PartitionId};
 
 use crate::cluster::{Cluster, Health, Placement};
-
-/// Maximum number of partitions that change their replicas at the same time. Each change copies a
-/// store.
-const EXCHANGES_MAX: usize = 8;
+use crate::copies::Copies;
 
 /// The replicas of one partition after the next change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,15 +20,14 @@ pub(crate) struct Step {
 /// The steps of one plan.
 pub(crate) struct Steps<'a> {
     cluster: &'a Cluster,
-    /// The number of changes that may still start.
-    room: usize,
+    copies: Copies<'a>,
 }
 
 impl<'a> Steps<'a> {
     pub(crate) fn of(cluster: &'a Cluster) -> Self {
         Self {
             cluster,
-            room: EXCHANGES_MAX.saturating_sub(exchanges(cluster)),
+            copies: Copies::of(cluster),
         }
     }
 
@@ -46,7 +42,7 @@ impl<'a> Steps<'a> {
         };
         // Do not wait for lost replicas, which may never return, unless there are no others.
         let there: BTreeSet<NodeId> = (current.replicas.iter().copied())
-            .filter(|node| !self.is_lost(*node))
+            .filter(|node| self.cluster.health(*node) != Health::Lost)
             .collect();
         let there = if there.is_empty() {
             current.replicas.iter().copied().collect()
@@ -60,14 +56,11 @@ impl<'a> Steps<'a> {
                 next: Vec::new(),
             };
         }
-        if current.next.is_empty() {
-            if self.room == 0 {
-                return Step {
-                    replicas: current.replicas.clone(),
-                    next: Vec::new(),
-                };
-            }
-            self.room -= 1;
+        if current.next.is_empty() && !self.try_start(partition, current, &goal) {
+            return Step {
+                replicas: current.replicas.clone(),
+                next: Vec::new(),
+            };
         }
         let both: BTreeSet<NodeId> = there.into_iter().chain(goal.iter().copied()).collect();
         Step {
@@ -76,32 +69,29 @@ impl<'a> Steps<'a> {
         }
     }
 
-    /// Whether all live replicas in `goal` have caught up and can form a write quorum without the
-    /// others.
+    /// Counts the copies that a change needs, unless a node has too many already.
+    fn try_start(&mut self, partition: PartitionId, current: &Placement, goal: &[NodeId]) -> bool {
+        let new = || goal.iter().filter(|node| !current.replicas.contains(node));
+        let has_room = self.copies.can_send(partition, new().count())
+            && new().all(|node| self.copies.can_receive(*node));
+        if has_room {
+            new().for_each(|node| self.copies.start(partition, *node));
+        }
+        has_room
+    }
+
+    /// Whether the replicas in `goal` can do without the others. A dead one is no substitute for one that lives: it may
+    /// never have received its copy.
     fn has_settled(&self, partition: PartitionId, current: &Placement, goal: &[NodeId]) -> bool {
-        let settled = |node: &NodeId| self.cluster.is_settled(partition, *node);
+        let cluster = self.cluster;
+        let is_dead = |node: &NodeId| cluster.health(*node).is_dead();
+        let mut departing = current.replicas.iter().filter(|node| !goal.contains(node));
+        let loses_only_dead = departing.all(is_dead);
+        let settled = |node: &NodeId| cluster.is_settled(partition, *node);
+        let is_excused =
+            |node: &NodeId| loses_only_dead && is_dead(node) && current.replicas.contains(node);
         let ready = goal.iter().filter(|node| settled(node)).count();
-        let waits = goal
-            .iter()
-            .any(|node| !settled(node) && self.is_awaited(current, *node));
-        !waits && self.cluster.quorum_of(goal.len()) <= ready
+        goal.iter().all(|node| settled(node) || is_excused(node))
+            && cluster.quorum_of(goal.len()) <= ready
     }
-
-    /// Whether a replica that has not caught up is expected to: it is alive or has not been added
-    /// yet.
-    fn is_awaited(&self, current: &Placement, node: NodeId) -> bool {
-        let member = self.cluster.nodes.get(&node);
-        !current.replicas.contains(&node) || member.is_some_and(|member| !member.health.is_dead())
-    }
-
-    fn is_lost(&self, node: NodeId) -> bool {
-        let member = self.cluster.nodes.get(&node);
-        member.is_none_or(|member| member.health == Health::Lost)
-    }
-}
-
-/// The number of partitions whose replicas are being changed.
-pub(crate) fn exchanges(cluster: &Cluster) -> usize {
-    let under_way = |placement: &&Placement| !placement.next.is_empty();
-    cluster.table.values().filter(under_way).count()
 }

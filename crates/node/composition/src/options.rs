@@ -9,7 +9,7 @@ use abide_access::jwt::{Issuer, IssuerOptions, KeySource};
 use abide_access::{AccessControl, ClaimGrants, Grant, TrustedIssuer};
 use abide_admin::AdminOptions;
 use abide_config::{AccessMode, Config, IssuerConfig, KafkaClusterConfig};
-use abide_controller::{Budget, ControllerOptions, LivenessOptions};
+use abide_controller::ControllerOptions;
 use abide_ingress_http::{IngressOptions, RateOptions};
 use abide_ingress_kafka::KafkaOptions;
 use abide_invoker::{Identity, IdentityError, InvokerOptions, Proxy, ProxyError};
@@ -93,6 +93,8 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
         timers_in_memory_max: worker.num_timers_in_memory_limit.get() as usize,
         scheduler: scheduler(config),
         cleanup_interval: worker.cleanup_interval,
+        copies_max: worker.concurrent_copies_limit.get() as usize,
+        copy_bytes_per_second: worker.copy_bandwidth_limit.0,
         message_bytes_max: config.networking.frame_bytes_max(),
         ..ProcessorOptions::default()
     }
@@ -166,23 +168,10 @@ pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
 }
 
 pub(crate) fn controller(config: &Config) -> ControllerOptions {
-    ControllerOptions {
-        liveness: LivenessOptions {
-            failure_timeout: config.networking.failure_timeout,
-            stable_after: Duration::from_secs(3),
-            boot_grace: Duration::from_millis(500),
-            replace_after: Duration::from_secs(10 * 60),
-        },
-        balance_interval: Duration::from_secs(1),
-        balance_step: Budget {
-            leaders: 2,
-            replicas: 1,
-        },
-        nodes_expected: config.metadata_client.addresses.len(),
-        first_placement_wait: Duration::from_secs(2),
-        commit_timeout: Duration::from_secs(3),
-        takeover_timeout: Duration::from_secs(5),
-    }
+    let nodes_expected = config.metadata_client.addresses.len();
+    let mut options = ControllerOptions::new(config.networking.failure_timeout, nodes_expected);
+    options.move_limits.copies = config.worker.concurrent_copies_limit.get() as usize;
+    options
 }
 
 pub(crate) fn ingress(config: &Config) -> IngressOptions {

@@ -7,9 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use abide_clock::sleep;
-use abide_controller::{
-    Budget, Controller, ControllerOptions, ControllerParts, LivenessOptions, ReplicaReport,
-};
+use abide_controller::{Controller, ControllerOptions, ControllerParts, ReplicaReport};
 use abide_metadata::{
     Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, NodeEntry,
     ProvisionSettings, ServerFailure, Txn, View,
@@ -353,23 +351,7 @@ pub(crate) fn node_name(host: HostId) -> String {
 }
 
 fn controller_options(addresses: &[String]) -> ControllerOptions {
-    ControllerOptions {
-        liveness: LivenessOptions {
-            failure_timeout: Duration::from_secs(1),
-            stable_after: Duration::from_secs(3),
-            boot_grace: Duration::from_millis(500),
-            replace_after: Duration::from_secs(600),
-        },
-        balance_interval: Duration::from_secs(1),
-        balance_step: Budget {
-            leaders: 2,
-            replicas: 1,
-        },
-        nodes_expected: addresses.len(),
-        first_placement_wait: Duration::from_secs(2),
-        commit_timeout: Duration::from_secs(3),
-        takeover_timeout: Duration::from_secs(5),
-    }
+    ControllerOptions::new(Duration::from_secs(1), addresses.len())
 }
 
 /// Passes the notices of other nodes to the controller. The references are weak, because the controller

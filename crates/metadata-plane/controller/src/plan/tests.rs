@@ -1,6 +1,7 @@
 //! Scenarios with the resulting plans.
 
 mod properties;
+mod scaling;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -9,7 +10,7 @@ use abide_types::{Generation, NodeId, NodeIncarnation};
 use expect_test::{Expect, expect};
 
 use super::*;
-use crate::cluster::{Budget, Health, Member, Rule, Unfit};
+use crate::cluster::{Health, Member, Rule, Unfit};
 
 /// A simulated cluster that applies its plans.
 #[derive(Debug, Default)]
@@ -175,7 +176,8 @@ fn a_returning_node_gets_leaders_when_it_is_stable() {
     test.health(1, Health::Dead);
     test.step();
     test.start(1);
-    test.cluster.budget.leaders = 1;
+    test.cluster.limits.takeovers = 1;
+    test.cluster.balances = true;
     test.check(expect![""]);
     test.settled(1);
     test.check(expect![[r#"
@@ -201,7 +203,8 @@ fn balancing_prefers_leaders_that_have_not_moved() {
     test.cluster.moved_at = moved.into();
     test.start(1);
     test.settled(1);
-    test.cluster.budget.leaders = 2;
+    test.cluster.limits.takeovers = 2;
+    test.cluster.balances = true;
     test.check(expect![[r#"
         1 e2 N1:2 of N1 N2 N3
         2 e2 N1:2 of N1 N2 N3
@@ -216,7 +219,8 @@ fn balancing_avoids_a_node_that_did_not_take_over() {
     test.step();
     test.start(1);
     test.settled(1);
-    test.cluster.budget.leaders = 1;
+    test.cluster.limits.takeovers = 1;
+    test.cluster.balances = true;
     let moved = plan(&test.cluster);
     let (partition, placement) = moved.first_key_value().unwrap();
     let failed = (*partition, placement.leader.unwrap());
@@ -322,7 +326,7 @@ fn a_new_node_gets_replicas_and_leaders_automatically() {
     test.step();
     test.start(4);
     test.settled(4);
-    test.cluster.budget = Budget::UNLIMITED;
+    test.cluster.balances = true;
     test.check(expect![[r#"
         0 e2 N1:1 of N1 N2 N3 N4, then N1 N2 N4
         1 e2 N2:1 of N1 N2 N3 N4, then N2 N3 N4
@@ -446,7 +450,7 @@ fn a_cluster_shrinks_from_five_nodes_to_three() {
 fn a_pinned_leader_returns_and_is_not_moved_for_balance() {
     let mut test = TestCluster::new(3, 3);
     test.step();
-    test.cluster.budget = Budget::UNLIMITED;
+    test.cluster.balances = true;
     for partition in 0..3 {
         test.rule(partition).pinned = Some(id(3));
     }
@@ -491,7 +495,7 @@ fn a_frozen_leader_moves_only_if_it_fails() {
     "#]]);
     test.start(1);
     test.settled(1);
-    test.cluster.budget = Budget::UNLIMITED;
+    test.cluster.balances = true;
     test.check(expect![""]);
     test.rule(0).leadership_frozen = false;
     test.check(expect![[r#"
@@ -556,21 +560,6 @@ fn regions_come_before_zones() {
 }
 
 #[test]
-fn the_number_of_concurrent_replica_changes_is_limited() {
-    let mut test = TestCluster::new(20, 4);
-    test.cluster.replicas = Some(1);
-    test.step();
-    for node in 1..4 {
-        test.member(node).eligible = false;
-    }
-    let moving = test.step().lines().count();
-    assert_eq!(moving, 8);
-    test.step();
-    let moving: Vec<usize> = (0..4).map(|_| test.step().lines().count()).collect();
-    assert!(moving.iter().all(|moving| *moving <= 8), "{moving:?}");
-}
-
-#[test]
 fn a_replica_moves_with_its_leader_if_no_other_can_move() {
     let mut test = TestCluster::new(3, 3);
     test.cluster.replicas = Some(2);
@@ -585,7 +574,7 @@ fn a_replica_moves_with_its_leader_if_no_other_can_move() {
         });
     }
     test.rule(0).leadership_frozen = true;
-    test.cluster.budget.replicas = 1;
+    test.cluster.balances = true;
     test.check(expect![[r#"
         1 e2 N1:1 of N1 N2 N3, then N2 N3
     "#]]);

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::cluster::MoveLimits;
 
 /// An event in the history of a cluster.
 #[derive(Debug, Clone)]
@@ -16,7 +17,8 @@ enum Event {
     Drain(u32),
     Behind(u16, u32),
     CaughtUp,
-    Budget(usize, usize),
+    Limits(usize, usize),
+    Balances(bool),
     Replicas(usize),
     Quorum(usize),
 }
@@ -33,7 +35,8 @@ fn event() -> impl Strategy<Value = Event> {
         1 => node.clone().prop_map(Event::Drain),
         2 => (0u16..8, node).prop_map(|(partition, node)| Event::Behind(partition, node)),
         2 => Just(Event::CaughtUp),
-        2 => (0usize..4, 0usize..3).prop_map(|(leaders, replicas)| Event::Budget(leaders, replicas)),
+        1 => (1usize..4, 1usize..4).prop_map(|(copies, takeovers)| Event::Limits(copies, takeovers)),
+        2 => any::<bool>().prop_map(Event::Balances),
         1 => (1usize..5).prop_map(Event::Replicas),
         1 => (1usize..4).prop_map(Event::Quorum),
     ]
@@ -55,7 +58,10 @@ impl TestCluster {
                     .insert((PartitionId(partition), id(node)));
             }
             Event::CaughtUp => self.cluster.behind.clear(),
-            Event::Budget(leaders, replicas) => self.cluster.budget = Budget { leaders, replicas },
+            Event::Limits(copies, takeovers) => {
+                self.cluster.limits = MoveLimits { copies, takeovers }
+            }
+            Event::Balances(balances) => self.cluster.balances = balances,
             Event::Replicas(replicas) => self.cluster.replicas = Some(replicas),
             Event::Quorum(quorum) => self.cluster.write_quorum = Some(quorum),
         }
@@ -96,7 +102,7 @@ impl TestCluster {
             let member = &self.cluster.nodes[&leader.node];
             prop_assert_eq!(member.generation, leader.generation);
             prop_assert!(!member.health.is_dead());
-            if self.cluster.budget == Budget::NONE {
+            if !self.cluster.balances {
                 prop_assert!(self.has_reason(&before), "unnecessary move: {:?}", before);
             }
         }
@@ -200,7 +206,7 @@ proptest! {
         test.cluster.behind.clear();
         test.cluster.replicas = None;
         test.cluster.write_quorum = None;
-        test.cluster.budget = Budget { leaders: 2, replicas: 2 };
+        test.cluster.balances = true;
         test.settle()?;
         let led = test.led();
         let most = led.values().max().unwrap();

@@ -1,0 +1,56 @@
+//! Counts the copies of partitions that each node sends and receives, so that none has more than its limit.
+//!
+//! A new replica asks the leader for the state, so the leader counts as its sender. Start at [`Copies::of`].
+
+use std::collections::BTreeMap;
+
+use abide_types::{NodeId, PartitionId};
+
+use crate::cluster::Cluster;
+
+/// The copies that are under way, and those that a plan has started.
+pub(crate) struct Copies<'a> {
+    cluster: &'a Cluster,
+    sent: BTreeMap<NodeId, usize>,
+    received: BTreeMap<NodeId, usize>,
+}
+
+impl<'a> Copies<'a> {
+    /// The replicas that changes wait for. A dead node copies nothing, so it does not hold up other changes.
+    pub(crate) fn of(cluster: &'a Cluster) -> Self {
+        let mut copies = Self {
+            cluster,
+            sent: BTreeMap::new(),
+            received: BTreeMap::new(),
+        };
+        for (partition, placement) in &cluster.table {
+            let is_copying = |node: &&NodeId| {
+                !cluster.health(**node).is_dead()
+                    && !cluster.is_settled(*partition, **node)
+                    && cluster.leader_node(*partition) != Some(**node)
+            };
+            for node in placement.next.iter().filter(is_copying) {
+                copies.start(*partition, *node);
+            }
+        }
+        copies
+    }
+
+    /// Whether the leader of `partition` can send `count` more copies. An idle one can send any number, because a change
+    /// could never start otherwise.
+    pub(crate) fn can_send(&self, partition: PartitionId, count: usize) -> bool {
+        let sent = (self.cluster.leader_node(partition)).and_then(|node| self.sent.get(&node));
+        count == 0 || sent.is_none_or(|sent| sent + count <= self.cluster.limits.copies)
+    }
+
+    pub(crate) fn can_receive(&self, node: NodeId) -> bool {
+        (self.received.get(&node)).is_none_or(|received| *received < self.cluster.limits.copies)
+    }
+
+    pub(crate) fn start(&mut self, partition: PartitionId, to: NodeId) {
+        *self.received.entry(to).or_default() += 1;
+        if let Some(leader) = self.cluster.leader_node(partition) {
+            *self.sent.entry(leader).or_default() += 1;
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Moves replicas from the nodes with the most to those with the fewest, as many at a time as the nodes can copy. Start at
+//! [`Replicas::balance`].
+
+use std::collections::BTreeSet;
+
+use abide_types::{NodeId, PartitionId};
+
+use super::Replicas;
+use crate::cluster::Health;
+use crate::copies::Copies;
+
+/// The moves that are under way, and those that the plan has started.
+struct Moving<'a> {
+    /// A partition replaces one replica at a time.
+    partitions: BTreeSet<PartitionId>,
+    copies: Copies<'a>,
+}
+
+impl Replicas<'_> {
+    pub(super) fn balance(&mut self) {
+        let table = &self.cluster.table;
+        let changes = |(partition, set): &(&PartitionId, &Vec<NodeId>)| {
+            (table.get(partition)).is_none_or(|placement| placement.replicas != **set)
+        };
+        let mut moving = Moving {
+            partitions: self.sets.iter().filter(changes).map(|it| *it.0).collect(),
+            copies: Copies::of(self.cluster),
+        };
+        while let Some((partition, from, to)) = self.improvement(&moving) {
+            self.remove(partition, from);
+            self.add(partition, to);
+            moving.partitions.insert(partition);
+            moving.copies.start(partition, to);
+        }
+    }
+
+    /// A partition that can move a replica from a more loaded to a less loaded node.
+    fn improvement(&self, moving: &Moving<'_>) -> Option<(PartitionId, NodeId, NodeId)> {
+        let cluster = self.cluster;
+        let loads = self.load.iter().map(|(node, load)| (*load, *node));
+        // A dead node keeps its replicas for its return.
+        let mut nodes: Vec<_> = loads.filter(|it| cluster.health(it.1).answers()).collect();
+        nodes.sort_unstable();
+        let takes = |(_, node): &&(usize, NodeId)| {
+            cluster.takes_replicas(*node)
+                && cluster.health(*node) == Health::Stable
+                && moving.copies.can_receive(*node)
+        };
+        let takers: Vec<(usize, NodeId)> = nodes.iter().filter(takes).copied().collect();
+        nodes.iter().rev().find_map(|&(most, from)| {
+            let takers = takers.iter().take_while(|(least, _)| least + 2 <= most);
+            // While other moves wait for room, the best one that is possible may have to be undone later.
+            let mut takers = takers
+                .filter(|(_, to)| moving.partitions.is_empty() || self.is_lasting(from, *to))
+                .peekable();
+            takers.peek()?;
+            let offered = self.offered_by(from, moving);
+            takers.find_map(|&(_, to)| Some((self.best_for(&offered, from, to)?, from, to)))
+        })
+    }
+
+    /// Whether `from` has more replicas than the mean of the nodes at the two locations, and `to` has fewer.
+    fn is_lasting(&self, from: NodeId, to: NodeId) -> bool {
+        let locations = [self.location(from), self.location(to)];
+        let compared = self.load.iter().filter(|(node, _)| {
+            locations.contains(&self.location(**node)) && self.cluster.health(**node).answers()
+        });
+        let (count, sum) = compared.fold((0, 0), |(count, sum), it| (count + 1, sum + it.1));
+        self.load[&to] * count < sum && sum < self.load[&from] * count
+    }
+
+    /// The partitions whose replica on `from` may move now.
+    fn offered_by(&self, from: NodeId, moving: &Moving<'_>) -> Vec<PartitionId> {
+        let cluster = self.cluster;
+        let may_move = |(partition, set): &(&PartitionId, &Vec<NodeId>)| {
+            let (partition, rule) = (**partition, cluster.rule(**partition));
+            let is_held = rule.placement_frozen
+                || rule.pinned == Some(from)
+                || rule.leadership_frozen && self.leader(partition) == Some(from);
+            let is_healthy = |node: &NodeId| {
+                cluster.health(*node).answers() && !cluster.behind.contains(&(partition, *node))
+            };
+            !is_held
+                && !moving.partitions.contains(&partition)
+                && moving.copies.can_send(partition, 1)
+                && set.iter().all(is_healthy)
+        };
+        let stored = self.sets.iter().filter(|(_, set)| set.contains(&from));
+        stored.filter(may_move).map(|it| *it.0).collect()
+    }
+
+    /// Prefers replicas that do not lead, because the leader must move with its replica.
+    fn best_for(&self, offered: &[PartitionId], from: NodeId, to: NodeId) -> Option<PartitionId> {
+        let fits = |partition: &PartitionId| {
+            let set = &self.sets[partition];
+            !set.contains(&to) && self.keeps_spread(set, from, to)
+        };
+        offered
+            .iter()
+            .copied()
+            .filter(fits)
+            .min_by_key(|partition| {
+                let leads = self.leader(*partition) == Some(from);
+                (leads, self.shared_with(&self.sets[partition], to))
+            })
+    }
+}
