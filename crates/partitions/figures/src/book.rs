@@ -9,11 +9,12 @@ use abide_rpc::{Handler, Reply};
 use abide_schema::{Evidence, Schema, Tally};
 use abide_types::{DeploymentId, NodeId, Timestamp};
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 
 use crate::prometheus;
 use crate::ramps::{RampCount, Review};
+use crate::recent::{Recent, Shards};
 use crate::report::{self as wire, Period, Query, Report};
 use crate::series::{KEPT_MS, Names, Series};
 
@@ -60,7 +61,11 @@ impl Usage {
 
 /// The figures that the leaders of a node have counted.
 #[derive(Debug, Default)]
-pub struct Figures(Mutex<Book>);
+pub struct Figures {
+    book: Mutex<Book>,
+    /// What the book does not have yet. A shard is locked before the book.
+    recent: Shards,
+}
 
 #[derive(Debug, Default)]
 struct Book {
@@ -81,7 +86,7 @@ impl Figures {
         usage: Usage,
         now: Timestamp,
     ) {
-        self.0.lock().series_of(subject, now).count(now, |period| {
+        self.count(subject, now, |period| {
             period.add_completion(has_failed, millis(took));
             usage.add_to(period);
         });
@@ -89,7 +94,7 @@ impl Figures {
 
     /// An attempt has failed.
     pub fn attempt_failed(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
-        self.0.lock().series_of(subject, now).count(now, |period| {
+        self.count(subject, now, |period| {
             period.failed_attempts += 1;
             usage.add_to(period);
         });
@@ -97,8 +102,7 @@ impl Figures {
 
     /// An invocation is suspended or paused.
     pub fn stopped(&self, subject: Subject<'_>, usage: Usage, now: Timestamp) {
-        let count = |period: &mut Period| usage.add_to(period);
-        self.0.lock().series_of(subject, now).count(now, count);
+        self.count(subject, now, |period| usage.add_to(period));
     }
 
     /// Counts an invocation in the stage at `at`, if its deployment is on one side of a ramp.
@@ -116,7 +120,7 @@ impl Figures {
             return;
         };
         let handler = format!("{}/{}", subject.service, subject.handler);
-        let ramps = &mut self.0.lock().ramps;
+        let ramps = &mut self.book.lock().ramps;
         let key = (candidate, ramp.started_at);
         if !ramps.contains_key(&key) {
             ramps.retain(|(id, at), _| schema.ramp(*id).is_some_and(|it| it.started_at == *at));
@@ -129,12 +133,12 @@ impl Figures {
 
     /// Replaces what this node reports about the ramps that it judges.
     pub fn publish(&self, reviews: Vec<Review>) {
-        self.0.lock().reviews = reviews;
+        self.book.lock().reviews = reviews;
     }
 
     /// The periods of all series and the counts of ramps, for [`Self::restore`].
     pub fn save(&self) -> Vec<u8> {
-        let book = self.0.lock();
+        let book = self.book();
         let report = Report {
             series: book.series(|_| true, 0, 1),
             ramps: book.ramp_counts(),
@@ -149,7 +153,7 @@ impl Figures {
         let Ok(report) = Report::decode(saved) else {
             return false;
         };
-        let mut book = self.0.lock();
+        let mut book = self.book();
         for count in &report.ramps {
             if let Some(ramp) = count.ramp() {
                 count.add_to(book.ramps.entry(ramp).or_default());
@@ -177,7 +181,7 @@ impl Figures {
 
     /// The totals as metrics. `labels` are those of the node, as `name="value"` with commas between them.
     pub fn to_prometheus(&self, labels: &str) -> String {
-        let book = self.0.lock();
+        let book = self.book();
         let totals =
             (book.series.iter()).map(|(names, series)| (names.clone(), series.total.clone()));
         let totals: Vec<_> = totals.collect();
@@ -186,7 +190,7 @@ impl Figures {
     }
 
     fn report(&self, query: &Query) -> Report {
-        let book = self.0.lock();
+        let book = self.book();
         Report {
             series: book.series(
                 |service| service == query.service,
@@ -197,9 +201,38 @@ impl Figures {
             reviews: book.reviews.clone(),
         }
     }
+
+    fn count(&self, subject: Subject<'_>, now: Timestamp, count: impl FnOnce(&mut Period)) {
+        let mut recent = self.recent.of_this_thread().lock();
+        if !recent.has_room(now) {
+            self.book.lock().add(&mut recent);
+        }
+        count(recent.period((subject.service, subject.handler, subject.deployment), now));
+    }
+
+    /// The book with everything that was counted so far.
+    fn book(&self) -> MutexGuard<'_, Book> {
+        for shard in self.recent.iter() {
+            let mut recent = shard.lock();
+            self.book.lock().add(&mut recent);
+        }
+        self.book.lock()
+    }
 }
 
 impl Book {
+    fn add(&mut self, recent: &mut Recent) {
+        let (at, periods) = recent.take();
+        for ((service, handler, deployment), period) in periods {
+            let subject = Subject {
+                service: &service,
+                handler: &handler,
+                deployment,
+            };
+            (self.series_of(subject, at)).count(at, |sum| sum.add(&period));
+        }
+    }
+
     fn ramp_counts(&self) -> Vec<RampCount> {
         self.ramps
             .iter()
@@ -294,16 +327,39 @@ mod tests {
                 .to_prometheus("")
                 .contains(&DeploymentId(deployment).to_string())
         };
-        assert_eq!(figures.0.lock().series.len(), SERIES_MAX + 1);
+        assert_eq!(figures.book().series.len(), SERIES_MAX + 1);
         assert_eq!(
-            figures.0.lock().series[0].1.total.succeeded,
+            figures.book().series[0].1.total.succeeded,
             700,
             "the shared one"
         );
         assert!(has(0) && !has(999));
         complete(&figures, 999, Timestamp(NOW.0 + 2 * IDLE_MS));
-        assert_eq!(figures.0.lock().series.len(), SERIES_MAX + 1);
+        assert_eq!(figures.book().series.len(), SERIES_MAX + 1);
         assert!(has(999));
+    }
+
+    #[test]
+    fn counts_of_all_threads_add_up_in_their_minutes() {
+        let figures = Figures::default();
+        let minute = |minute: u64| Timestamp(NOW.0 + minute * 60_000);
+        std::thread::scope(|threads| {
+            for _ in 0..40 {
+                threads.spawn(|| [0, 0, 1].map(|at| complete(&figures, 1, minute(at))));
+            }
+        });
+        let periods = figures.book().series[0].1.periods(0, 1);
+        let counts = periods.iter().map(|it| (Timestamp(it.at), it.succeeded));
+        assert_eq!(Vec::from_iter(counts), [(minute(0), 80), (minute(1), 40)]);
+    }
+
+    #[test]
+    fn a_completion_does_not_wait_for_the_book() {
+        let figures = Figures::default();
+        let book = figures.book();
+        (0..3).for_each(|deployment| complete(&figures, deployment, NOW));
+        drop(book);
+        assert_eq!(figures.book().series.len(), 3);
     }
 
     #[test]
@@ -312,7 +368,7 @@ mod tests {
         complete(&before, 1, NOW);
         complete(&after, 1, NOW);
         assert!(after.restore(&before.save(), NOW) && !after.restore(b"\xff", NOW));
-        let book = after.0.lock();
+        let book = after.book();
         let series = &book.series[0].1;
         assert_eq!(
             (series.total.succeeded, series.periods(0, 1)[0].succeeded),

@@ -6,6 +6,7 @@
 mod book;
 mod prometheus;
 mod ramps;
+mod recent;
 mod report;
 mod series;
 

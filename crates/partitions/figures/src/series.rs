@@ -6,7 +6,7 @@ use abide_types::{DeploymentId, Timestamp};
 
 use crate::report::Period;
 
-const MINUTE_MS: u64 = 60_000;
+pub(crate) const MINUTE_MS: u64 = 60_000;
 /// Older periods are joined into longer ones.
 const FINE_MS: u64 = 70 * MINUTE_MS;
 const COARSE_PERIOD_MS: u64 = 10 * MINUTE_MS;
