@@ -34,6 +34,12 @@ impl Bandwidth {
         now + (begins + cost - now).saturating_sub(CREDIT)
     }
 
+    /// The time since the last piece was paid for; `None` before the first one.
+    pub fn idle_for(&self, now: Instant) -> Option<Duration> {
+        let paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
+        paid_at.map(|at| now.saturating_duration_since(at))
+    }
+
     /// Counts a piece, and waits until its transfer may move the next one.
     pub async fn pay(&self, bytes: u64) {
         let now = abide_clock::now();

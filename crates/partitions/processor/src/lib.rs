@@ -43,5 +43,6 @@ pub use manager::{Dependencies, PartitionManager};
 pub use replica::MAX_SETTLED_LAG_RECORDS;
 pub use snapshots::{ArchiveOptions, Origin, SnapshotRepository};
 pub use status::{
-    LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth,
+    HotSpot, LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth,
+    Throughput,
 };

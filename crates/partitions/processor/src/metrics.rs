@@ -35,6 +35,7 @@ pub(crate) struct Metrics {
     refused: [Counter; Refusal::ALL.len()],
     outbox_sent: Counter,
     rebuilds: Counter,
+    copied_bytes: Counter,
     expired: Counter,
     expiry_reads: Counter,
     counting_reads: Counter,
@@ -141,6 +142,7 @@ impl Metrics {
                 .map(|it| counter!("abide_calls_refused_total", "reason" => it.name())),
             outbox_sent: counter!("restate_partition_shuffle_message_total"),
             rebuilds: counter!("abide_partition_rebuilds_total"),
+            copied_bytes: counter!("abide_partition_copied_bytes_total"),
             expired: counter!("abide_partition_expired_invocations_total"),
             expiry_reads: counter!("abide_partition_expiry_rows_read_total"),
             counting_reads: counter!("abide_partition_counts_rows_read_total"),
@@ -309,6 +311,11 @@ impl Metrics {
 
     pub(crate) fn outbox_sent(&self, messages: usize) {
         self.outbox_sent.increment(messages as u64);
+    }
+
+    /// A replica has fetched data from another node or from a snapshot.
+    pub(crate) fn copied(&self, bytes: usize) {
+        self.copied_bytes.increment(bytes as u64);
     }
 
     /// The store was filled with another replica's rows.

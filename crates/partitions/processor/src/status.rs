@@ -39,11 +39,41 @@ pub struct PartitionStatus {
     pub copied_bytes: u64,
     /// What waits in its queues.
     pub load: PartitionLoad,
+    /// On a leader: its recent work.
+    pub throughput: Throughput,
+    /// When it has learned of its epoch.
+    pub epoch_since: Instant,
+    /// When it has last fetched or applied something, or learned of an epoch.
+    pub advanced_at: Instant,
     /// When the partition last updated its status.
     pub said_at: Instant,
 }
 
 impl PartitionStatus {
+    /// The status of a replica that starts at `now`.
+    pub fn new(now: Instant) -> Self {
+        Self {
+            role: PartitionRole::Follower,
+            epoch: Epoch::default(),
+            applied: Lsn::ZERO,
+            durable: Lsn::ZERO,
+            snapshot_lsn: Lsn::ZERO,
+            snapshots: None,
+            tail: Lsn::ZERO,
+            log_copies: LogCopies::default(),
+            invoked: 0,
+            rule_book_version: None,
+            stopped: None,
+            restore_failure: None,
+            copied_bytes: 0,
+            load: PartitionLoad::default(),
+            throughput: Throughput::default(),
+            epoch_since: now,
+            advanced_at: now,
+            said_at: now,
+        }
+    }
+
     /// Whether this node serves as the leader of the partition in this epoch or a later one.
     pub fn serves(&self, epoch: Epoch) -> bool {
         self.role == PartitionRole::Leader && epoch <= self.epoch
@@ -189,56 +219,95 @@ pub struct SnapshotHealth {
     pub problem: Option<String>,
 }
 
-/// The status of every partition that runs here.
-#[derive(Default)]
-pub(crate) struct Statuses(Mutex<BTreeMap<PartitionId, PartitionStatus>>);
+/// The work of a leader in the last few seconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Throughput {
+    /// Completed invocations.
+    pub per_second: u64,
+    /// The mean number of records on their way into the log, times 100.
+    pub committing_percent: u64,
+    /// Set if most of the invocations belong to one key or scope.
+    pub hot_spot: Option<HotSpot>,
+}
+
+/// A key or a scope.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HotSpot {
+    /// The service of the key; `None` for a scope.
+    pub service: Option<String>,
+    /// The beginning of the key or the scope.
+    pub name: String,
+    /// Completed invocations.
+    pub per_second: u64,
+    /// The mean number of invocations that held the key or waited for it.
+    pub queue_length: u64,
+}
+
+/// The status of every partition that runs here. Each has its own lock, because a leader reports in each pass of its loop.
+pub(crate) struct Statuses(Box<[Mutex<Option<PartitionStatus>>]>);
 
 impl Statuses {
+    pub(crate) fn new(partitions: u16) -> Self {
+        Self((0..partitions).map(|_| Mutex::new(None)).collect())
+    }
+
     /// Updates the status of a partition.
     pub(crate) fn report(&self, partition: PartitionId, change: impl FnOnce(&mut PartitionStatus)) {
-        let mut statuses = self.0.lock();
+        let Some(slot) = self.0.get(usize::from(partition.0)) else {
+            return;
+        };
         let now = abide_clock::now();
-        let status = statuses
-            .entry(partition)
-            .or_insert_with(|| PartitionStatus {
-                role: PartitionRole::Follower,
-                epoch: Epoch::default(),
-                applied: Lsn::ZERO,
-                durable: Lsn::ZERO,
-                snapshot_lsn: Lsn::ZERO,
-                snapshots: None,
-                tail: Lsn::ZERO,
-                log_copies: LogCopies::default(),
-                invoked: 0,
-                rule_book_version: None,
-                stopped: None,
-                restore_failure: None,
-                copied_bytes: 0,
-                load: PartitionLoad::default(),
-                said_at: now,
-            });
+        let mut slot = slot.lock();
+        let status = slot.get_or_insert_with(|| PartitionStatus::new(now));
+        let before = (status.epoch, status.applied, status.copied_bytes);
         status.said_at = now;
         change(status);
+        if status.epoch != before.0 {
+            status.epoch_since = now;
+        }
+        if (status.epoch, status.applied, status.copied_bytes) != before {
+            status.advanced_at = now;
+        }
     }
 
     pub(crate) fn remove(&self, partition: PartitionId) {
-        self.0.lock().remove(&partition);
+        if let Some(slot) = self.0.get(usize::from(partition.0)) {
+            *slot.lock() = None;
+        }
     }
 
     pub(crate) fn all(&self) -> BTreeMap<PartitionId, PartitionStatus> {
-        self.0.lock().clone()
+        let slots = self.0.iter().zip(0..=u16::MAX);
+        let statuses = slots.filter_map(|(slot, id)| Some((PartitionId(id), slot.lock().clone()?)));
+        statuses.collect()
     }
 
     /// The number of partitions that this node leads.
     pub(crate) fn leading(&self) -> usize {
-        let leads = |status: &&PartitionStatus| status.role == PartitionRole::Leader;
-        self.0.lock().values().filter(leads).count()
+        let roles = self
+            .0
+            .iter()
+            .filter_map(|slot| slot.lock().as_ref().map(|it| it.role));
+        roles.filter(|role| *role == PartitionRole::Leader).count()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partition_reports_while_another_one_does() {
+        let statuses = Statuses::new(3);
+        statuses.report(PartitionId(0), |status| {
+            status.role = PartitionRole::Leader;
+            statuses.report(PartitionId(2), |other| other.applied = Lsn(7));
+        });
+        assert_eq!((statuses.all().len(), statuses.leading()), (2, 1));
+        statuses.remove(PartitionId(0));
+        let left = statuses.all().into_iter().map(|(id, it)| (id, it.applied));
+        assert_eq!(Vec::from_iter(left), [(PartitionId(2), Lsn(7))]);
+    }
 
     #[test]
     fn a_copy_is_behind_since_it_lacks_a_committed_record() {

@@ -37,6 +37,9 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
             queue,
             is_cancelled,
         } => {
+            if let Some(flow) = queue.as_ref().and_then(|queue| queue.flow.as_ref()) {
+                parts.hot_spots.started_in(id.partition_key(), &flow.scope);
+            }
             let started = Started {
                 id,
                 start: Start {
@@ -89,6 +92,7 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
                 took,
             };
             counts::completed(partition.context, parts.attempts.get(&id), &completion);
+            parts.hot_spots.completed(id.partition_key(), &target, took);
             if let Some(trace) = trace {
                 let tracer = &partition.context.options.tracer;
                 spans::ended(tracer, &id, &target, &outcome, &trace);

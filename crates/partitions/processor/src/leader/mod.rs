@@ -12,6 +12,7 @@
 //! | `parts` | holds the parts below |
 //! | `partition`, `rows` | what each part borrows, and reads from the store |
 //! | `deadlines` | when each part has work |
+//! | `hot_spots` | the throughput, and the key or scope that causes most of it |
 //! | `invariants` | what holds after each pass of the loop |
 //! | `clients` | requests and their answers |
 //! | `attempts` | starts the attempts that the scheduler chooses, proposes their effects and retries them |
@@ -25,6 +26,7 @@ mod attempts;
 mod clients;
 mod deadlines;
 mod event_loop;
+mod hot_spots;
 mod invariants;
 mod maintenance;
 mod messages;

@@ -5,6 +5,7 @@ use super::attempts::invoked::Attempts;
 use super::attempts::start::Slots;
 use super::clients::status_index::StatusIndex;
 use super::clients::waiters::Waiters;
+use super::hot_spots::HotSpots;
 use super::messages::inbound::Inbound;
 use super::messages::outbox::Outbox;
 use super::partition::Partition;
@@ -24,6 +25,7 @@ pub(crate) struct Parts<'a> {
     pub(crate) waiters: Waiters,
     pub(crate) index: StatusIndex,
     pub(crate) registry: Registry,
+    pub(crate) hot_spots: HotSpots,
 }
 
 impl<'a> Parts<'a> {
@@ -40,6 +42,7 @@ impl<'a> Parts<'a> {
             waiters: Waiters::new(options.waiters_max),
             index: StatusIndex::new(now),
             registry: Registry::new(epoch),
+            hot_spots: HotSpots::new(now),
         }
     }
 

@@ -59,6 +59,6 @@ pub(crate) fn has_caught_up(
 
 /// Counts bytes that the replica has fetched from another node or from a snapshot.
 pub(super) fn count_copied(context: &Context, partition: PartitionId, bytes: usize) {
-    metrics::counter!("abide_partition_copied_bytes_total").increment(bytes as u64);
+    context.metrics.copied(bytes);
     (context.statuses).report(partition, |status| status.copied_bytes += bytes as u64);
 }

@@ -229,7 +229,7 @@ impl World {
             fatal: Arc::new(|reason| panic!("{reason}")),
             now: times,
             metrics: Metrics::new(1),
-            statuses: Statuses::default(),
+            statuses: Statuses::new(2),
         });
         let mut world = Self {
             context,
