@@ -97,6 +97,12 @@ export type ClusterMetadataServer = {
     term: number;
     voters: Array<string>;
 };
+export type ClusterMoves = {
+    copied_bytes: number;
+    leaders_waiting: number;
+    replicas_copying: number;
+    replicas_waiting: number;
+};
 export type ClusterPartition = {
     epoch: number;
     leader: string | null;
@@ -135,6 +141,7 @@ export type ClusterStats = {
     leader_name: string | null;
     members: Array<ClusterMember>;
     metadata_version: number;
+    moves: ClusterMoves | null;
     nodes_alive: number;
     nodes_total: number;
     partitions: Array<ClusterPartition>;

@@ -73,17 +73,12 @@ fn replica(role: &str, state: &str, applied: u64, durable: u64) -> ReplicaStatus
         applied,
         durable,
         snapshot_lsn: if role == "leader" { 120 } else { 0 },
-        snapshots: None,
         tail: 184,
-        problem: String::new(),
-        rule_book_version: None,
-        restore_failure: String::new(),
-        uncommitted_ms: 0,
-        expiry_lag_ms: 0,
         log_copies: match role {
             "leader" => vec![copy(1, 184, 0), copy(2, 184, 0), copy(3, 160, 90_000)],
             _ => Vec::new(),
         },
+        ..ReplicaStatus::default()
     }
 }
 

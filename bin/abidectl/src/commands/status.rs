@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use abide_input::duration;
-use abide_rpc::proto::cluster::{ClusterStatus, Problem};
+use abide_rpc::proto::cluster::{ClusterStatus, Moves, Problem};
 use serde_json::{Value, json};
 
 use crate::cli::Sort;
 use crate::commands::{nodes, partitions};
 use crate::failure::Failure;
-use crate::output::{json_lines, known_node, or_dash};
+use crate::output::{count, json_lines, known_node, or_dash, size};
 
 /// The page. A failure if the cluster has problems other than notices.
 pub(crate) fn show(cluster: &ClusterStatus, extra: bool, json: bool) -> Result<String, Failure> {
@@ -81,6 +81,14 @@ fn objects(cluster: &ClusterStatus, extra: bool) -> Vec<Value> {
     if let Some(age) = cluster.last_backup_age_ms {
         object["last_backup_age_ms"] = age.into();
     }
+    if let Some(moves) = &cluster.moves {
+        object["moves"] = json!({
+            "replicas_copying": moves.replicas_copying,
+            "replicas_waiting": moves.replicas_waiting,
+            "leaders_waiting": moves.leaders_waiting,
+            "copied_bytes": moves.copied_bytes,
+        });
+    }
     if extra {
         object["node_list"] = nodes::objects(cluster).into();
         object["partition_list"] = partitions::objects(cluster).into();
@@ -117,6 +125,7 @@ fn page(cluster: &ClusterStatus, extra: bool) -> String {
         cluster.nodes.len(),
         or_dash(leader),
     );
+    text.extend(cluster.moves.as_ref().and_then(progress));
     if let Some(age) = cluster.last_backup_age_ms {
         let age = duration::format(Duration::from_secs(age / 1000));
         text.push_str(&format!("last backup {age} ago\n"));
@@ -143,6 +152,26 @@ fn page(cluster: &ClusterStatus, extra: bool) -> String {
         text.push_str(&partitions::replicas(cluster, Sort::Partition, false));
     }
     text
+}
+
+/// The line about growing and shrinking, unless the cluster is balanced.
+fn progress(moves: &Moves) -> Option<String> {
+    let mut parts = Vec::new();
+    if 0 < moves.replicas_copying {
+        let replicas = count(moves.replicas_copying as usize, "replica");
+        let copied = size(moves.copied_bytes);
+        parts.push(format!("copying {replicas} ({copied} so far)"));
+    }
+    let waiting = [
+        (moves.replicas_waiting, "replica"),
+        (moves.leaders_waiting, "leader"),
+    ];
+    let waiting = waiting.into_iter().filter(|(number, _)| 0 < *number);
+    let waiting = Vec::from_iter(waiting.map(|(number, noun)| count(number as usize, noun)));
+    if !waiting.is_empty() {
+        parts.push(format!("about {} left to move", waiting.join(" and ")));
+    }
+    (!parts.is_empty()).then(|| format!("balancing: {}\n", parts.join(", ")))
 }
 
 #[cfg(test)]
@@ -218,6 +247,34 @@ mod tests {
         cluster.problems.truncate(1);
         cluster.problems[0].severity = "notice".to_owned();
         assert!(show(&cluster, false, false).is_ok());
+    }
+
+    #[test]
+    fn moves_are_shown_until_the_cluster_is_balanced() {
+        let shown = |replicas_copying, replicas_waiting, leaders_waiting, json| {
+            let moves = Some(Moves {
+                replicas_copying,
+                replicas_waiting,
+                leaders_waiting,
+                copied_bytes: 512,
+                ..Moves::default()
+            });
+            text(show(&ClusterStatus { moves, ..judged() }, false, json))
+        };
+        let lines =
+            [(8, 40, 15), (1, 0, 0), (0, 0, 1), (0, 0, 0)].map(|(copying, waiting, leaders)| {
+                let page = shown(copying, waiting, leaders, false);
+                format!("{:?}\n", page.lines().nth(2).unwrap())
+            });
+        expect![[r#"
+            "balancing: copying 8 replicas (512 B so far), about 40 replicas and 15 leaders left to move"
+            "balancing: copying 1 replica (512 B so far)"
+            "balancing: about 1 leader left to move"
+            ""
+        "#]]
+        .assert_eq(&lines.concat());
+        let object: Value = serde_json::from_str(&shown(8, 40, 15, true)).unwrap();
+        assert_eq!(object["moves"]["replicas_waiting"], 40);
     }
 
     #[test]

@@ -10,23 +10,31 @@ use abide_rpc::proto::cluster::{
 };
 use abide_types::{NodeId, PartitionId, Role, Timestamp};
 
+use super::moves;
 use super::node_order::NodeOrder;
 use super::problems::{find, partitions};
 use crate::backup_schedule::Schedule;
 use crate::peer_calls::{self, NodeStatuses};
 use crate::state::{Member, NodeState};
 
-/// Asks all nodes for their status and adds the problems that follow from it.
+/// Asks all nodes for their status and adds the moves and the problems that follow from it.
 pub async fn current(state: &NodeState, member: &Member, with_load: bool) -> ClusterStatus {
     let statuses = peer_calls::describe_members(member, with_load).await;
     let mut cluster = describe(state, member, statuses);
     partitions::mark_without_quorum(&mut cluster);
+    let (status, rules) = (
+        cluster.clone(),
+        member.metadata.view().partition_rules.clone(),
+    );
+    // Planning all moves of a large cluster takes too long for a thread that runs leaders.
+    let moves = tokio::task::spawn_blocking(move || moves::of(&status, &rules));
+    cluster.moves = moves.await.ok();
     cluster.problems = find::all(&cluster);
     cluster.judged = true;
     cluster
 }
 
-/// The status without problems.
+/// The status without moves and problems.
 pub fn describe(state: &NodeState, member: &Member, mut statuses: NodeStatuses) -> ClusterStatus {
     let view = member.metadata.view();
     let health = member.controller.health().borrow().clone();
@@ -63,6 +71,7 @@ pub fn describe(state: &NodeState, member: &Member, mut statuses: NodeStatuses) 
         regions: document.replication.regions.into(),
         problems: Vec::new(),
         judged: false,
+        moves: None,
         last_backup_age_ms: backed_up_at.map(|at| now.0.saturating_sub(at)),
         restored: origin.map(|origin| Restored {
             url: origin.url,

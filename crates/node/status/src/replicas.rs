@@ -6,7 +6,7 @@ use abide_controller::ReplicaReport;
 use abide_log::LocalLog;
 pub use abide_processor::MAX_SETTLED_LAG_RECORDS;
 use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
-use abide_rpc::proto::cluster::{LogCopy, ReplicaStatus, SnapshotState};
+use abide_rpc::proto::cluster::{HotSpot, LogCopy, ReplicaStatus, SnapshotState, Throughput};
 use abide_types::{Lsn, PartitionId};
 use tokio::time::Instant;
 
@@ -21,9 +21,28 @@ pub fn statuses(member: &Member) -> Vec<ReplicaStatus> {
         return Vec::new();
     };
     let statuses = processors.statuses().into_iter();
-    let statuses = statuses
-        .map(|(partition, status)| replica(partition, status, committed(member, partition)));
+    let statuses = statuses.map(|(partition, status)| ReplicaStatus {
+        stalled_ms: (!processors.has_caught_up(partition, &status))
+            .then(|| millis(stalled(member, partition, &status))),
+        ..replica(partition, status, committed(member, partition))
+    });
     statuses.collect()
+}
+
+/// For how long a replica that has not caught up has made no progress.
+fn stalled(member: &Member, partition: PartitionId, status: &PartitionStatus) -> Duration {
+    let view = member.metadata.view();
+    let entry = view.partition_table.partitions.get(&partition);
+    let has_new_epoch = entry.is_some_and(|entry| status.epoch < entry.epoch);
+    match status.role {
+        // It was idle until a moment ago.
+        PartitionRole::Leader | PartitionRole::Follower if has_new_epoch => Duration::ZERO,
+        PartitionRole::Rebuilding => {
+            let fetched = member.processors.get().and_then(|it| it.since_last_fetch());
+            (status.advanced_at.elapsed()).min(fetched.unwrap_or(Duration::MAX))
+        }
+        _ => status.advanced_at.elapsed(),
+    }
 }
 
 /// The replicas of this node that lag, and those that have caught up.
@@ -89,6 +108,23 @@ fn replica(
             PartitionRole::Leader => log_copies(&status.log_copies),
             _ => Vec::new(),
         },
+        copied_bytes: status.copied_bytes,
+        stalled_ms: None,
+        epoch_age_ms: Some(millis(status.epoch_since.elapsed())),
+        throughput: (status.role == PartitionRole::Leader).then(|| throughput(status.throughput)),
+    }
+}
+
+fn throughput(measured: abide_processor::Throughput) -> Throughput {
+    Throughput {
+        per_second: measured.per_second,
+        committing_percent: measured.committing_percent,
+        hot_spot: measured.hot_spot.map(|spot| HotSpot {
+            service: spot.service.unwrap_or_default(),
+            name: spot.name,
+            per_second: spot.per_second,
+            queue_length: spot.queue_length,
+        }),
     }
 }
 
@@ -119,7 +155,6 @@ fn snapshots(health: SnapshotHealth) -> SnapshotState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use abide_processor::PartitionLoad;
     use abide_types::Epoch;
 
     fn status(role: PartitionRole, applied: u64, tail: u64) -> PartitionStatus {
@@ -127,18 +162,8 @@ mod tests {
             role,
             epoch: Epoch(3),
             applied: Lsn(applied),
-            durable: Lsn::ZERO,
-            snapshot_lsn: Lsn::ZERO,
-            snapshots: None,
             tail: Lsn(tail),
-            log_copies: LogCopies::default(),
-            invoked: 0,
-            rule_book_version: None,
-            stopped: None,
-            restore_failure: None,
-            copied_bytes: 0,
-            load: PartitionLoad::default(),
-            said_at: Instant::now(),
+            ..PartitionStatus::new(Instant::now())
         }
     }
 

@@ -30,6 +30,8 @@ pub struct ClusterStats {
     /// Number of partitions with an active leader.
     partitions_active: usize,
     replication: ClusterReplication,
+    #[schema(required = true)]
+    moves: Option<ClusterMoves>,
     members: Vec<ClusterMember>,
     partitions: Vec<ClusterPartition>,
     problems: Vec<ClusterProblem>,
@@ -42,6 +44,19 @@ struct ClusterReplication {
     replicas: u32,
     /// Configured write quorum; 0 means a majority.
     write_quorum: u32,
+}
+
+/// The progress of growing and shrinking. All numbers are 0 in a balanced cluster.
+#[derive(Serialize, ToSchema)]
+struct ClusterMoves {
+    /// Replicas that are being copied to replace others.
+    replicas_copying: u32,
+    /// Estimated number of replicas whose copy has not begun.
+    replicas_waiting: u32,
+    /// Estimated number of partitions that will get another leader.
+    leaders_waiting: u32,
+    /// Bytes that the unfinished copies have fetched so far.
+    copied_bytes: u64,
 }
 
 /// A node.
@@ -174,7 +189,7 @@ struct ClusterProblem {
     subjects: Vec<String>,
     message: String,
     /// The parts of the message that a translation needs, as far as it has them: `partitions` (with commas between them),
-    /// `nodes`, `cause` and `offset_ms`.
+    /// `nodes`, `cause`, `offset_ms`, `count`, `service`, `key` and `scope`.
     values: BTreeMap<String, String>,
     /// How to solve the problem.
     advice: String,
@@ -253,6 +268,12 @@ impl ClusterStats {
                 replicas: cluster.replicas,
                 write_quorum: cluster.write_quorum,
             },
+            moves: cluster.moves.as_ref().map(|moves| ClusterMoves {
+                replicas_copying: moves.replicas_copying,
+                replicas_waiting: moves.replicas_waiting,
+                leaders_waiting: moves.leaders_waiting,
+                copied_bytes: moves.copied_bytes,
+            }),
             members: cluster.nodes.iter().map(member).collect(),
             partitions: (cluster.partitions.iter())
                 .map(|entry| partition(cluster, entry))

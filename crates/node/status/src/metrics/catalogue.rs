@@ -189,6 +189,7 @@ pub const FAMILIES: &[Family] = &[
     counter("abide_partition_takeovers_total", &["outcome"], "Leadership takeovers by this node: done, failed.").when(WORKER),
     summary("abide_partition_takeover_duration_seconds", &[], "Time from the start of an epoch until the new leader serves requests or fails.").when(WORKER),
     counter("abide_partition_rebuilds_total", &[], "Partition stores copied from another replica.").when(WORKER),
+    counter("abide_partition_copied_bytes_total", &[], "Bytes that new or lagging replicas on this node have fetched from other nodes and from snapshots.").when(WORKER),
     counter("abide_partition_invocations_completed_total", &["partition"], "Completed invocations, counted by the leader.").when(WORKER),
     counter("abide_partition_commands_total", &[], "Commands that the leaders on this node have committed.").when(WORKER),
     summary("abide_partition_record_commands", &[], "Commands per record.").when(WORKER),

@@ -10,11 +10,13 @@ mod exposure;
 pub(crate) mod find;
 mod log_copies;
 mod metadata;
+mod moves;
 mod nodes;
 pub(crate) mod partitions;
 mod replicas;
 pub(crate) mod report;
 mod snapshots;
+mod spread;
 mod surroundings;
 
 #[cfg(test)]

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry};
 
-use super::report::{Report, Severity, is_reachable, reachable_leader, replica};
+use super::moves::is_handover;
+use super::report::{Report, Severity, can_hold_replicas, is_reachable, reachable_leader, replica};
 
 /// Replicas of a partition if the configuration does not set a number.
 const DEFAULT_REPLICAS: usize = 3;
@@ -76,7 +77,7 @@ impl Partitions {
                 continue;
             }
             match leadership(cluster, entry) {
-                Leadership::Active => {}
+                Leadership::Active | Leadership::HandingOver => {}
                 Leadership::FailingOver => groups.failing_over.push(partition),
                 Leadership::None => groups.without_leader.push(partition),
             }
@@ -147,11 +148,8 @@ struct ReplicaTarget {
 
 impl ReplicaTarget {
     fn of(cluster: &ClusterStatus) -> Self {
-        let can_hold_replicas = |node: &&NodeEntry| {
-            let has = |role: &str| node.roles.iter().any(|has| has == role);
-            has("worker") && has("log-server") && node.state == "active"
-        };
-        let nodes = cluster.nodes.iter().filter(can_hold_replicas).count();
+        let nodes = cluster.nodes.iter().filter(|node| can_hold_replicas(node));
+        let nodes = nodes.count();
         let configured = match cluster.replicas as usize {
             0 => DEFAULT_REPLICAS.min(nodes.max(1)),
             replicas => replicas,
@@ -180,6 +178,7 @@ fn reachable_replicas(cluster: &ClusterStatus, entry: &PartitionEntry) -> usize 
 
 enum Leadership {
     Active,
+    HandingOver,
     FailingOver,
     None,
 }
@@ -192,6 +191,7 @@ fn leadership(cluster: &ClusterStatus, entry: &PartitionEntry) -> Leadership {
         Some(replica) if replica.role == "leader" && replica.state == "active" => {
             Leadership::Active
         }
+        _ if is_handover(cluster, entry, leader) => Leadership::HandingOver,
         _ => Leadership::FailingOver,
     }
 }

@@ -3,6 +3,7 @@
 use abide_input::text::shell_word;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, ReplicaStatus};
 
+use super::moves::has_spare_replica;
 use super::report::{Report, Severity, is_reachable, list_partitions, node_name, node_subject};
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
@@ -13,6 +14,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             match replica.state.as_str() {
                 "stopped" => report_stop(node, replica, report),
                 "rebuilding" if !replica.restore_failure.is_empty() => failing.push(replica),
+                "rebuilding" | "catching-up" if has_spare_replica(cluster, replica.partition) => {}
                 "rebuilding" => rebuilding.push(replica.partition),
                 "catching-up" => behind.push(replica.partition),
                 _ => {}

@@ -155,6 +155,12 @@ pub(super) fn is_reachable(node: &NodeEntry) -> bool {
     node.status.is_some() && node.liveness != "dead"
 }
 
+/// Whether a node has the roles for replicas and is not draining.
+pub(crate) fn can_hold_replicas(node: &NodeEntry) -> bool {
+    let has = |role: &str| node.roles.iter().any(|has| has == role);
+    has("worker") && has("log-server") && node.state == "active"
+}
+
 /// The leader of a partition, if it is reachable.
 pub(super) fn reachable_leader<'a>(
     cluster: &'a ClusterStatus,
@@ -165,7 +171,7 @@ pub(super) fn reachable_leader<'a>(
 }
 
 /// A node's replica of a partition.
-pub(super) fn replica(node: &NodeEntry, partition: u32) -> Option<&ReplicaStatus> {
+pub(crate) fn replica(node: &NodeEntry, partition: u32) -> Option<&ReplicaStatus> {
     let mut replicas = node.status.as_ref()?.replicas.iter();
     replicas.find(|replica| replica.partition == partition)
 }

@@ -1,8 +1,11 @@
 //! Each test breaks a healthy cluster in one way.
 
+mod scaling;
+
 use abide_rpc::proto::cluster::{
     BrokenLink, ClockStatus, ClusterStatus, DiskStatus, LogCopy, MetadataServerStatus, NodeEntry,
-    NodeFailure, NodeStatus, Outage, PanicStatus, PartitionEntry, ReplicaStatus, SnapshotState,
+    NodeFailure, NodeStatus, Outage, PanicStatus, PartitionEntry, Problem, ReplicaStatus,
+    SnapshotState,
 };
 
 use super::find;
@@ -82,9 +85,16 @@ fn status(cluster: &mut ClusterStatus, id: u32) -> &mut NodeStatus {
     node.status.get_or_insert_default()
 }
 
+/// Leaves out that the two partitions of these clusters are too few for their nodes.
+fn problems(cluster: &ClusterStatus) -> Vec<Problem> {
+    let mut problems = find::all(cluster);
+    problems.retain(|problem| problem.code != "too-few-partitions");
+    problems
+}
+
 /// `severity code: subjects` of each.
 fn found(cluster: &ClusterStatus) -> Vec<String> {
-    let problems = find::all(cluster);
+    let problems = problems(cluster);
     for problem in &problems {
         assert!(!problem.advice.is_empty(), "{problem:?}");
         let subjects = problem.subjects.iter();
@@ -437,10 +447,7 @@ fn nodes_that_anyone_can_control_are_reported_once() {
 }
 
 fn messages(cluster: &ClusterStatus) -> Vec<String> {
-    find::all(cluster)
-        .into_iter()
-        .map(|it| it.message)
-        .collect()
+    problems(cluster).into_iter().map(|it| it.message).collect()
 }
 
 #[test]

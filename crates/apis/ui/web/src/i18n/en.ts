@@ -88,6 +88,10 @@ export const en = {
         },
         perSecond: "per second",
         measuring: "Measuring…",
+        copying: (replicas: number, bytes: string) => `Copying ${plural(replicas, "replica")} (${bytes} so far).`,
+        leftToMove: (replicas: number, leaders: number) =>
+            `About ${plural(replicas, "replica")} and ${plural(leaders, "leader")} are left to move.`,
+        balancing: "The cluster is balancing its nodes",
         oneNode: "This cluster has one node",
         oneNodeText:
             "Every record is on one disk, and the cluster is unavailable while this node is down. With three nodes, every record is on two disks, and another node takes over within seconds when one fails. To add a node, start it with the address of this one, then raise the replication:",
@@ -105,6 +109,7 @@ export const en = {
             unready: "Not ready",
         },
         leads: "Leads",
+        holds: "Replicas",
         invocationRate: "Invocations/s",
         recordRate: "Records/s",
         cores: "CPU cores",

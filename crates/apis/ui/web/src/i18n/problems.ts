@@ -133,6 +133,26 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "请检查 `worker.snapshots.destination` 指向的对象存储。`abidectl snapshots list` 会显示每个分区的原因",
         ],
         "too-few-nodes": ["节点数量少于设定的副本数", "请增加角色包含 worker 和 log-server 的节点，或减少副本数"],
+        "too-few-partitions": [
+            `分区数（${values.count}）太少，领导者无法均匀分布到各节点`,
+            "请改用数量更少、配置更高的节点，或新建集群并把 `default-num-partitions` 设为节点数的八倍；集群及其备份的分区数无法更改",
+        ],
+        "hot-key": [
+            `${values.service} 的键 ${values.key} 每秒有 ${values.count} 次调用，已使${partitions} 饱和`,
+            "请把调用分散到多个键、合并调用，或用共享处理器读取；一个键只属于一个分区，增加节点没有帮助",
+        ],
+        "hot-scope": [
+            `作用域 ${values.scope} 每秒有 ${values.count} 次调用，已使${partitions} 饱和`,
+            "请把调用分散到多个作用域，或用规则限制该作用域；一个作用域只属于一个分区，增加节点没有帮助",
+        ],
+        "moves-stuck": [
+            `向 ${names} 复制副本没有进展${cause}`,
+            "请检查该节点的日志、磁盘以及它与其他副本之间的网络；复制完成之前，旧副本会一直保留",
+        ],
+        "drain-blocked": [
+            `${partitions}的副本无法迁出：副本位置已冻结，或没有其他节点可以接收`,
+            "请运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",
+        ],
         "ports-unprotected": [
             `任何能够访问 ${names} 的人都可以控制整个集群`,
             '请启用 TLS 和访问令牌，参见 docs/security.md；如果其他机器无需访问，请设置 `bind-ip = "127.0.0.1"`',

@@ -89,6 +89,9 @@ export const zh: Messages = {
         },
         perSecond: "每秒",
         measuring: "测量中…",
+        copying: (replicas, bytes) => `正在复制 ${number(replicas)} 个副本（已复制 ${bytes}）。`,
+        leftToMove: (replicas, leaders) => `约有 ${number(replicas)} 个副本和 ${number(leaders)} 个领导者等待迁移。`,
+        balancing: "集群正在均衡各节点的负载",
         oneNode: "此集群只有一个节点",
         oneNodeText:
             "每条记录只保存在一块磁盘上，该节点停机时集群不可用。使用三个节点时，每条记录保存在两块磁盘上；一个节点发生故障后，其他节点会在几秒内接管。要添加节点，请以此节点的地址启动新节点，然后提高副本数：",
@@ -106,6 +109,7 @@ export const zh: Messages = {
             unready: "未就绪",
         },
         leads: "领导分区数",
+        holds: "副本数",
         invocationRate: "调用/秒",
         recordRate: "记录/秒",
         cores: "CPU 核",

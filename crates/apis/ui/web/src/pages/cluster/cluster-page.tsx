@@ -6,6 +6,7 @@ import { describeProblem, sortProblems } from "../../data/problems";
 import { type LiveCluster, useLiveCluster } from "../../data/rates";
 import { healthOf, healthTones } from "../../frame/cluster-state";
 import { messages } from "../../i18n";
+import { formatBytes } from "../../lib/format";
 import { History } from "./history";
 import { Nodes } from "./nodes";
 import { Partitions } from "./partitions";
@@ -51,6 +52,7 @@ function Content({ live, onChange }: { live: LiveCluster; onChange: () => void }
             {sortProblems(stats.problems).map((problem) => (
                 <ProblemNote key={problem.code + problem.subjects.join()} problem={problem} members={stats.members} />
             ))}
+            <Balancing moves={stats.moves} />
             {stats.members.length === 1 && <OneNode stats={stats} />}
             <Rates samples={live.samples} />
             <Nodes live={live} onChange={onChange} />
@@ -71,6 +73,23 @@ function ProblemNote({ problem, members }: { problem: Problem; members: Member[]
             <strong>{title}</strong>
             <div class="muted">
                 <Prose text={advice} />
+            </div>
+        </Note>
+    );
+}
+
+/** The progress of growing and shrinking. */
+function Balancing({ moves }: { moves: ClusterStats["moves"] }) {
+    const t = messages.value.operate;
+    if (!moves) return null;
+    const { replicas_copying: copying, replicas_waiting: waiting, leaders_waiting: leaders } = moves;
+    if (copying + waiting + leaders === 0) return null;
+    return (
+        <Note>
+            <strong>{t.balancing}</strong>
+            <div class="muted">
+                {copying > 0 && t.copying(copying, formatBytes(moves.copied_bytes))}{" "}
+                {waiting + leaders > 0 && t.leftToMove(waiting, leaders)}
             </div>
         </Note>
     );

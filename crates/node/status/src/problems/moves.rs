@@ -1,0 +1,103 @@
+//! Tells planned moves, which are no problem, from those that are stuck.
+
+use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry, ReplicaStatus};
+
+use super::report::{
+    Report, Severity, duration, is_reachable, list_partitions, node_name, node_subject, replica,
+};
+
+/// How long all copies of a node may be without progress.
+const STALLED_MS_MAX: u64 = 60_000;
+/// A takeover that takes longer is a problem, also if it is planned.
+const HANDOVER_MS_MAX: u64 = 2000;
+
+pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
+    // The controller turns back from a node that is dead.
+    for node in cluster.nodes.iter().filter(|node| is_reachable(node)) {
+        check_copies(cluster, node, report);
+    }
+    report.add_partitions(
+        Severity::Notice,
+        "drain-blocked",
+        cluster.moves.as_ref().map_or(&[][..], |it| &it.stranded),
+        |partitions| {
+            format!(
+                "frozen, or no other node can take the replica of a draining node: {partitions}"
+            )
+        },
+        "run `abidectl partitions placement show`; unfreeze the partitions, or start more nodes",
+    );
+}
+
+/// Whether a partition that moves has enough replicas without those that are still copying.
+pub(super) fn has_spare_replica(cluster: &ClusterStatus, partition: u32) -> bool {
+    let mut entries = cluster.partitions.iter();
+    entries.any(|entry| {
+        let is_complete = |node: &&NodeEntry| {
+            entry.replicas.contains(&node.node)
+                && is_reachable(node)
+                && replica(node, partition).is_some_and(|replica| replica.state == "active")
+        };
+        entry.partition == partition
+            && !entry.next.is_empty()
+            && entry.next.len() <= cluster.nodes.iter().filter(is_complete).count()
+    })
+}
+
+/// Whether the takeover by `leader` has just begun, while the cluster balances itself and no node has failed.
+pub(super) fn is_handover(
+    cluster: &ClusterStatus,
+    entry: &PartitionEntry,
+    leader: &NodeEntry,
+) -> bool {
+    let is_balancing = (cluster.moves.as_ref())
+        .is_some_and(|it| 0 < it.replicas_copying + it.replicas_waiting + it.leaders_waiting);
+    let has_other_table = (leader.status.as_ref())
+        .is_some_and(|status| status.metadata_version != cluster.metadata_version);
+    let is_recent = |replica: &ReplicaStatus| match replica.state.as_str() {
+        "taking-over" => replica
+            .epoch_age_ms
+            .is_some_and(|age| age <= HANDOVER_MS_MAX),
+        "active" => replica.epoch != entry.epoch && has_other_table,
+        _ => false,
+    };
+    is_balancing
+        && cluster.nodes.iter().all(is_reachable)
+        && replica(leader, entry.partition).is_some_and(is_recent)
+}
+
+/// The copies of a node share its bandwidth, so one that waits for the others is not stuck.
+fn check_copies(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) {
+    let awaited = (cluster.partitions.iter()).filter(|entry| entry.next.contains(&node.node));
+    let copies = awaited.filter_map(|entry| replica(node, entry.partition));
+    let copies: Vec<_> = copies.filter(|it| it.stalled_ms.is_some()).collect();
+    let stalled = copies.iter().filter_map(|copy| copy.stalled_ms).min();
+    let Some(stalled) = stalled.filter(|stalled| STALLED_MS_MAX < *stalled) else {
+        return;
+    };
+    let disk = node.status.as_ref().and_then(|status| status.disk.as_ref());
+    let mut failures = copies.iter().map(|copy| match copy.state.as_str() {
+        "stopped" => copy.problem.as_str(),
+        _ => copy.restore_failure.as_str(),
+    });
+    let cause = match failures.find(|failure| !failure.is_empty()) {
+        _ if disk.is_some_and(|disk| disk.is_full) => "its disk is full",
+        Some(failure) => failure,
+        None => "it receives no data",
+    };
+    let partitions: Vec<_> = copies.iter().map(|copy| copy.partition).collect();
+    report
+        .add(
+            Severity::Warning,
+            "moves-stuck",
+            vec![node_subject(node.node)],
+            format!(
+                "the copy of {} to {} has made no progress for {}: {cause}",
+                list_partitions(&partitions),
+                node_name(node),
+                duration(stalled)
+            ),
+            "check the log and the disk of the node, and its connections to the other replicas; the old replicas stay until the copy is complete",
+        )
+        .with("cause", cause);
+}
