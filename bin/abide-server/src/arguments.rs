@@ -5,7 +5,7 @@
 
 use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use abide_config::{Config, LogFormat, Warning, adopt_restate_variables};
@@ -127,8 +127,8 @@ impl Arguments {
         } else {
             (environment().collect(), None)
         };
-        let memory = abide_config::available_memory(Path::new("/"));
-        let (mut config, mut warnings) = Config::load_within(memory, file, environment)?;
+        let machine = abide_config::Machine::detect();
+        let (mut config, mut warnings) = Config::load_within(machine, file, environment)?;
         warnings.extend(warning);
         self.apply(&mut config);
         if let Some(home) = std::env::home_dir() {

@@ -72,11 +72,10 @@ fn main() -> ExitCode {
 fn run(config: Config, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {
     // HTTP clients need a default provider. The call fails only if there already is one.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    if let Some(threads) = config.default_thread_pool_size {
-        runtime.worker_threads(threads.get());
-    }
-    let runtime = runtime.enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(abide_node::sizing(&config).worker_threads)
+        .enable_all()
+        .build()?;
     let reason = runtime.block_on(abide_node::Node::run(
         config,
         log_filter,

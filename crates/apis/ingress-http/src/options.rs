@@ -23,6 +23,8 @@ pub struct IngressOptions {
     /// Maximum number of concurrent streams per HTTP/2 connection. `None` uses the default of the
     /// library.
     pub http2_streams_max: Option<NonZeroU32>,
+    /// The number of partitions of each node that receive calls without a key at the same time.
+    pub turn_width: NonZeroUsize,
     /// Websites whose scripts can use the ingress. Empty means all.
     pub allowed_origins: Vec<abide_input::origin::OriginPattern>,
     /// Decides whether a request needs a token.
@@ -44,6 +46,7 @@ impl Default for IngressOptions {
             concurrent_requests_max: None,
             rate: RateOptions::default(),
             http2_streams_max: None,
+            turn_width: NonZeroUsize::MIN,
             allowed_origins: Vec::new(),
             access: Arc::new(AccessControl::new(Mode::Off)),
             secret_headers: SecretHeaders::default(),

@@ -3,21 +3,24 @@
 //! Values come from the defaults, a TOML file and environment variables, in this order:
 //! `ABIDE_WORKER__CLEANUP_INTERVAL` overrides `worker.cleanup-interval`. The command line sets
 //! fields afterwards and calls [`Config::validate`]. Components receive their section.
-//! Start at [`Config`] for the options and at [`Config::load`] for their sources.
+//! Start at [`Config`] for the options and at [`Config::load`] for their sources. [`Sizing::of`] has the
+//! defaults that depend on the machine.
 
 mod cgroup;
 mod invocations;
 mod kubernetes;
 mod listening;
 mod load;
-mod memory;
+mod machine;
 mod metadata;
 mod networking;
 mod obsolete;
+mod overrides;
 mod problems;
 mod registry_file;
 mod restate;
 mod root;
+mod sizing;
 mod snapshots;
 mod spelling;
 mod storage;
@@ -35,11 +38,13 @@ pub use listening::{
     QueryEngineConfig, RateLimitConfig,
 };
 pub use load::host_name;
+pub use machine::Machine;
 pub use metadata::{MetadataClientConfig, MetadataServerConfig};
 pub use networking::NetworkingConfig;
 pub use problems::{ConfigError, Warning};
 pub use restate::adopt_restate_variables;
 pub use root::{Config, LogFormat};
+pub use sizing::{Budgets, FileShares, Sizing};
 pub use snapshots::{DurabilityMode, ObjectStoreRetryPolicy, SnapshotsConfig};
 pub use storage::{LogServerConfig, PartitionStoreConfig};
 pub use text::ByteCount;

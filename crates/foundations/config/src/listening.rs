@@ -63,8 +63,12 @@ pub struct IngressConfig {
     pub max_connections: Option<NonZeroU32>,
     /// Memory for large request bodies, including those of the admin API. Further large requests wait.
     /// Higher values allow more of them at once. Lower values leave more memory to other parts.
-    /// The default is lower on nodes with little memory.
+    /// The default depends on the memory and the cores of the node.
     pub memory_limit: ByteCount,
+    /// Number of partitions of each node that receive calls without a key at the same time. Use the same
+    /// value on all nodes. Higher values use more cores. Lower values let more calls share a record.
+    /// [default: one for four CPU cores]
+    pub partitions_per_turn: Option<NonZeroU32>,
     /// Maximum number of concurrent streams of an HTTP/2 connection. [default: the limit of the
     /// HTTP library]
     pub http2_max_concurrent_streams: Option<NonZeroU32>,
@@ -100,6 +104,7 @@ impl Default for IngressConfig {
             concurrent_api_requests_limit: None,
             max_connections: None,
             memory_limit: ByteCount::mib(256),
+            partitions_per_turn: None,
             http2_max_concurrent_streams: None,
             secret_headers: ["authorization", "cookie", "proxy-authorization"]
                 .map(str::to_owned)
@@ -247,7 +252,7 @@ impl MetricsConfig {
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct QueryEngineConfig {
     /// Memory for all queries of this node. A query that needs more fails.
-    /// The default is lower on nodes with little memory.
+    /// The default depends on the memory and the cores of the node.
     pub memory_size: ByteCount,
     /// Number of threads that run queries, and number of partitions that a query reads
     /// concurrently. Higher values speed up queries. Lower values leave more CPU to invocations.

@@ -9,10 +9,10 @@ use abide_input::text::{decode, line_of};
 use config::{ConfigError as SourceError, File, FileFormat};
 use toml::Table;
 
+use crate::machine::Machine;
 use crate::obsolete;
 use crate::problems::{ConfigError, Warning};
 use crate::root::Config;
-use crate::text::ByteCount;
 use crate::variables::{self, Variables};
 use crate::{registry_file, spelling};
 
@@ -31,15 +31,15 @@ impl Config {
         path: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Self, Vec<Warning>), ConfigError> {
-        Self::load_within(None, path, environment)
+        Self::load_within(Machine::default(), path, environment)
     }
 
-    /// As [`Config::load`], with defaults that fit into `memory`; see [`crate::available_memory`].
+    /// As [`Config::load`], with the default budgets for `machine`.
     ///
     /// # Errors
     /// The first problem, with its location and valid alternatives.
     pub fn load_within(
-        memory: Option<ByteCount>,
+        machine: Machine,
         path: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Self, Vec<Warning>), ConfigError> {
@@ -83,9 +83,7 @@ impl Config {
         let merged = sources.build().map_err(|error| origin.locate(&error))?;
         let mut config: Self =
             (merged.clone().try_deserialize()).map_err(|error| origin.locate(&error))?;
-        if let Some(memory) = config.memory_limit.or(memory) {
-            config.fit_into(memory, |key| merged.get::<config::Value>(key).is_ok());
-        }
+        config.fit_into(machine, |key| merged.get::<config::Value>(key).is_ok());
         if config.node_name.is_empty() {
             config.node_name = host_name();
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::num::NonZeroUsize;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -76,12 +76,16 @@ pub struct Config {
     /// Address of the node port for other nodes, as `host:port`. [default: the bound address if it
     /// is a specific one, otherwise the host name]
     pub advertised_address: Option<String>,
+    /// Number of CPU cores from which this node derives its threads and the upper limits of its memory
+    /// budgets. Set it if several nodes share a machine. [default: the quota of the cgroup, or the cores
+    /// that the process can run on]
+    pub cpu_limit: Option<NonZeroU32>,
     /// Memory that this node may use. The defaults of the other options for memory are shares of it.
     /// [default: the limit of the cgroup, or the memory of the machine]
     pub memory_limit: Option<ByteCount>,
     /// Memory for all databases of this node. Higher values reduce disk reads and compactions.
     /// Lower values leave memory for invocations and queries.
-    /// The default is lower on nodes with little memory.
+    /// The default depends on the memory and the cores of the node.
     pub rocksdb_total_memory_size: ByteCount,
     /// Retries of failed attempts.
     pub default_retry_policy: RetryPolicy,
@@ -174,6 +178,7 @@ impl Default for Config {
             bind_port: 5122,
             bind_address: None,
             advertised_address: None,
+            cpu_limit: None,
             memory_limit: None,
             rocksdb_total_memory_size: ByteCount::mib(1024),
             default_retry_policy: RetryPolicy::default(),

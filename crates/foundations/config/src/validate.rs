@@ -1,6 +1,7 @@
 //! Valid ranges of values and relations between options.
 
 use std::fmt::Display;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_input::origin::OriginPattern;
@@ -43,6 +44,10 @@ fn check(
 const INTERVAL_MIN: Duration = Duration::from_millis(5);
 /// RocksDB does not work with less memory.
 pub(crate) const DATABASE_MEMORY_MIN: ByteCount = ByteCount::mib(64);
+/// RocksDB does not accept a lower limit on open files.
+pub(crate) const DATABASE_FILES_MIN: u32 = 20;
+/// More threads or shards are a mistake, and could exhaust the memory at the start.
+const PARALLELISM_MAX: u32 = 1024;
 
 impl Config {
     /// Checks all values. [`Config::load`] calls this; call it again after changing fields.
@@ -56,6 +61,7 @@ impl Config {
         self.validate_networking()?;
         self.validate_tls()?;
         self.validate_metadata()?;
+        self.validate_sizing()?;
         self.validate_storage()?;
         self.validate_worker()?;
         self.validate_snapshots()
@@ -310,6 +316,62 @@ impl Config {
             "metadata-client.request-timeout",
             client.request_timeout,
             Duration::from_millis(100),
+        )
+    }
+
+    fn validate_sizing(&self) -> Result<(), InvalidValue> {
+        let (storage, log) = (&self.worker.storage, &self.log_server);
+        let parallel = |key, value: Option<NonZeroU32>, min: u32| {
+            let Some(value) = value else { return Ok(()) };
+            let is_valid = (min..=PARALLELISM_MAX).contains(&value.get());
+            check(
+                is_valid,
+                key,
+                value,
+                format!("use {min} to {PARALLELISM_MAX}"),
+            )
+        };
+        parallel("cpu-limit", self.cpu_limit, 1)?;
+        parallel(
+            "ingress.partitions-per-turn",
+            self.ingress.partitions_per_turn,
+            1,
+        )?;
+        parallel("log-server.reader-threads", log.reader_threads, 1)?;
+        parallel("worker.storage.spill-threads", storage.spill_threads, 1)?;
+        // RocksDB needs one for flushes and one for compactions.
+        parallel(
+            "worker.storage.rocksdb-max-background-jobs",
+            storage.rocksdb_max_background_jobs,
+            2,
+        )?;
+        parallel(
+            "worker.storage.rocksdb-max-sub-compactions",
+            storage.rocksdb_max_sub_compactions,
+            1,
+        )?;
+        parallel(
+            "worker.storage.rocksdb-cache-shards",
+            storage.rocksdb_cache_shards,
+            1,
+        )?;
+        let files = |key, value: Option<NonZeroU32>| {
+            let Some(value) = value else { return Ok(()) };
+            let is_valid = DATABASE_FILES_MIN <= value.get();
+            check(
+                is_valid,
+                key,
+                value,
+                format!("use at least {DATABASE_FILES_MIN}"),
+            )
+        };
+        files(
+            "worker.storage.rocksdb-max-open-files",
+            storage.rocksdb_max_open_files,
+        )?;
+        files(
+            "log-server.rocksdb-max-open-files",
+            log.rocksdb_max_open_files,
         )
     }
 

@@ -90,7 +90,7 @@ pub struct InvokerConfig {
     pub abort_timeout: Duration,
     /// Maximum number of invocations that run concurrently on this node. Further invocations wait,
     /// and handlers that only wait for results are suspended. Higher values increase throughput.
-    /// Lower values save memory and protect services. The default is lower on nodes with little memory.
+    /// Lower values save memory and protect services. The default depends on the memory and the cores of the node.
     pub concurrent_invocations_limit: NonZeroU32,
     /// Retries per second on each node for a handler with many failing invocations. Each
     /// retry that succeeds allows five more. Higher values follow the retry policy more closely.
@@ -113,7 +113,7 @@ pub struct InvokerConfig {
     pub disable_eager_state: bool,
     /// Memory for all running invocations of this node: journals and states that are sent to
     /// services, and large messages from them. Further invocations wait.
-    /// The default is lower on nodes with little memory.
+    /// The default depends on the memory and the cores of the node.
     pub memory_limit: ByteCount,
     /// Memory for one invocation. An invocation with a larger result or state entry is paused.
     pub per_invocation_memory_limit: ByteCount,

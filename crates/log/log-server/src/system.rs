@@ -3,10 +3,11 @@
 use std::fs::{self, File};
 use std::future::ready;
 use std::io;
+use std::num::NonZeroUsize;
 use std::ops;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -32,15 +33,13 @@ const DESCRIPTORS_TIMEOUT: Duration = Duration::from_secs(30);
 const DESCRIPTORS_INTERVAL: Duration = Duration::from_millis(50);
 /// The file descriptors that must be free.
 const DESCRIPTORS_MIN: usize = 4;
-/// One slow read must not delay all others.
-const READERS_MIN: usize = 2;
 
 impl Platform {
-    /// The operating system. The database keeps at most `open_files_max` files open.
-    pub fn system(open_files_max: usize) -> Self {
+    /// The operating system. The database keeps at most `open_files_max` files open, and `readers_max` threads read records.
+    pub fn system(open_files_max: usize, readers_max: NonZeroUsize) -> Self {
         Self {
             disk: Arc::new(SystemDisk { open_files_max }),
-            threads: Arc::new(SystemThreads),
+            threads: Arc::new(SystemThreads::new(readers_max)),
             random: Arc::new(random),
         }
     }
@@ -49,7 +48,7 @@ impl Platform {
 impl Default for Platform {
     /// The operating system.
     fn default() -> Self {
-        Self::system(1024)
+        Self::system(1024, NonZeroUsize::new(2).expect("not zero"))
     }
 }
 
@@ -278,19 +277,41 @@ fn options(memory_bytes: usize, open_files_max: usize) -> Options {
     options
 }
 
-/// The threads that read records. They are few and do not end, because the allocators keep many megabytes for each thread.
-static READERS: LazyLock<Runtime> = LazyLock::new(|| {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    Builder::new_current_thread()
-        .thread_name("log-reader")
-        .max_blocking_threads(cores.max(READERS_MIN))
-        .thread_keep_alive(Duration::MAX)
-        .build()
-        .expect("a runtime without drivers needs no resources")
-});
-
 /// Each long-lived task has its own thread, because it blocks while it waits for the disk.
-struct SystemThreads;
+struct SystemThreads {
+    readers_max: NonZeroUsize,
+    /// The threads that read records. They are few and do not end, because the allocators keep many megabytes for each thread.
+    readers: OnceLock<Runtime>,
+}
+
+impl SystemThreads {
+    fn new(readers_max: NonZeroUsize) -> Self {
+        Self {
+            readers_max,
+            readers: OnceLock::new(),
+        }
+    }
+
+    fn readers(&self) -> &Runtime {
+        self.readers.get_or_init(|| {
+            Builder::new_current_thread()
+                .thread_name("log-reader")
+                .max_blocking_threads(self.readers_max.get())
+                .thread_keep_alive(Duration::MAX)
+                .build()
+                .expect("a runtime without drivers needs no resources")
+        })
+    }
+}
+
+impl Drop for SystemThreads {
+    fn drop(&mut self) {
+        // The last reference can be dropped by a task or by a reader, which must not wait.
+        if let Some(readers) = self.readers.take() {
+            readers.shutdown_background();
+        }
+    }
+}
 
 impl Threads for SystemThreads {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> io::Result<Box<dyn Join>> {
@@ -305,9 +326,10 @@ impl Threads for SystemThreads {
         &self,
         read: Box<dyn FnOnce() -> ReadReply + Send>,
     ) -> BoxFuture<'static, Option<ReadReply>> {
-        Box::pin(async {
+        let readers = self.readers().handle().clone();
+        Box::pin(async move {
             let (reply, replied) = oneshot::channel();
-            READERS.spawn_blocking(move || {
+            readers.spawn_blocking(move || {
                 // The call can time out while the read waits for a thread.
                 if !reply.is_closed() {
                     let _ = reply.send(read());
@@ -350,12 +372,12 @@ mod tests {
 
     #[tokio::test]
     async fn many_slow_reads_share_few_threads() {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        let threads_max = cores.max(READERS_MIN);
+        let threads_max = 3;
+        let threads = SystemThreads::new(NonZeroUsize::new(threads_max).expect("not zero"));
         let (sender, used) = mpsc::channel();
         let reads = (0..threads_max * 10).map(|_| {
             let sender = sender.clone();
-            SystemThreads.read(Box::new(move || {
+            threads.read(Box::new(move || {
                 sender.send(thread::current().id()).expect("the test waits");
                 thread::sleep(Duration::from_millis(10));
                 ReadReply {

@@ -18,5 +18,6 @@ pub use crate::listen::listeners::SocketError;
 pub use crate::node::Node;
 pub use crate::storage::data_dir::DataDirError;
 pub use abide_node_status::log_filter::{ApplyFilter, LogFilter};
+pub use abide_node_status::machine::sizing;
 pub use abide_node_status::metrics::catalogue;
 pub use abide_node_status::ports::{BindError, Port};

@@ -17,8 +17,9 @@ use abide_listener::Limits;
 use abide_log::SequencerLimits;
 use abide_log_server::{LogServerOptions, Platform};
 use abide_node_status::files;
+use abide_node_status::machine::sizing;
 use abide_node_status::ports::{BoundPort, Port};
-use abide_partition_store::StoreOptions;
+use abide_partition_store::{Parallelism, StoreOptions};
 use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions, SchedulerLimits};
 use abide_query::QueryOptions;
 use abide_rpc::{FabricOptions, Tcp};
@@ -53,26 +54,33 @@ const LOG_QUEUE_BYTES_MIN: usize = 16 << 20;
 pub(crate) fn log_server(config: &Config) -> LogServerOptions {
     let server = &config.log_server;
     let memory_bytes = config.log_server_memory().as_usize();
-    let defaults = LogServerOptions::default();
+    let (defaults, sizing) = (LogServerOptions::default(), sizing(config));
+    let readers = NonZeroUsize::new(sizing.log_reader_threads).unwrap_or(NonZeroUsize::MIN);
     LogServerOptions {
         memory_bytes,
         queue_bytes_max: (memory_bytes / 2).clamp(LOG_QUEUE_BYTES_MIN, defaults.queue_bytes_max),
         recent_bytes_max: server.record_cache_memory_size.as_usize(),
         batch_bytes_max: server.write_batch_size.as_usize(),
         free_bytes_min: server.min_free_space.0,
-        platform: Platform::system(files::budget(config).log_files),
+        platform: Platform::system(sizing.files.log, readers),
         ..defaults
     }
 }
 
 pub(crate) fn stores(config: &Config) -> StoreOptions {
-    let storage = &config.worker.storage;
+    let (storage, sizing) = (&config.worker.storage, sizing(config));
     StoreOptions {
         memory_bytes: config.partition_store_memory().as_usize(),
         spill_after_bytes: storage.spill_after_size.as_usize(),
         flush_after_bytes: storage.flush_after_size.as_usize(),
         flush_interval: storage.flush_interval,
-        open_files_max: files::budget(config).store_files,
+        open_files_max: sizing.files.store,
+        parallelism: Parallelism {
+            spill_threads: sizing.spill_threads,
+            background_jobs: sizing.background_jobs,
+            sub_compactions: sizing.sub_compactions,
+            cache_shards: sizing.cache_shards,
+        },
         expected_partitions: config.default_num_partitions,
         simulation: None,
     }
@@ -187,6 +195,7 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
             burst: ingress.rate_limit.burst,
         },
         http2_streams_max: ingress.http2_max_concurrent_streams,
+        turn_width: NonZeroUsize::new(sizing(config).turn_width).unwrap_or(NonZeroUsize::MIN),
         allowed_origins: (ingress.allowed_origins.iter())
             .map(|text| text.parse().expect("the configuration is valid"))
             .collect(),
@@ -281,10 +290,9 @@ fn with_path(url: &str) -> String {
 
 pub(crate) fn queries(config: &Config) -> QueryOptions {
     let engine = &config.admin.query_engine;
-    let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     QueryOptions {
         memory_bytes: engine.memory_size.as_usize(),
-        parallelism: (engine.query_parallelism).map_or(cores, |threads| threads.get() as usize),
+        parallelism: sizing(config).query_threads,
         spill_dir: engine.tmp_dir.clone(),
         timeout: engine.timeout,
         concurrent_max: engine.concurrent_queries_limit.get() as usize,
@@ -342,7 +350,7 @@ pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
         headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         headers.push((name.clone(), value.clone()));
     }
-    let (defaults, sockets_max) = (InvokerOptions::default(), files::budget(config).services);
+    let (defaults, sockets_max) = (InvokerOptions::default(), sizing(config).files.services);
     Ok(InvokerOptions {
         sockets_max,
         // One deployment must not take all of them.

@@ -22,6 +22,34 @@ const EMPTY_MEMTABLES_PERCENT: usize = 25;
 const EMPTY_MEMTABLE_BYTES_MIN: usize = 24 << 10;
 const EMPTY_MEMTABLE_BYTES_MAX: usize = 384 << 10;
 
+/// The cache of open files has at most one shard for this many, because each shard rounds its share of the limit up.
+const FILES_PER_SHARD: usize = 128;
+
+/// How many cores the stores of a node can use.
+#[derive(Debug, Clone, Copy)]
+pub struct Parallelism {
+    /// The threads that write overlays to RocksDB.
+    pub spill_threads: usize,
+    /// The number of concurrent flushes and compactions.
+    pub background_jobs: usize,
+    /// The threads that share one compaction of level 0.
+    pub sub_compactions: usize,
+    /// The shards of the block cache, a power of two. Higher: readers contend less. Lower: they fill more evenly.
+    pub cache_shards: usize,
+}
+
+impl Default for Parallelism {
+    /// For two cores.
+    fn default() -> Self {
+        Self {
+            spill_threads: 1,
+            background_jobs: 2,
+            sub_compactions: 1,
+            cache_shards: 4,
+        }
+    }
+}
+
 /// The memory limits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Budget {
@@ -59,11 +87,15 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub fn new(budget: Budget, flush_after_bytes: usize, open_files_max: usize) -> Self {
+    pub fn new(
+        budget: Budget,
+        flush_after_bytes: usize,
+        open_files_max: usize,
+        parallelism: Parallelism,
+    ) -> Self {
         let mut cache_options = LruCacheOptions::default();
         cache_options.set_capacity(budget.cache_bytes);
-        // Few shards, so that they fill evenly. Readers rarely contend.
-        cache_options.set_num_shard_bits(2);
+        cache_options.set_num_shard_bits(shard_bits(parallelism.cache_shards));
         let cache = Cache::new_lru_cache_opts(&cache_options);
         // Memtables are charged to the cache, so that one limit covers both. RocksDB must not
         // stall writers, because a failed flush would block them forever. Spills wait instead.
@@ -73,7 +105,7 @@ impl Settings {
             cache.clone(),
         );
         Self {
-            database: database(&memtables, open_files_max),
+            database: database(&memtables, open_files_max, parallelism),
             family: family(&cache, budget, flush_after_bytes),
             memtables,
         }
@@ -87,7 +119,15 @@ impl Settings {
     }
 }
 
-fn database(memtables: &WriteBufferManager, open_files_max: usize) -> Options {
+fn shard_bits(shards: usize) -> i32 {
+    shards.max(1).ilog2().cast_signed()
+}
+
+fn database(
+    memtables: &WriteBufferManager,
+    open_files_max: usize,
+    parallelism: Parallelism,
+) -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
@@ -96,10 +136,11 @@ fn database(memtables: &WriteBufferManager, open_files_max: usize) -> Options {
     // damaged block, so the damaged partition could not be rebuilt. Reads verify checksums anyway,
     // and `verify` searches for the damage.
     options.set_paranoid_checks(false);
-    options.set_max_background_jobs(2);
+    options.set_max_background_jobs(i32::try_from(parallelism.background_jobs).unwrap_or(i32::MAX));
+    options.set_max_subcompactions(u32::try_from(parallelism.sub_compactions).unwrap_or(u32::MAX));
     options.set_max_open_files(i32::try_from(open_files_max).unwrap_or(i32::MAX));
-    // Each shard of the cache of open files rounds its share of the limit up.
-    options.set_table_cache_num_shard_bits(2);
+    let file_shards = (parallelism.cache_shards).min((open_files_max / FILES_PER_SHARD).max(4));
+    options.set_table_cache_num_shard_bits(shard_bits(file_shards));
     // Do not read table files when opening, because a restarted node has to serve requests within a
     // second.
     options.set_skip_stats_update_on_db_open(true);

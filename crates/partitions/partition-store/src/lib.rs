@@ -26,6 +26,7 @@ mod stores;
 mod verify;
 mod writers;
 
+pub use engine::Parallelism;
 pub use error::{OpenError, is_corruption, needs_reopening};
 pub use export::{Export, ExportError, Exported};
 pub use partition::PartitionStore;

@@ -14,7 +14,7 @@ use rocksdb::{
     WriteBufferManager, WriteOptions,
 };
 
-use crate::engine::{Budget, Db, Settings};
+use crate::engine::{Budget, Db, Parallelism, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::layout::{APPLIED_KEY, decode_applied};
 use crate::writers::Writers;
@@ -43,6 +43,8 @@ pub struct StoreOptions {
     pub flush_interval: Duration,
     /// The number of table files that stay open. Higher: fewer files are opened for a read.
     pub open_files_max: usize,
+    /// The threads and shards.
+    pub parallelism: Parallelism,
     /// The number of partitions whose column families are created with a new database, if memory allows. For each later one,
     /// RocksDB writes and parses the options of all families, and reads wait meanwhile.
     pub expected_partitions: u16,
@@ -68,6 +70,7 @@ impl Default for StoreOptions {
             flush_after_bytes: 16 << 20,
             flush_interval: Duration::from_secs(60),
             open_files_max: 512,
+            parallelism: Parallelism::default(),
             expected_partitions: 0,
             simulation: None,
         }
@@ -119,7 +122,12 @@ impl PartitionStores {
                 .min(options.expected_partitions);
             families.extend((0..count).map(PartitionId).map(family_name));
         }
-        let mut settings = Settings::new(budget, options.flush_after_bytes, options.open_files_max);
+        let mut settings = Settings::new(
+            budget,
+            options.flush_after_bytes,
+            options.open_files_max,
+            options.parallelism,
+        );
         if options.simulation.is_some() {
             settings.lose_memory_on_close();
         }
@@ -130,7 +138,7 @@ impl PartitionStores {
             .map_err(|source| open_error(&dir, source))?;
         let writers = match options.simulation {
             Some(_) => Writers::default(),
-            None => Writers::start().map_err(OpenError::Thread)?,
+            None => Writers::start(options.parallelism.spill_threads).map_err(OpenError::Thread)?,
         };
         Ok(Arc::new(Self {
             db,

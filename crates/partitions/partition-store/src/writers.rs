@@ -4,7 +4,6 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::num::NonZeroUsize;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::task::Poll;
@@ -12,9 +11,6 @@ use std::thread;
 
 use abide_types::PartitionId;
 use futures::task::AtomicWaker;
-
-/// Spills take less than this share of a busy node's CPU.
-const CORES_PER_THREAD: usize = 4;
 
 type Job = Box<dyn FnOnce() + Send>;
 /// `None` if the write panicked.
@@ -69,10 +65,9 @@ impl Write {
 pub(crate) struct Writers(Vec<mpsc::Sender<Job>>);
 
 impl Writers {
-    pub fn start() -> io::Result<Self> {
-        let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    pub fn start(threads: usize) -> io::Result<Self> {
         let mut queues = Vec::new();
-        for _ in 0..cores.div_ceil(CORES_PER_THREAD) {
+        for _ in 0..threads {
             let (queue, jobs) = mpsc::channel::<Job>();
             let thread = thread::Builder::new().name("spill".to_owned());
             thread.spawn(move || jobs.into_iter().for_each(|job| job()))?;
@@ -98,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_panic_fails_only_its_own_write() {
-        let writers = Writers::start().expect("threads");
+        let writers = Writers::start(1).expect("threads");
         let (first, job) = Write::new(|| panic!("a fault"));
         writers.run(PartitionId(1), job);
         let (second, job) = Write::new(|| Ok(()));

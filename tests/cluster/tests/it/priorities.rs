@@ -7,7 +7,8 @@ use abide_test_cluster::{Cluster, Options};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_compactions_have_a_lower_priority() {
-    let cluster = Cluster::start(1, Options::small()).await;
+    let options = Options::small().with_config("cpu-limit = 8\nmemory-limit = \"4 GiB\"\n");
+    let cluster = Cluster::start(1, options).await;
     let process = Path::new("/proc").join(cluster.id(0).unwrap().to_string());
     let name_and_niceness = |thread: &Path| {
         let stat = fs::read_to_string(thread.join("stat")).ok()?;
@@ -21,6 +22,7 @@ async fn only_compactions_have_a_lower_priority() {
         .filter(|(name, niceness)| *niceness != usual || name.starts_with("rocksdb:"))
         .collect();
     found.sort();
-    let expected = [("rocksdb:high", usual), ("rocksdb:low", 19.min(usual + 10))];
+    let low = ("rocksdb:low", 19.min(usual + 10));
+    let expected = [("rocksdb:high", usual), low, low, low];
     assert_eq!(found, expected.map(|(name, it)| (name.to_owned(), it)));
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use abide_config::{ByteCount, Config, available_memory};
+use abide_config::{ByteCount, Config, Machine, available_memory};
 
 /// The available memory in MiB on a machine with 16 GiB and these files below `/sys/fs/cgroup`.
 fn available(groups: &str, files: &[(&str, &str)]) -> u64 {
@@ -53,10 +53,16 @@ fn other_systems_have_no_limit() {
     assert_eq!(available_memory(tempfile::tempdir().unwrap().path()), None);
 }
 
+fn machine(mib: u64) -> Machine {
+    Machine {
+        memory: Some(ByteCount::mib(mib)),
+        ..Machine::default()
+    }
+}
+
 fn within(mib: u64, variables: &[(&str, &str)]) -> Config {
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-    let memory = Some(ByteCount::mib(mib));
-    let loaded = Config::load_within(memory, None, variables.iter().map(owned));
+    let loaded = Config::load_within(machine(mib), None, variables.iter().map(owned));
     loaded.unwrap().0
 }
 
@@ -107,8 +113,7 @@ fn a_configured_limit_replaces_the_available_memory() {
 fn options_that_are_set_do_not_change() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, Config::default().to_toml()).unwrap();
-    let memory = Some(ByteCount::mib(512));
-    let (config, _) = Config::load_within(memory, Some(file.path()), []).unwrap();
+    let (config, _) = Config::load_within(machine(512), Some(file.path()), []).unwrap();
     assert_eq!(config, Config::load(None, []).unwrap().0);
 
     let variables = [

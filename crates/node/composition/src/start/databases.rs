@@ -6,6 +6,7 @@ use std::sync::Arc;
 use abide_log_server::{LogServer, LogServerOptions, StoreError};
 use abide_metadata::{MetadataServer, ServerFailure};
 use abide_node_status::joining;
+use abide_node_status::machine::sizing;
 use abide_node_status::state::NodeState;
 use abide_partition_store::PartitionStores;
 use abide_types::{Role, error_chain};
@@ -29,7 +30,7 @@ pub(super) async fn open(
     fatal: &FatalSender,
 ) -> Result<Databases, NodeError> {
     let former = outdated::move_aside(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
-    compaction_thread::start();
+    compaction_thread::start(sizing(&state.config).compaction_threads());
     let (metadata_server, log_server, partition_stores) = tokio::try_join!(
         open_metadata_server(state, fatal, former),
         open_log_server(state, fatal),
