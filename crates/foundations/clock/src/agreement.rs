@@ -1,5 +1,7 @@
 //! The time of day that the nodes of a cluster agree on. Holds the [`Agreement`] of this process. Start at [`begin`].
 
+use std::cell::RefCell;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
@@ -11,6 +13,13 @@ use crate::timing::{now, sleep, system_time};
 const FIRST_READING: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(5));
 
 static PROCESS: Slot = RwLock::new(None);
+/// Counts the changes of [`PROCESS`].
+static CHANGES: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    /// [`PROCESS`] after this many changes. Each pass of each leader reads the time, and would otherwise take its lock.
+    static COPY: RefCell<(u64, Option<Agreement>)> = const { RefCell::new((0, None)) };
+}
 
 /// From now on, this process uses the agreed time. Clocks agree if they differ by at most `bound`.
 pub fn begin(bound: Duration, last_run: Option<SystemTime>) {
@@ -55,14 +64,23 @@ pub(crate) fn times() -> Times {
 }
 
 fn inspect<T>(inspect: impl FnOnce(&Agreement) -> T) -> Option<T> {
-    let simulated: Option<Arc<Slot>> = simulated::agreement();
-    let slot = simulated.as_deref().unwrap_or(&PROCESS).read();
-    let slot = slot.unwrap_or_else(PoisonError::into_inner);
-    slot.as_ref().map(inspect)
+    if let Some(slot) = simulated::agreement() {
+        let slot = slot.read().unwrap_or_else(PoisonError::into_inner);
+        return slot.as_ref().map(inspect);
+    }
+    COPY.with_borrow_mut(|(copied, copy)| {
+        let changes = CHANGES.load(Ordering::Acquire);
+        if *copied != changes {
+            copy.clone_from(&PROCESS.read().unwrap_or_else(PoisonError::into_inner));
+            *copied = changes;
+        }
+        copy.as_ref().map(inspect)
+    })
 }
 
 fn change(change: impl FnOnce(&mut Option<Agreement>)) {
     let simulated: Option<Arc<Slot>> = simulated::agreement();
     let slot = simulated.as_deref().unwrap_or(&PROCESS).write();
     change(&mut slot.unwrap_or_else(PoisonError::into_inner));
+    CHANGES.fetch_add(1, Ordering::Release);
 }

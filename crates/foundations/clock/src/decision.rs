@@ -59,7 +59,7 @@ pub enum ClockFault {
 type Line = i64;
 
 /// Decides which time this node uses.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Agreement {
     origin: Instant,
     /// Clocks within this distance agree.
