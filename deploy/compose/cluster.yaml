@@ -36,6 +36,7 @@ x-environment: &environment
   ABIDE_CLUSTER_NAME: abide
   # A write is committed when two of three replicas have stored it.
   ABIDE_DEFAULT_REPLICATION: 2
+  ABIDE_DEFAULT_NUM_PARTITIONS: ${ABIDE_PARTITIONS:-24}
   # Only one node may create the cluster. The others join it.
   ABIDE_AUTO_PROVISION: "false"
   ABIDE_METADATA_CLIENT__ADDRESSES: '["node1:5122", "node2:5122", "node3:5122"]'

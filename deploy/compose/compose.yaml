@@ -14,6 +14,7 @@ services:
     hostname: node1
     environment:
       ABIDE_CLUSTER_NAME: abide
+      ABIDE_DEFAULT_NUM_PARTITIONS: ${ABIDE_PARTITIONS:-24}
       ABIDE_LOG_FILTER: ${ABIDE_LOG_FILTER:-warn,abide=info}
       # The sum of the memory budgets must be below the limit below.
       ABIDE_ROCKSDB_TOTAL_MEMORY_SIZE: 1 GiB
