@@ -16,7 +16,7 @@ pub(crate) struct Copies<'a> {
 }
 
 impl<'a> Copies<'a> {
-    /// The replicas that changes wait for. A dead node copies nothing, so it does not hold up other changes.
+    /// The replicas that changes wait for. Those on dead and drained nodes do not hold up other changes.
     pub(crate) fn of(cluster: &'a Cluster) -> Self {
         let mut copies = Self {
             cluster,
@@ -26,6 +26,7 @@ impl<'a> Copies<'a> {
         for (partition, placement) in &cluster.table {
             let is_copying = |node: &&NodeId| {
                 !cluster.health(**node).is_dead()
+                    && cluster.keeps_replicas(**node)
                     && !cluster.is_settled(*partition, **node)
                     && cluster.leader_node(*partition) != Some(**node)
             };
@@ -44,7 +45,7 @@ impl<'a> Copies<'a> {
     }
 
     pub(crate) fn can_receive(&self, node: NodeId) -> bool {
-        (self.received.get(&node)).is_none_or(|received| *received < self.cluster.limits.copies)
+        self.received.get(&node).copied().unwrap_or_default() < self.cluster.limits.copies
     }
 
     pub(crate) fn start(&mut self, partition: PartitionId, to: NodeId) {

@@ -5,7 +5,7 @@
 //! what it observes. It sleeps until an event or a timeout, and changes are committed beside the event
 //! loop ([`Job`]), so that it notices further failures meanwhile. Start at [`Driver::run`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +31,9 @@ use crate::takeovers::{LogEpochs, Takeovers};
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The round trips between nodes that a takeover needs at most.
 const TAKEOVER_ROUND_TRIPS: u32 = 10;
+/// Copies start this long after the last node began to drain. Nodes are drained one after the other, and the replicas of the
+/// first must not move to the next.
+const DRAIN_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Driver {
     own: NodeIncarnation,
@@ -49,13 +52,19 @@ pub(crate) struct Driver {
 
 /// The state of a leader.
 struct Term {
+    /// When it began, or when the last node of a new cluster joined or connected.
     since: Instant,
+    /// The number of such events.
+    arrived: usize,
     /// The change that is being committed.
     job: Option<Job>,
     balanced_at: Option<Instant>,
     /// When to retry after a failed change.
     retry_at: Option<Instant>,
     takeovers: Takeovers,
+    /// The nodes that may have no replicas, and when the last one was added.
+    drained: BTreeSet<NodeId>,
+    drained_at: Option<Instant>,
 }
 
 impl Driver {
@@ -158,6 +167,11 @@ impl Driver {
         cluster.overdue = overdue;
         let taking_over = leaders.iter().filter(|(_, leader)| !leader.has_taken_over);
         cluster.taking_over = taking_over.map(|(partition, _)| *partition).collect();
+        let copies_at = term.waits_for_drains(now, &cluster);
+        if copies_at.is_some() {
+            cluster.limits.copies = 0;
+        }
+        let due = earliest(due, copies_at);
         let needed = plan(&cluster);
         if !needed.is_empty() {
             if let Some(until) = self.waits_for_connections(now, &health) {
@@ -223,7 +237,7 @@ impl Driver {
     /// the first node and moved a moment later. Returns `None` when the wait is over, else the time
     /// of the next check, if any.
     fn waits_for_nodes(
-        &self,
+        &mut self,
         now: Instant,
         cluster: &Cluster,
         view: &View,
@@ -236,12 +250,18 @@ impl Driver {
         if placed.count() >= usize::from(cluster.partitions) {
             return None;
         }
-        let since = self.term.as_ref()?.since;
         let there = cluster
             .nodes
             .keys()
             .filter(|node| cluster.takes_replicas(**node))
             .count();
+        let term = self.term.as_mut()?;
+        // On a busy machine, nodes arrive one after the other.
+        let arrived = cluster.nodes.len() + there;
+        if term.arrived < arrived {
+            (term.arrived, term.since) = (arrived, now);
+        }
+        let since = term.since;
         let replication = view.cluster.as_ref()?.replication;
         let quorum = match replication.replicas {
             0 => 1,
@@ -279,11 +299,25 @@ impl Term {
     fn new(now: Instant) -> Self {
         Self {
             since: now,
+            arrived: 0,
             job: None,
             balanced_at: None,
             retry_at: None,
             takeovers: Takeovers::default(),
+            drained: BTreeSet::new(),
+            drained_at: None,
         }
+    }
+
+    /// Until when no copies start, because further nodes may be about to drain.
+    fn waits_for_drains(&mut self, now: Instant, cluster: &Cluster) -> Option<Instant> {
+        let drained = cluster.nodes.iter().filter(|(_, member)| !member.eligible);
+        let drained: BTreeSet<NodeId> = drained.map(|(node, _)| *node).collect();
+        if !drained.is_subset(&self.drained) {
+            self.drained_at = Some(now);
+        }
+        self.drained = drained;
+        Some(self.drained_at? + DRAIN_DELAY).filter(|until| now < *until)
     }
 }
 

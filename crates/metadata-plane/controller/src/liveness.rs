@@ -63,8 +63,8 @@ struct Track {
     unheard: Option<Duration>,
     answers_since: Option<Instant>,
     refused_since: Option<Instant>,
-    /// When it failed, and in which generation.
-    dead: Option<(Instant, Generation)>,
+    /// When it failed, and in which generation. That is `None` if it had not answered yet, like a node that is slow to start.
+    dead: Option<(Instant, Option<Generation>)>,
     /// The number of failures since the node was last reliable.
     failures: u32,
     /// Whether one of them ended without a restart, as after a stall or a network failure.
@@ -118,7 +118,7 @@ impl Detector {
             verdicts.insert(*node, verdict);
             next = [next, again].into_iter().flatten().min();
         }
-        let mut health = BTreeMap::new();
+        let (mut health, common) = (BTreeMap::new(), self.common_failures());
         for (node, contact) in contacts {
             let mut verdict = verdicts[node];
             let answers = |witness| verdicts.get(witness) == Some(&Verdict::Answers);
@@ -131,11 +131,20 @@ impl Detector {
             if is_disproved {
                 verdict = Verdict::HeardByOthers;
             }
-            let (state, again) = self.judge(now, *node, verdict);
+            let (state, again) = self.judge(now, *node, verdict, common);
             health.insert(*node, state);
             next = [next, again].into_iter().flatten().min();
         }
         (health, next)
+    }
+
+    /// The number of failures that most nodes have had. These have a common cause, such as overloaded cores, and are no
+    /// reason to prefer one node. This node never fails in its own eyes, so it would get all leaders.
+    fn common_failures(&self) -> u32 {
+        let mut failures: Vec<u32> = self.nodes.values().map(|track| track.failures).collect();
+        failures.sort_unstable();
+        let median = failures.len().saturating_sub(1) / 2;
+        failures.get(median).copied().unwrap_or_default()
     }
 
     /// Whether the witnesses would have reported by now that a process has ended. A firewall refuses connections, too.
@@ -202,7 +211,13 @@ impl Detector {
     }
 
     /// Derives the health from the verdict and from how long it has held.
-    fn judge(&mut self, now: Instant, node: NodeId, verdict: Verdict) -> (Health, Option<Instant>) {
+    fn judge(
+        &mut self,
+        now: Instant,
+        node: NodeId,
+        verdict: Verdict,
+        common_failures: u32,
+    ) -> (Health, Option<Instant>) {
         let options = self.options;
         let Some(track) = self.nodes.get_mut(&node) else {
             return (Health::Suspect, None);
@@ -210,13 +225,13 @@ impl Detector {
         match verdict {
             Verdict::Answers => {
                 if let Some((_, generation)) = track.dead.take() {
-                    track.stalled |= generation == track.generation;
+                    track.stalled |= generation == Some(track.generation);
                 }
                 let since = *track.answers_since.get_or_insert(now);
                 if since + options.replace_after <= now {
                     (track.failures, track.stalled) = (0, false);
                 }
-                let stable_at = since + track.probation(&options);
+                let stable_at = since + track.probation(&options, common_failures);
                 match stable_at <= now {
                     true => (Health::Stable, None),
                     false => (Health::Alive, Some(stable_at)),
@@ -232,10 +247,11 @@ impl Detector {
             }
             Verdict::Silent | Verdict::Ended => {
                 track.answers_since = None;
-                if track.dead.is_none() {
+                if track.dead.is_none() && track.met {
                     track.failures += 1;
                 }
-                let (since, _) = *track.dead.get_or_insert((now, track.generation));
+                let generation = track.met.then_some(track.generation);
+                let (since, _) = *track.dead.get_or_insert((now, generation));
                 let lost_at = since + options.replace_after;
                 match lost_at <= now {
                     true => (Health::Lost, None),
@@ -249,12 +265,14 @@ impl Detector {
 impl Track {
     /// How long the node must be reachable before it receives additional partitions. Without this,
     /// a node that fails again and again would receive leaders each time and lose them again.
-    fn probation(&self, options: &LivenessOptions) -> Duration {
-        let first = match self.stalled {
+    fn probation(&self, options: &LivenessOptions, common_failures: u32) -> Duration {
+        // In an overloaded cluster, one node stalls twice as often as another by chance.
+        let failures = self.failures.saturating_sub(2 * common_failures);
+        let first = match self.stalled && 0 < failures {
             true => options.stable_after * STALL_PENALTY,
             false => options.stable_after,
         };
-        let doublings = self.failures.saturating_sub(1).min(DOUBLINGS_MAX);
+        let doublings = failures.saturating_sub(1).min(DOUBLINGS_MAX);
         (first * (1 << doublings)).min(options.replace_after.max(first))
     }
 }
@@ -428,6 +446,40 @@ mod tests {
                 assert_eq!(peer.health(later), Health::Dead, "{last_look} {stall}");
             }
         }
+    }
+
+    #[test]
+    fn a_node_that_is_slow_to_start_has_not_stalled() {
+        let mut peer = TestPeer::new();
+        peer.health(0);
+        assert_eq!(peer.health(3000), Health::Dead);
+        for at in (3000..=8000).step_by(100) {
+            peer.receive(at);
+            assert_eq!(peer.health(at) == Health::Stable, at == 8000);
+        }
+    }
+
+    /// The nodes that are stable 6 seconds after each of `stalls` has been silent in turn.
+    fn stable_after(stalls: &[u32]) -> Vec<u32> {
+        let (mut peer, mut health) = (TestPeer::new(), BTreeMap::new());
+        let mut contacts = BTreeMap::new();
+        let turns = [&[0], stalls, &[0, 0, 0]].concat();
+        for tenth in 0..turns.len() * 20 {
+            let at = 100 * tenth as u64;
+            peer.receive(at);
+            let speaking = (1..=5).filter(|node| *node != turns[tenth / 20]);
+            contacts.extend(speaking.map(|node| (NodeId(node), peer.contact.clone())));
+            (health, _) = peer.detector.assess(peer.at(at), &contacts);
+        }
+        health.retain(|_, health| *health == Health::Stable);
+        health.into_keys().map(|node| node.0).collect()
+    }
+
+    #[test]
+    fn stalls_count_only_against_nodes_that_have_many_more_than_most() {
+        assert_eq!(stable_after(&[2, 3, 2]), [1, 4, 5]);
+        assert_eq!(stable_after(&[2, 3, 4, 5, 2, 3, 4, 2]), [1, 2, 3, 4, 5]);
+        assert_eq!(stable_after(&[2, 3, 4, 5, 2, 4, 2]), [1, 3, 4, 5]);
     }
 
     #[test]

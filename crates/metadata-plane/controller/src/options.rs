@@ -20,7 +20,7 @@ pub struct ControllerOptions {
     pub move_limits: MoveLimits,
     /// The number of nodes to wait for before the partitions of a new cluster are placed.
     pub nodes_expected: usize,
-    /// How long to wait for them.
+    /// How long to wait for the next of them.
     pub first_placement_wait: Duration,
     /// Timeout of a change to the partition table, after which the controller plans again.
     pub commit_timeout: Duration,

@@ -56,10 +56,10 @@ impl<'a> Steps<'a> {
                 next: Vec::new(),
             };
         }
-        if current.next.is_empty() && !self.try_start(partition, current, &goal) {
+        if !self.try_start(partition, current, &goal) {
             return Step {
                 replicas: current.replicas.clone(),
-                next: Vec::new(),
+                next: current.next.clone(),
             };
         }
         let both: BTreeSet<NodeId> = there.into_iter().chain(goal.iter().copied()).collect();

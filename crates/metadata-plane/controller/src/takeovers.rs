@@ -9,9 +9,10 @@ use abide_log::LogChain;
 use abide_metadata::{View, keys};
 use abide_types::{Epoch, NodeIncarnation, PartitionId};
 
-/// After this time, a node that did not take over may lead the partition again. The reason may have
-/// been that the log had no quorum.
-const FAILURE_MEMORY: Duration = Duration::from_secs(600);
+/// After this time, a node that did not take over may lead again. The reason may have been that the log had no quorum, or
+/// that all cores were busy. The time doubles whenever the same process is too slow again.
+const FAILURE_MEMORY: Duration = Duration::from_secs(20);
+const DOUBLINGS_MAX: u32 = 5;
 
 /// The leader of a partition's current epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +28,10 @@ pub(crate) struct Leader {
 #[derive(Debug, Default)]
 pub(crate) struct Takeovers {
     begun: BTreeMap<(PartitionId, NodeIncarnation), Begun>,
+    /// Until when each is remembered.
     overdue: BTreeMap<(PartitionId, NodeIncarnation), Instant>,
+    /// How often each process was too slow before, and until when its latest failures are remembered.
+    relapses: BTreeMap<NodeIncarnation, (u32, Instant)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -80,12 +84,12 @@ impl Takeovers {
             }
             let deadline = begun.at + timeout;
             if deadline <= now {
-                self.overdue.insert(takeover, now);
+                self.remember(takeover, now);
             } else {
                 next = Some(next.map_or(deadline, |next| next.min(deadline)));
             }
         }
-        self.overdue.retain(|_, at| now < *at + FAILURE_MEMORY);
+        self.overdue.retain(|_, until| now < *until);
         let tries_again = |takeover: &(PartitionId, NodeIncarnation)| {
             let begun = self.begun.get(takeover);
             begun.is_some_and(|begun| now < begun.at + timeout)
@@ -93,6 +97,14 @@ impl Takeovers {
         let overdue = self.overdue.keys().copied();
         let overdue = overdue.filter(|takeover| !tries_again(takeover));
         (overdue.collect(), next)
+    }
+
+    /// Takeovers that are too slow at about the same time count as one failure of their node.
+    fn remember(&mut self, takeover: (PartitionId, NodeIncarnation), now: Instant) {
+        let (relapses, until) = self.relapses.entry(takeover.1).or_insert((0, now));
+        *relapses += u32::from(*until < now);
+        *until = now + FAILURE_MEMORY * (1 << DOUBLINGS_MAX.min(*relapses));
+        self.overdue.insert(takeover, *until);
     }
 }
 
@@ -211,13 +223,17 @@ mod tests {
 
     #[test]
     fn a_leader_that_was_overdue_may_try_again_later() {
-        let start = abide_clock::now();
-        let mut takeovers = Takeovers::default();
-        takeovers.overdue(start, &led_by(1, false), TIMEOUT);
-        let late = start + TIMEOUT;
-        let (overdue, _) = takeovers.overdue(late, &led_by(1, false), TIMEOUT);
-        assert_eq!(overdue.len(), 1);
-        let (overdue, _) = takeovers.overdue(late + FAILURE_MEMORY, &led_by(2, true), TIMEOUT);
-        assert_eq!(overdue.len(), 0);
+        let (mut now, mut takeovers) = (abide_clock::now(), Takeovers::default());
+        let waits = [(); 7].map(|()| {
+            takeovers.overdue(now, &led_by(1, false), TIMEOUT);
+            now += TIMEOUT;
+            let late = now;
+            takeovers.overdue(now, &led_by(1, false), TIMEOUT);
+            while !(takeovers.overdue(now, &led_by(2, true), TIMEOUT).0).is_empty() {
+                now += Duration::from_secs(1);
+            }
+            (now - late).as_secs()
+        });
+        assert_eq!(waits, [20, 40, 80, 160, 320, 640, 640]);
     }
 }
