@@ -19,6 +19,7 @@ struct World {
     machine: StateMachine,
     lsn: Lsn,
     time: u64,
+    journal_retention_ms: u64,
     old: StatusIndex,
     new: StatusIndex,
 }
@@ -30,6 +31,7 @@ impl World {
             machine: StateMachine::new(PartitionId(0), 1),
             lsn: Lsn::ZERO,
             time: 1000,
+            journal_retention_ms: DAY_MS,
             old: StatusIndex::new(abide_clock::now()),
             new: StatusIndex::new(abide_clock::now()),
         };
@@ -83,7 +85,7 @@ impl World {
             }),
             input: RawEntry::input(Vec::new(), Bytes::new()).payload,
             completion_retention_ms: DAY_MS,
-            journal_retention_ms: DAY_MS,
+            journal_retention_ms: self.journal_retention_ms,
             ..Default::default()
         }));
         match (completes, number % 10) {
@@ -119,23 +121,22 @@ impl World {
 
     /// The summaries of the old and the new leader, without where their lists end.
     fn summaries(&mut self, limit: usize, oldest_first: bool) -> [PartitionSummary; 2] {
-        let now = abide_clock::now();
-        let attempts = &Attempts::new(&Default::default(), 1, &Default::default(), now);
-        let filter = SummaryFilter {
+        self.summaries_of(&SummaryFilter {
             limit,
             oldest_first,
             counts_troubles: true,
             lists_invoked: true,
             ..SummaryFilter::default()
-        };
+        })
+    }
+
+    fn summaries_of(&mut self, filter: &SummaryFilter) -> [PartitionSummary; 2] {
+        let now = abide_clock::now();
+        let attempts = &Attempts::new(&Default::default(), 1, &Default::default(), now);
         [&mut self.old, &mut self.new].map(|index| {
             let (store, now) = (&self.rows, index.next_step);
-            let mut summary = index.summarize(
-                &filter,
-                Known { attempts, store },
-                Timestamp(self.time),
-                now,
-            );
+            let mut summary =
+                index.summarize(filter, Known { attempts, store }, Timestamp(self.time), now);
             summary
                 .counts
                 .sort_by_key(|it| (it.service.clone(), it.status.name()));
@@ -171,6 +172,25 @@ fn a_new_leader_reads_as_many_rows_whatever_the_history() {
             .all(|rows| (2 * LATEST_MAX..2 * LATEST_MAX + 300).contains(rows)),
         "{read:?}"
     );
+}
+
+#[test]
+fn a_new_leader_lists_invocations_whose_journals_have_expired_without_reading_all() {
+    let mut world = World::new();
+    world.journal_retention_ms = 3_600_000;
+    (0..4000).for_each(|number| _ = world.call(number, true));
+    world.time += 2 * world.journal_retention_ms;
+    // Their records delete the journals.
+    (4000..12_000).for_each(|number| _ = world.call(number, false));
+    while step(&mut world.new, &world.rows).is_some() {}
+    let filter = SummaryFilter {
+        status: Some(InvocationStatus::Completed),
+        limit: 100,
+        ..SummaryFilter::default()
+    };
+    let [old, new] = world.summaries_of(&filter);
+    assert_eq!((new.latest.len(), new.complete), (100, true));
+    assert_eq!(old.latest, new.latest);
 }
 
 #[test]

@@ -50,8 +50,9 @@ pub(super) struct Walk {
 /// The pages with the completed invocations of a service.
 #[derive(Default)]
 struct Pages {
-    /// The last page of each tally that is not read, by [`PageLink::created_until`].
-    unread: BTreeMap<(u64, TallyId), PageLink>,
+    /// The last page of each tally that is not read, by [`PageLink::created_until`], and the invocations of the tally that
+    /// are not found yet.
+    unread: BTreeMap<(u64, TallyId), (PageLink, u64)>,
     /// The same time for the pages that have expired. The pages before them cannot be found.
     lost_until: u64,
     /// The invocations on those that are read.
@@ -149,7 +150,11 @@ impl Walk {
             (self.counted).count_completed(&tally.service, id.until, tally.count);
             self.troubles.add_tally(id.until, &tally);
             let unread = &mut self.pages.entry(tally.service).or_default().unread;
-            unread.extend(tally.last.map(|last| ((last.created_until, id), last)));
+            unread.extend(
+                tally
+                    .last
+                    .map(|last| ((last.created_until, id), (last, tally.count))),
+            );
         }
         Ok(())
     }
@@ -204,8 +209,9 @@ impl Walk {
             return Ok(());
         };
         let next = pages.unread.pop_last();
-        let Some(((_, tally), link)) = next.filter(|_| pages.examined < LATEST_MAX) else {
-            let until = next.map_or(0, |(_, link)| link.created_until);
+        let Some(((_, tally), (link, mut missing))) = next.filter(|_| pages.examined < LATEST_MAX)
+        else {
+            let until = next.map_or(0, |(_, (link, _))| link.created_until);
             (self.counted).forget_completed(&service, Timestamp(until.max(pages.lost_until)));
             return Ok(());
         };
@@ -214,10 +220,6 @@ impl Walk {
             None => pages.lost_until = pages.lost_until.max(link.created_until),
             Some(page) => {
                 pages.examined += page.ids.len();
-                (pages.unread).extend(
-                    page.previous
-                        .map(|link| ((link.created_until, tally), link)),
-                );
                 for id in page
                     .ids
                     .iter()
@@ -231,7 +233,12 @@ impl Walk {
                     if let Some(row) = read_row(store, &id, cost)?.filter(is_listed) {
                         let created_at = Timestamp(row.created_at);
                         (self.counted).remember_completed(&service, Listed { created_at, id });
+                        missing = missing.saturating_sub(1);
                     }
+                }
+                // If journals expire first, the earlier pages of a tally are gone, and their invocations are on later ones.
+                if let Some(link) = page.previous.filter(|_| 0 < missing) {
+                    (pages.unread).insert((link.created_until, tally), (link, missing));
                 }
             }
         }
