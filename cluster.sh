@@ -141,7 +141,7 @@ base_ports() { echo "ingress from $ingress_base_port, admin from $admin_base_por
 
 # Sets the shape from the arguments of `start`. Missing arguments keep their last values.
 set_shape() {
-    local was_ports i
+    local was_ports
     load_shape
     ! is_started_once || was_nodes=$nodes
     was_ports=$(base_ports)
@@ -154,9 +154,6 @@ set_shape() {
     if [[ -n $(running_nodes "$was_nodes") && $(base_ports) != "$was_ports" ]]; then
         die "a cluster of $was_nodes nodes with $was_ports is running; stop it first"
     fi
-    for ((i = nodes + 1; i <= was_nodes; i++)); do
-        ! pid_of "node$i" >/dev/null || refuse_shrinking "node$i is running"
-    done
 }
 
 warn_if_ignored() {
@@ -173,12 +170,11 @@ hint: move the data to the remaining nodes first:
   cluster.sh start $was_nodes
   $ctl nodes drain$names --wait
   $ctl nodes remove$names
-  cluster.sh stop
   cluster.sh start $nodes"
 }
 
-# Fails unless the nodes that are left out were drained. Only a running cluster knows that.
-check_shrinking() {
+# Stops the nodes that are left out, and fails unless they were drained. Only a running cluster knows that.
+shrink() {
     local i members member deadline=$((SECONDS + start_seconds_max))
     local ctl=("$binaries/abidectl" --address "http://127.0.0.1:$(node_port 1)")
     ! is_secure || ctl+=(--certificates "$certificates")
@@ -193,6 +189,7 @@ check_shrinking() {
         "${ctl[@]}" nodes drain "node$i" --wait --timeout 10 --yes >/dev/null 2>&1 ||
             refuse_shrinking "the drain of node$i has not finished"
     done
+    for ((i = nodes + 1; i <= was_nodes; i++)); do stop_process "node$i"; done
 }
 
 number() {
@@ -376,8 +373,23 @@ admin_token() {
     cat "$file"
 }
 
+launch_node() {
+    write_config "$1"
+    launch "node$1" "$binaries/abide-server" --config-file "$state/config/node$1.toml"
+}
+
+# A node that was removed exits as long as it has its data. This keeps the data elsewhere, and starts a new node.
+replace_if_removed() {
+    local name=node$1 kept
+    [[ $(tail -n 5 "$state/logs/$name.log") == *"was removed from the cluster"* ]] || return 1
+    kept=$(mktemp -d "$state/removed-$name.XXXX")
+    mv "$state/data/$name" "$state/logs/$name.log" "$kept" || return 1
+    say "$name was removed from the cluster, so it joins as a new node; its former data is in $kept"
+    launch_node "$1"
+}
+
 start_nodes() {
-    local i name
+    local i
     local missing=()
     for ((i = 1; i <= nodes; i++)); do
         if pid_of "node$i" >/dev/null; then
@@ -388,15 +400,11 @@ start_nodes() {
         fi
     done
     mkdir -p "$state"/{config,logs,pids,data}
-    # The nodes that are left out belong to the cluster until `check_shrinking` has passed.
+    # The nodes that are left out belong to the cluster until `shrink` has passed.
     save_shape $((nodes > was_nodes ? nodes : was_nodes))
     # The bash of macOS treats an empty array as an unset variable.
-    for i in ${missing[@]+"${missing[@]}"}; do
-        name=node$i
-        write_config "$i"
-        launch "$name" "$binaries/abide-server" --config-file "$state/config/$name.toml"
-    done
-    ((nodes >= was_nodes)) || check_shrinking
+    for i in ${missing[@]+"${missing[@]}"}; do launch_node "$i"; done
+    ((nodes >= was_nodes)) || shrink
     save_shape "$nodes"
     ((${#missing[@]} == 0)) || wait_until_serving
 }
@@ -423,7 +431,7 @@ wait_until_serving() {
     local i deadline=$((SECONDS + start_seconds_max))
     for ((i = 1; i <= nodes; i++)); do
         until is_serving "$i"; do
-            require_process "$i"
+            pid_of "node$i" >/dev/null || replace_if_removed "$i" || require_process "$i"
             ((SECONDS < deadline)) || die "node$i does not accept requests after $start_seconds_max s; see $state/logs/node$i.log"
             sleep 0.05
         done

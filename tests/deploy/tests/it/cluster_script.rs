@@ -30,6 +30,21 @@ async fn a_cluster_shrinks_only_after_a_drain() {
 }
 
 #[tokio::test]
+async fn a_running_cluster_grows_and_shrinks_and_removed_nodes_join_again() {
+    run(&[
+        ("export ABIDECTL_ADDRESS=http://127.0.0.1:9090", 0, ""),
+        ("./cluster.sh start 10", 0, "node10 ... serving ..."),
+        ("abidectl status", 0, "10 of 10 nodes alive, 24 of 24 ..."),
+        ("abidectl nodes drain node{4..10} --wait --yes", 0, ""),
+        ("abidectl nodes remove node{4..10} --yes", 0, ""),
+        ("./cluster.sh start 3", 0, ""),
+        ("./cluster.sh start 5", 0, "node5 was removed from the cluster, so it joins as a new node; ..."),
+        ("abidectl status", 0, "5 of 5 nodes alive, 24 of 24 ..."),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn options_have_any_order_and_a_pid_file_has_only_the_pid() {
     run(&[
         ("./cluster.sh start 1 --secure", 0, "node1 ... serving https:..."),
