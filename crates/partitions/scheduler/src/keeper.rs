@@ -1,7 +1,8 @@
 //! Grants starts of attempts for subjects that all partitions run, such as services.
 //!
 //! The leader of partition 0 is the *keeper*: it has the only counters of such a subject. The other leaders ask it when
-//! invocations wait, and use the granted starts at once. The `rules` have their side. Start at [`Keeper::answer`].
+//! invocations wait, and use the granted starts at once. While a limit is far, they also get `standing` grants for invocations
+//! that will come. The `rules` have their side. Start at [`Keeper::answer`].
 //!
 //! **Invariant:** whatever fails, no more attempts start than the rate and the burst allow, and no more run than the limit on
 //! concurrency allows.
@@ -11,7 +12,8 @@
 //! - A keeper grants only for a limited time after it appended a record that is committed now. Its successor fences the log
 //!   first, waits for this time, and begins with empty buckets.
 //! - `leases` chooses both times. A keeper uses none that are longer than its successor would wait.
-//! - A leader tells how many attempts run whenever it asks, and when attempts end. Until then, granted starts count as running.
+//! - A leader tells how many attempts run whenever it asks, and when attempts end. Until then, granted starts count as running,
+//!   and so do all attempts that a standing grant allows.
 //! - A new keeper lets further attempts run when all leaders have reported theirs, after the last start of a former keeper.
 //! - The same applies to a new rule: all leaders have to report after they have received it, because they did not ask before.
 //!
@@ -22,8 +24,9 @@ mod concurrency_model;
 mod leases;
 #[cfg(test)]
 mod model;
+mod standing;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -34,6 +37,7 @@ use abide_schema::{Limits, Rate};
 use abide_types::PartitionId;
 
 pub use self::leases::{LEASES, LeaseControl, Leases};
+pub use self::standing::Standing;
 
 /// The shortest and the longest time between two requests of a leader for the same subject.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
@@ -51,6 +55,8 @@ pub struct Grant {
     pub starts: u32,
     /// When the leader should ask for more.
     pub ask_again: Duration,
+    /// What it can start later, within the same lease.
+    pub standing: Option<Standing>,
 }
 
 /// A leader that waits for starts.
@@ -70,6 +76,8 @@ pub struct Need {
     pub wanted: u32,
     /// The number of attempts that run.
     pub running: u32,
+    /// What it expects to need within a lease.
+    pub standing: Option<Standing>,
 }
 
 /// The starts of one subject.
@@ -81,6 +89,8 @@ struct Subject {
     /// The number of attempts that run at most, by partition.
     running: BTreeMap<PartitionId, u32>,
     line: BTreeMap<PartitionId, Place>,
+    /// The leaders whose standing grants count as running attempts.
+    standing: BTreeSet<PartitionId>,
 }
 
 /// What the keeper knows of the leader of a partition.
@@ -190,7 +200,7 @@ impl Keeper {
 
     /// Answers a leader that wants to start attempts of a subject, or has ended some. `knows_all` tells whether all leaders have
     /// [reported](Self::reported) their running attempts since the rule has changed. Returns the grant, and the leaders that
-    /// should ask because attempts have ended.
+    /// should ask because attempts have ended or their standing grants are needed.
     pub fn answer(
         &mut self,
         subject: &str,
@@ -202,12 +212,14 @@ impl Keeper {
         self.forget_unused(now);
         let subject = self.subjects.entry(subject.to_owned()).or_default();
         let before = subject.running.insert(need.from, need.running);
+        subject.standing.remove(&need.from);
         let can_grant = self.begun <= now && now < self.confirmed + self.leases.keeper;
         if !can_grant {
             let wait = self.begun.saturating_duration_since(now);
             let grant = Grant {
                 starts: 0,
                 ask_again: wait.clamp(ASK_AGAIN.0 * 2, ASK_AGAIN.1),
+                standing: None,
             };
             return (grant, Vec::new());
         }
@@ -221,10 +233,16 @@ impl Keeper {
         });
         self.next_place += 1;
         let patience = PATIENCE + self.leases.start.saturating_sub(LEASES.start);
-        let grant = subject.grant(need, self.next_place, free, patience, now);
+        let mut grant = subject.grant(need, self.next_place, free, patience, now);
+        let free = free.map(|free| free - grant.starts);
+        grant.standing = subject.grant_standing(need, limits, free, self.leases, now);
         let ended = before.unwrap_or(0).saturating_sub(need.running);
         let next = match free {
-            Some(free) => subject.first_in_line(need.from, ended.min(free - grant.starts)),
+            Some(free) => {
+                let mut next = subject.first_in_line(need.from, ended.min(free));
+                next.extend(subject.recall());
+                next
+            }
             None => {
                 // Leaders do not report the end of these attempts.
                 subject.running.clear();
@@ -329,7 +347,49 @@ impl Subject {
             true => drop(self.line.insert(from, place)),
             false => drop(self.line.remove(&from)),
         }
-        Grant { starts, ask_again }
+        Grant {
+            starts,
+            ask_again,
+            standing: None,
+        }
+    }
+
+    /// Grants as much of `need.standing` as can be spared. `free` is the number of further attempts that can run, if there is
+    /// a limit.
+    fn grant_standing(
+        &mut self,
+        need: Need,
+        limits: &Limits,
+        free: Option<u32>,
+        leases: Leases,
+        now: Instant,
+    ) -> Option<Standing> {
+        let wanted = need.standing.filter(|_| self.line.is_empty())?;
+        let mut granted = Standing {
+            starts: u32::MAX,
+            running: u32::MAX,
+        };
+        if let Some((limit, free)) = limits.concurrency.zip(free) {
+            let surplus = standing::spare_attempts(limit, free)?;
+            let counted = self.running.entry(need.from).or_default();
+            *counted += wanted.running.saturating_sub(*counted).min(surplus);
+            granted.running = *counted;
+            self.standing.insert(need.from);
+        }
+        if let Some((bucket, rate)) = self.bucket.as_mut().zip(self.rate) {
+            let surplus = standing::spare_starts(bucket, rate, leases, now);
+            granted.starts = wanted.starts.min(surplus);
+            (0..granted.starts).for_each(|_| bucket.take(now));
+        }
+        Some(granted)
+    }
+
+    /// The leaders that have to return their standing grants, because another one waits. They count until then.
+    fn recall(&mut self) -> Vec<PartitionId> {
+        match self.line.is_empty() {
+            true => Vec::new(),
+            false => std::mem::take(&mut self.standing).into_iter().collect(),
+        }
     }
 
     /// The first `count` leaders that wait, without `from`.
@@ -347,8 +407,6 @@ impl Subject {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     fn limits(rate: &str) -> Limits {
@@ -381,6 +439,7 @@ mod tests {
                 from,
                 wanted: wanted[leader],
                 running: 0,
+                standing: None,
             };
             let (grant, _) = keeper.answer("service:S", &limits, need, false, now);
             starts[leader] += grant.starts;
@@ -431,6 +490,7 @@ mod tests {
             from: PartitionId(3),
             wanted: 5,
             running: 0,
+            standing: None,
         };
         let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);
         assert_eq!(grant.starts, 0);
@@ -454,6 +514,7 @@ mod tests {
                 from: PartitionId(3),
                 wanted: 1,
                 running: 0,
+                standing: None,
             };
             let client = format!("client:{client}");
             let (grant, _) = keeper.answer(&client, &limits("10/s"), need, false, now);
@@ -478,6 +539,7 @@ mod tests {
                 from: leaders[from],
                 wanted: 9,
                 running,
+                standing: None,
             };
             let knows_all = keeper.reported(leaders.into_iter()) >= Some(5);
             let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
@@ -498,6 +560,7 @@ mod tests {
                 from: PartitionId(3),
                 wanted: 5,
                 running: 0,
+                standing: None,
             };
             let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);
             grant.starts

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_schema::RuleBook;
-use abide_types::{InvocationId, QueueId, Timestamp};
+use abide_types::{InvocationId, PartitionId, QueueId, Timestamp};
 
 use crate::entry::Stage;
+use crate::keeper::{Grant, Need};
 use crate::lane::Position;
 use crate::scheduler::Scheduler;
 use crate::turns::Turn;
@@ -85,40 +86,28 @@ impl Scheduler {
         self.rules.wants_to_ask()
     }
 
-    /// The subjects for which the keeper should grant starts, with the number of invocations that wait and of attempts that run.
-    /// `number` identifies the request. `is_complete` adds all subjects whose running attempts the keeper counts. Without an
-    /// answer, it is repeated at `lost_at`.
+    /// The subjects for which the keeper should grant starts, with what this leader needs. Its partition and a number identify
+    /// the `request`. `is_complete` adds all subjects whose running attempts the keeper counts. Without an answer, it is
+    /// repeated at `lost_at`.
     pub fn ask_keeper(
         &mut self,
-        number: u64,
+        request: (PartitionId, u64),
         is_complete: bool,
         now: Instant,
         lost_at: Instant,
-    ) -> Vec<(String, u32, u32)> {
+    ) -> Vec<(String, Need)> {
         let wanted = |turn: Turn| self.lanes[turn.lane].head.len();
-        self.rules.ask(number, is_complete, wanted, now, lost_at)
+        self.rules.ask(request, is_complete, wanted, now, lost_at)
     }
 
-    /// The keeper has answered request `number` with `starts` starts of a subject. They are valid for `lease` since the
-    /// request.
-    pub fn grant(
-        &mut self,
-        number: u64,
-        (subject, starts): (&str, u32),
-        (lease, ask_again): (Duration, Duration),
-        now: Instant,
-    ) {
+    /// The keeper has answered request `number` with a grant for a subject. It is valid for `lease` since the request.
+    pub fn grant(&mut self, number: u64, grant: (&str, Grant), lease: Duration, now: Instant) {
         self.tickets.advance(now);
-        (self.rules).grant(
-            number,
-            (subject, starts),
-            (lease, ask_again),
-            &mut self.tickets,
-        );
+        self.rules.grant(number, grant, lease, &mut self.tickets);
         self.take_freed();
     }
 
-    /// The keeper says that attempts of a subject have ended elsewhere, so that others can start.
+    /// The keeper says that attempts of a subject have ended elsewhere, or that it needs the standing grant.
     pub fn ask_now(&mut self, subject: &str, now: Instant) {
         self.tickets.advance(now);
         self.rules.ask_now(subject, &mut self.tickets);

@@ -4,6 +4,7 @@
 //! first full one. Only attempts of this leader count, so that a new leader has to restore nothing. Start at [`Rules::block`].
 
 mod level;
+mod usage;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,9 +13,10 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
 use abide_schema::RuleBook;
-use abide_types::{ConcurrencyScope, QueueId, Timestamp};
+use abide_types::{ConcurrencyScope, PartitionId, QueueId, Timestamp};
 
 use self::level::{Context, Level, Room};
+use crate::keeper::{Grant, Need};
 use crate::lane::levels_of;
 use crate::turns::{Tickets, Turn};
 
@@ -168,7 +170,9 @@ impl Rules {
 
     /// Stops counting an attempt.
     pub(crate) fn leave(&mut self, levels: &[String], tickets: &mut Tickets) {
-        levels.iter().for_each(|name| self.level(name).leave());
+        levels
+            .iter()
+            .for_each(|name| self.level(name).leave(tickets.now));
         self.pass_on(levels, tickets);
     }
 
@@ -199,12 +203,12 @@ impl Rules {
     /// See `Scheduler::ask_keeper`. `wanted` returns the number of invocations that a lane could start.
     pub(crate) fn ask(
         &mut self,
-        number: u64,
+        (from, number): (PartitionId, u64),
         is_complete: bool,
         wanted: impl Fn(Turn) -> usize,
         now: Instant,
         lost_at: Instant,
-    ) -> Vec<(String, u32, u32)> {
+    ) -> Vec<(String, Need)> {
         let mut asked = Vec::new();
         if is_complete {
             let counted = (self.levels.iter()).filter(|(_, level)| level.is_counted_by_keeper());
@@ -215,10 +219,15 @@ impl Rules {
                 continue;
             };
             let lanes = (level.blocked.iter()).filter(|turn| level.pause(*turn, now).is_none());
-            let wanted = lanes.map(&wanted).sum::<usize>().min(WANTED_MAX);
-            level.ask(number, now, lost_at);
+            let wanted = lanes.map(&wanted).sum::<usize>().min(WANTED_MAX) as u32;
+            let need = Need {
+                from,
+                wanted,
+                running: level.running,
+                standing: level.ask(number, wanted, now, lost_at),
+            };
             self.alarms.insert((lost_at, name.clone()));
-            asked.push((name, wanted as u32, level.running));
+            asked.push((name, need));
         }
         asked
     }
@@ -227,12 +236,12 @@ impl Rules {
     pub(crate) fn grant(
         &mut self,
         number: u64,
-        (name, starts): (&str, u32),
-        (lease, ask_again): (Duration, Duration),
+        (name, grant): (&str, Grant),
+        lease: Duration,
         tickets: &mut Tickets,
     ) {
         if let Some(level) = self.levels.get_mut(name) {
-            level.grant(number, starts, lease, tickets.now + ask_again);
+            level.grant(number, grant, lease, tickets.now);
             // The keeper has to learn which starts were not used.
             self.alarms.insert((tickets.now + lease, name.to_owned()));
             self.wake_one(name, tickets);

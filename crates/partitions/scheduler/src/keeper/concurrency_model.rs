@@ -140,6 +140,7 @@ impl Space {
                 from,
                 wanted: 1,
                 running: message.running,
+                standing: None,
             };
             let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
             message.answer = Some(grant.starts);

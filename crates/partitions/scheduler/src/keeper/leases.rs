@@ -126,12 +126,17 @@ impl Leases {
     /// a period than were granted in it. The default burst grows with the lease, because a leader asks only once in a round
     /// trip.
     pub(super) fn pace(self, rate: Rate, burst: Option<NonZeroU32>) -> Pace {
-        let late = self.start.as_nanos() / rate.interval().as_nanos().max(1);
-        let late = u32::try_from(late).unwrap_or(u32::MAX);
+        let late = self.starts_within(rate);
         let default = || rate.default_burst().get().max(late.saturating_mul(2));
         let burst = burst.map_or_else(default, NonZeroU32::get);
         let burst = NonZeroU32::new(burst.saturating_sub(late));
         Pace::with_starts(rate.interval(), burst.unwrap_or(NonZeroU32::MIN))
+    }
+
+    /// The number of starts that a rate allows while one is valid.
+    pub(super) fn starts_within(self, rate: Rate) -> u32 {
+        let starts = self.start.as_nanos() / rate.interval().as_nanos().max(1);
+        u32::try_from(starts).unwrap_or(u32::MAX)
     }
 
     fn max(self, other: Self) -> Self {

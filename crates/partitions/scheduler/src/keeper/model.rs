@@ -118,6 +118,7 @@ impl Space {
             from: PartitionId(0),
             wanted: BURST,
             running: 0,
+            standing: None,
         };
         let (grant, _) = (candidate.keeper).answer("service:S", &limits, need, false, now);
         candidate.granted |= grant.starts > 0;

@@ -9,6 +9,8 @@ use abide_probe::{self as probe, Probe};
 use abide_schema::{Limits, Pattern, RuleBook};
 use abide_types::Timestamp;
 
+use super::usage::Usage;
+use crate::keeper::{Grant, Standing};
 use crate::turns::{Precedence, Turn, Turns};
 
 /// Whether an attempt can start.
@@ -44,6 +46,9 @@ struct Granted {
     ask_at: Instant,
     /// Whether the keeper still has to learn that an attempt has ended, because there is a limit on concurrency.
     has_ended: bool,
+    /// The number of attempts that can run, if the grant is a standing one.
+    running_max: Option<u32>,
+    usage: Usage,
 }
 
 /// What a rule allows at the moment.
@@ -59,7 +64,19 @@ struct Allowed {
 impl Granted {
     /// Whether the keeper counts attempts that do not run.
     fn owes_report(&self) -> bool {
-        self.has_ended || self.starts > 0
+        self.has_ended || self.starts > 0 || self.running_max.is_some()
+    }
+
+    /// Whether an attempt can start while `running` others run.
+    fn allows(&self, running: u32, now: Instant) -> bool {
+        self.starts > 0 && now < self.until && self.running_max.is_none_or(|max| running < max)
+    }
+
+    /// Lets a standing grant expire.
+    fn end_standing(&mut self, now: Instant) {
+        if self.running_max.is_some() {
+            self.until = self.until.min(now);
+        }
     }
 }
 
@@ -85,13 +102,19 @@ impl Context {
             Pace::with_starts(rate.interval(), burst)
         });
         let starts = match (pace, former.map(|former| &former.starts)) {
-            (_, Some(Starts::Granted(granted))) if is_shared => Starts::Granted(granted.clone()),
+            (_, Some(Starts::Granted(granted))) if is_shared => {
+                let mut granted = granted.clone();
+                granted.end_standing(now);
+                Starts::Granted(granted)
+            }
             _ if is_shared => Starts::Granted(Granted {
                 starts: 0,
                 until: now,
                 asked: None,
                 ask_at: now,
                 has_ended: false,
+                running_max: None,
+                usage: Usage::new(now),
             }),
             (None, _) => Starts::Unlimited,
             (Some(pace), Some(Starts::Counted(former))) => {
@@ -161,7 +184,7 @@ impl Level {
                 probe::reached(Probe::HeldByRate);
                 Room::At(bucket.opens_at())
             }
-            Starts::Granted(granted) if granted.starts == 0 || granted.until <= now => {
+            Starts::Granted(granted) if !granted.allows(self.running, now) => {
                 Room::Ask(granted.ask_at)
             }
             Starts::Unlimited | Starts::Counted(_) | Starts::Granted(_) => Room::Free,
@@ -180,14 +203,23 @@ impl Level {
     }
 
     /// Notes that request `number` asks the keeper for starts. What was granted before is no longer valid, because the request
-    /// only mentions attempts that run.
-    pub(super) fn ask(&mut self, number: u64, now: Instant, ask_again_at: Instant) {
-        if let Some(Starts::Granted(granted)) = self.starts() {
-            granted.starts = 0;
-            granted.asked = Some((number, now));
-            granted.ask_at = ask_again_at;
-            granted.has_ended = false;
-        }
+    /// only mentions attempts that run. Returns the standing grant to ask for.
+    pub(super) fn ask(
+        &mut self,
+        number: u64,
+        wanted: u32,
+        now: Instant,
+        ask_again_at: Instant,
+    ) -> Option<Standing> {
+        let busy = self.running + wanted;
+        let Some(Starts::Granted(granted)) = self.starts() else {
+            return None;
+        };
+        (granted.starts, granted.running_max) = (0, None);
+        granted.asked = Some((number, now));
+        granted.ask_at = ask_again_at;
+        granted.has_ended = false;
+        granted.usage.expected(busy, now)
     }
 
     /// Whether the keeper should learn now that an attempt has ended, or that granted starts were not used.
@@ -200,8 +232,8 @@ impl Level {
             // The request or its answer was lost.
             return granted.ask_at <= now;
         }
-        let can_start = granted.starts > 0 && now < granted.until;
-        !can_start && granted.owes_report()
+        let is_valid = (granted.starts > 0 || granted.running_max.is_some()) && now < granted.until;
+        !is_valid && granted.owes_report()
     }
 
     /// Whether the keeper counts running attempts.
@@ -212,37 +244,39 @@ impl Level {
     }
 
     /// Accepts the answer to request `number`. The starts are valid for `lease` since the request.
-    pub(super) fn grant(
-        &mut self,
-        number: u64,
-        starts: u32,
-        lease: Duration,
-        ask_again_at: Instant,
-    ) {
+    pub(super) fn grant(&mut self, number: u64, grant: Grant, lease: Duration, now: Instant) {
         if let Some(Starts::Granted(granted)) = self.starts()
             && let Some((_, asked_at)) = granted.asked.take_if(|(asked, _)| *asked == number)
         {
-            granted.starts = starts;
+            let later = grant.standing.map_or(0, |standing| standing.starts);
+            granted.starts = grant.starts.saturating_add(later);
+            granted.running_max = grant.standing.map(|standing| standing.running);
             granted.until = asked_at + lease;
-            granted.ask_at = ask_again_at;
+            granted.ask_at = now + grant.ask_again;
+            granted.usage.lease = lease;
         }
     }
 
-    /// The keeper says that attempts have ended elsewhere.
+    /// The keeper says that attempts have ended elsewhere, or that it needs the standing grant.
     pub(super) fn ask_now(&mut self, now: Instant) {
         if let Some(Starts::Granted(granted)) = self.starts()
             && granted.asked.is_none()
         {
             granted.ask_at = granted.ask_at.min(now);
+            granted.end_standing(now);
         }
     }
 
     /// Counts an attempt that starts now.
     pub(super) fn enter(&mut self, now: Instant) {
         self.running += 1;
+        let running = self.running;
         match self.starts() {
             Some(Starts::Counted(bucket)) => bucket.take(now),
-            Some(Starts::Granted(granted)) => granted.starts = granted.starts.saturating_sub(1),
+            Some(Starts::Granted(granted)) => {
+                granted.starts = granted.starts.saturating_sub(1);
+                granted.usage.count(1, running, now);
+            }
             Some(Starts::Unlimited) | None => {}
         }
     }
@@ -253,11 +287,13 @@ impl Level {
     }
 
     /// Counts the end of an attempt.
-    pub(super) fn leave(&mut self) {
-        self.running = self.running.saturating_sub(1);
+    pub(super) fn leave(&mut self, now: Instant) {
+        let running = self.running;
+        self.running = running.saturating_sub(1);
         let is_counted = self.is_counted_by_keeper();
         if let Some(Starts::Granted(granted)) = self.starts() {
             granted.has_ended |= is_counted;
+            granted.usage.count(0, running, now);
         }
     }
 
@@ -265,7 +301,7 @@ impl Level {
     pub(super) fn refund(&mut self) {
         match self.starts() {
             Some(Starts::Counted(bucket)) => bucket.give_back(),
-            Some(Starts::Granted(granted)) => granted.starts += 1,
+            Some(Starts::Granted(granted)) => granted.starts = granted.starts.saturating_add(1),
             Some(Starts::Unlimited) | None => {}
         }
     }
@@ -282,7 +318,8 @@ impl Level {
         let is_unused = self.running == 0 && self.blocked.is_empty() && !owes_report;
         is_unused.then_some(match starts {
             Some(Starts::Counted(bucket)) => bucket.full_at(),
-            _ => now,
+            Some(Starts::Granted(granted)) => granted.usage.forgotten_at().unwrap_or(now),
+            Some(Starts::Unlimited) | None => now,
         })
     }
 

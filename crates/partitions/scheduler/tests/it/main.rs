@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod keeper;
 mod leader;
 mod properties;
 mod refusals;

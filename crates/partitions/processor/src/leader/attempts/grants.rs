@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_metadata::View;
 use abide_partition_client::millis;
 use abide_rpc::proto::partition as wire;
 use abide_scheduler::Scheduler;
-use abide_scheduler::keeper::{Keeper, LEASES, LeaseControl, Leases, Need};
+use abide_scheduler::keeper::{Grant, Keeper, LEASES, LeaseControl, Leases, Need, Standing};
 use abide_schema::RuleBook;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{Epoch, Feature, PartitionId};
@@ -28,8 +29,13 @@ const LOST_AFTER: Duration = Duration::from_millis(200);
 pub(crate) struct Grants {
     /// Set if this leader is the keeper.
     pub(crate) keeper: Option<(Keeper, LeaseControl)>,
+    reported: Reported,
     requests: Requests,
 }
+
+/// The last result of [`Keeper::reported`], which looks at all partitions, with the version of the metadata for which it holds.
+#[derive(Default)]
+struct Reported(Option<(u64, Option<u64>)>);
 
 /// The requests of a leader to the keeper.
 #[derive(Debug)]
@@ -57,6 +63,7 @@ impl Grants {
         };
         Self {
             keeper: None,
+            reported: Reported::default(),
             requests,
         }
     }
@@ -105,11 +112,12 @@ impl Grants {
             requests.report_at = Some(lost_at);
             requests.report = requests.last;
         }
-        let asked = scheduler.ask_keeper(requests.last, complete, now, lost_at);
-        let subjects = (asked.into_iter()).map(|(subject, wanted, running)| wire::WantedStarts {
+        let asked = scheduler.ask_keeper((partition.id, requests.last), complete, now, lost_at);
+        let subjects = (asked.into_iter()).map(|(subject, need)| wire::WantedStarts {
             subject,
-            wanted,
-            running,
+            wanted: need.wanted,
+            running: need.running,
+            standing: need.standing.map(standing_to_wire),
         });
         let ask = wire::AskForStarts {
             from: partition.id.0.into(),
@@ -127,6 +135,7 @@ impl Grants {
         let now = abide_clock::now();
         let keeper = Keeper::new(stored, appended, now);
         self.keeper = Some((keeper, LeaseControl::new(stored, now)));
+        self.reported = Reported::default();
     }
 
     /// Fits the leases of the keeper to the network and the disks.
@@ -166,34 +175,28 @@ impl Grants {
             // What it reports under rules that this node does not know yet is ignored.
             let rules = ask.rules.min(book.version());
             keeper.hear_all(from, rules, ask.keeper == epoch);
+            self.reported = Reported::default();
         }
-        let reported = {
-            let view = context.views.borrow();
-            let partitions = view.partition_table.partitions.iter();
-            let led = partitions.filter(|(_, entry)| entry.leader.is_some());
-            keeper.reported(led.map(|(partition, _)| *partition))
-        };
+        let reported = self.reported.get(keeper, &context.views.borrow());
         let mut subjects = Vec::with_capacity(ask.subjects.len());
         for asked in ask.subjects {
             let Some((_, rule)) = book.rule(&asked.subject) else {
                 continue;
             };
+            // The leader would apply a standing grant under limits that it was not made for.
+            let standing = asked.standing.filter(|_| ask.rules == book.version());
             let need = Need {
                 from,
                 wanted: asked.wanted,
                 running: asked.running,
+                standing: standing.map(standing_from_wire),
             };
             let knows_all = reported.is_some_and(|version| rule.version <= version);
             let (grant, next) = keeper.answer(&asked.subject, &rule.limits, need, knows_all, now);
             for to in next {
-                let told = wire::GrantStarts {
-                    to: to.0.into(),
-                    subjects: vec![granted(asked.subject.clone(), 0, Duration::ZERO)],
-                    ..Default::default()
-                };
-                context.post(to, wire::post::Kind::GrantStarts(told));
+                context.post(to, call_to_ask(to, &asked.subject));
             }
-            subjects.push(granted(asked.subject, grant.starts, grant.ask_again));
+            subjects.push(granted(asked.subject, grant));
         }
         let wait = keeper.former_starts(now);
         let report_again = match ask.keeper == epoch {
@@ -230,9 +233,12 @@ impl Grants {
         }
         let lease = answer.lease_ms.map_or(LEASES.start, Duration::from_millis);
         for granted in &answer.subjects {
-            let ask_again = Duration::from_millis(granted.ask_again_ms);
-            let granted = (granted.subject.as_str(), granted.starts);
-            scheduler.grant(answer.number, granted, (lease, ask_again), now);
+            let grant = Grant {
+                starts: granted.starts,
+                ask_again: Duration::from_millis(granted.ask_again_ms),
+                standing: granted.standing.map(standing_from_wire),
+            };
+            scheduler.grant(answer.number, (&granted.subject, grant), lease, now);
         }
         let requests = &mut self.requests;
         if answer.keeper > 0 {
@@ -248,6 +254,16 @@ impl Grants {
     }
 }
 
+impl Reported {
+    fn get(&mut self, keeper: &Keeper, view: &View) -> Option<u64> {
+        let partitions = view.partition_table.partitions.iter();
+        let led = partitions.filter(|(_, entry)| entry.leader.is_some());
+        let scan = || (view.version, keeper.reported(led.map(|(id, _)| *id)));
+        self.0.take_if(|(version, _)| *version != view.version);
+        self.0.get_or_insert_with(scan).1
+    }
+}
+
 fn round_trip_to_keeper(partition: &Partition<'_>) -> Duration {
     let view = partition.context.views.borrow();
     let keeper = (view.partition_table.partitions.get(&KEEPER)).and_then(|entry| entry.leader);
@@ -256,10 +272,32 @@ fn round_trip_to_keeper(partition: &Partition<'_>) -> Duration {
     })
 }
 
-fn granted(subject: String, starts: u32, ask_again: Duration) -> wire::GrantedStarts {
+/// The message that makes a leader ask for a subject at once.
+fn call_to_ask(to: PartitionId, subject: &str) -> wire::post::Kind {
+    let subject = wire::GrantedStarts {
+        subject: subject.to_owned(),
+        ..Default::default()
+    };
+    wire::post::Kind::GrantStarts(wire::GrantStarts {
+        to: to.0.into(),
+        subjects: vec![subject],
+        ..Default::default()
+    })
+}
+
+fn granted(subject: String, grant: Grant) -> wire::GrantedStarts {
     wire::GrantedStarts {
         subject,
-        starts,
-        ask_again_ms: millis(ask_again),
+        starts: grant.starts,
+        ask_again_ms: millis(grant.ask_again),
+        standing: grant.standing.map(standing_to_wire),
     }
+}
+
+fn standing_to_wire(Standing { starts, running }: Standing) -> wire::StandingGrant {
+    wire::StandingGrant { starts, running }
+}
+
+fn standing_from_wire(wire::StandingGrant { starts, running }: wire::StandingGrant) -> Standing {
+    Standing { starts, running }
 }
