@@ -14,12 +14,13 @@ use parking_lot::Mutex;
 
 /// An invocation counts half after this time. Much longer than the pauses of an overloaded node.
 const HALF_LIFE: Duration = Duration::from_secs(4);
-/// Time does not reduce the mean load below this, so that low rates are compared by enough invocations.
-const MEAN_LOAD_MIN: f64 = 100.0;
+/// The mean load is at least this for each node that receives reports. Low rates are thus compared by enough invocations, and
+/// reports cost less than one message in six invocations, whatever the number of nodes.
+const LOAD_A_RECEIVER: f64 = 50.0;
 /// A node keeps invocations up to this multiple of the mean load, so that chance and late reports cause little forwarding.
 const TOLERANCE: f64 = 1.15;
-/// It also keeps this many more, which matters for the first invocations.
-const SLACK: f64 = 4.0;
+/// The more its ingress receives beyond that, the fewer it keeps, down to this multiple: chance does not explain such load.
+const TOLERANCE_MIN: f64 = 1.03;
 /// An ingress reports when its choices add up to this part of the mean load: about once a second for a node's share.
 const REPORTED_PART: f64 = 0.125;
 /// A report has a node and a count for each node that was chosen.
@@ -35,6 +36,8 @@ struct Loads {
     own: NodeId,
     /// The nodes that lead partitions.
     nodes: Vec<Load>,
+    /// The invocations that this ingress has received. Older ones count less.
+    received: f64,
     aged_at: Instant,
 }
 
@@ -88,28 +91,33 @@ impl Loads {
         Self {
             own,
             nodes: Vec::new(),
+            received: 0.0,
             aged_at: now,
         }
     }
 
     fn choose(&mut self, nodes: &[NodeId], now: Instant) -> usize {
         if !self.nodes.iter().map(|load| &load.node).eq(nodes) {
-            // All start from zero. Otherwise a node that joins would receive all invocations until it has caught up.
+            // All start equal. Otherwise a node that joins would receive all invocations until it has caught up.
+            self.received = mean_min(nodes.len());
             let idle = |&node| Load {
                 node,
-                recent: 0.0,
+                recent: mean_min(nodes.len()),
                 unreported: 0,
             };
             self.nodes = nodes.iter().map(idle).collect();
         }
         self.age(now);
-        let share = TOLERANCE * self.mean() + SLACK;
+        let mean = self.mean();
+        let excess = (self.received - TOLERANCE * mean).max(0.0);
+        let share = (TOLERANCE * mean - excess).max(TOLERANCE_MIN * mean);
         let loads = || self.nodes.iter().enumerate();
         let own = loads().find(|(_, load)| load.node == self.own && load.recent < share);
         let least = || loads().min_by(|a, b| a.1.recent.total_cmp(&b.1.recent));
         let Some((index, _)) = own.or_else(least) else {
             return 0;
         };
+        self.received += 1.0;
         self.nodes[index].recent += 1.0;
         self.nodes[index].unreported += 1;
         index
@@ -141,10 +149,11 @@ impl Loads {
 
     fn age(&mut self, now: Instant) {
         let passed = now.saturating_duration_since(std::mem::replace(&mut self.aged_at, now));
-        let mean = self.mean();
-        if MEAN_LOAD_MIN < mean {
+        let (mean, mean_min) = (self.mean(), mean_min(self.nodes.len()));
+        if mean_min < mean {
             let factor = (-passed.div_duration_f64(HALF_LIFE)).exp2();
-            let factor = factor.max(MEAN_LOAD_MIN / mean);
+            let factor = factor.max(mean_min / mean);
+            self.received *= factor;
             self.nodes.iter_mut().for_each(|load| load.recent *= factor);
         }
     }
@@ -153,6 +162,11 @@ impl Loads {
         let sum: f64 = self.nodes.iter().map(|load| load.recent).sum();
         sum / self.nodes.len().max(1) as f64
     }
+}
+
+/// The lowest mean load of this number of nodes.
+fn mean_min(nodes: usize) -> f64 {
+    LOAD_A_RECEIVER * (nodes.max(2) - 1) as f64
 }
 
 #[cfg(test)]

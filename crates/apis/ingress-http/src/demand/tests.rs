@@ -17,12 +17,15 @@ struct Cluster {
     reports: VecDeque<(Instant, usize, Bytes)>,
 }
 
-/// What became of some calls, in percent.
+/// What became of some calls.
 #[derive(Debug)]
 struct Shares {
+    calls: usize,
+    /// In percent.
     forwarded: usize,
-    /// The calls of the node with the most.
+    /// The calls of the node with the most, in percent of the mean, rounded up.
     busiest: usize,
+    /// Each goes to all other nodes.
     reports: usize,
 }
 
@@ -39,9 +42,10 @@ impl Cluster {
         }
     }
 
-    /// Sends calls for 20 seconds, and at least 600. `ingress` maps the number of a call to the index of its ingress.
+    /// Sends calls for 20 seconds, and at least 600 for three nodes. `ingress` maps the number of a call to the index of its ingress.
     fn call(&mut self, rate: f64, ingress: impl Fn(usize) -> usize) -> Shares {
-        let calls = ((rate * 20.0) as usize).max(600);
+        let nodes = self.leaders.len();
+        let calls = ((rate * 20.0) as usize).max(100 * nodes * (nodes - 1));
         let (mut forwarded, mut reports) = (0, 0);
         let mut received = vec![0; self.leaders.len()];
         for from in (0..calls).map(ingress) {
@@ -57,8 +61,9 @@ impl Cluster {
         }
         Shares {
             forwarded: 100 * forwarded / calls,
-            busiest: 100 * received.into_iter().max().unwrap_or(0) / calls,
-            reports: 100 * reports / calls,
+            busiest: (100 * nodes * received.into_iter().max().unwrap_or(0)).div_ceil(calls),
+            reports,
+            calls,
         }
     }
 
@@ -101,7 +106,7 @@ fn bursts_and_late_reports_of_overloaded_nodes_cause_little_forwarding() {
 fn load_through_one_node_spreads_at_any_rate() {
     for rate in RATES {
         let shares = Cluster::new(3).call(rate, |_| 0);
-        assert!(shares.busiest < 40, "{rate} a second: {shares:?}");
+        assert!(shares.busiest <= 115, "{rate} a second: {shares:?}");
     }
 }
 
@@ -111,7 +116,7 @@ fn the_choice_follows_a_change_of_the_load() {
         let mut cluster = Cluster::new(3);
         cluster.call(rate, any_of(3));
         let uneven = cluster.call(rate, |_| 1);
-        assert!(uneven.busiest < 45, "{rate} a second: {uneven:?}");
+        assert!(uneven.busiest <= 115, "{rate} a second: {uneven:?}");
         let even = cluster.call(rate, any_of(3));
         assert!(even.forwarded < 5, "{rate} a second: {even:?}");
     }
@@ -120,12 +125,33 @@ fn the_choice_follows_a_change_of_the_load() {
 #[test]
 fn busy_ingresses_share_the_idle_nodes() {
     let shares = Cluster::new(10).call(1000.0, any_of(5));
-    assert!(shares.busiest < 13, "{shares:?}");
+    assert!(shares.busiest <= 115 && shares.forwarded < 60, "{shares:?}");
+}
+
+#[test]
+fn load_through_any_number_of_thirty_nodes_spreads() {
+    for ingresses in [1, 3, 26, 30] {
+        let mut cluster = Cluster::new(30);
+        cluster.call(50.0, any_of(ingresses));
+        let shares = cluster.call(5000.0, any_of(ingresses));
+        assert!(shares.busiest <= 115, "{ingresses}: {shares:?}");
+        assert!(ingresses < 30 || shares.forwarded < 10, "{shares:?}");
+    }
+}
+
+#[test]
+fn reports_of_thirty_nodes_cost_few_messages_at_low_rates_and_no_more_at_high_ones() {
+    let slow = Cluster::new(30).call(50.0, any_of(30));
+    assert!(29 * slow.reports < slow.calls / 6, "{slow:?}");
+    let mut cluster = Cluster::new(30);
+    cluster.call(10_000.0, |call| call % 30);
+    let fast = cluster.call(10_000.0, |call| call % 30);
+    assert!(fast.reports <= 2 * 30 * 20, "two a second: {fast:?}");
 }
 
 #[test]
 fn an_ingress_without_leaders_uses_all_nodes() {
-    assert_eq!(Cluster::new(3).call(50.0, |_| 3).busiest, 33);
+    assert!(Cluster::new(3).call(50.0, |_| 3).busiest <= 101);
 }
 
 #[test]
@@ -135,7 +161,7 @@ fn a_node_that_joins_receives_only_its_share() {
     cluster.call(10_000.0, any_of(2));
     cluster.leaders.push(NodeId(2));
     let shares = cluster.call(30.0, any_of(2));
-    assert!(shares.busiest < 42, "{shares:?}");
+    assert!(shares.busiest <= 115, "{shares:?}");
 }
 
 #[test]
@@ -144,7 +170,10 @@ fn reports_are_much_rarer_than_calls() {
         let mut cluster = Cluster::new(3);
         cluster.call(rate, any_of(3));
         let shares = cluster.call(rate, any_of(3));
-        assert!(shares.reports <= percent_max, "{rate} a second: {shares:?}");
+        assert!(
+            100 * shares.reports / shares.calls <= percent_max,
+            "{rate} a second: {shares:?}"
+        );
     }
 }
 
@@ -153,6 +182,8 @@ fn a_report_that_is_cut_or_names_unknown_nodes_changes_nothing() {
     let mut cluster = Cluster::new(3);
     let loads = &mut cluster.ingresses[0];
     loads.choose(&cluster.leaders, cluster.now);
+    loads.age(cluster.now);
+    let before = loads.mean();
     loads.add_report(Bytes::from_static(&[0xFF; 15]), cluster.now);
-    assert_eq!(loads.nodes.iter().map(|it| it.recent).sum::<f64>(), 1.0);
+    assert!((loads.mean() - before).abs() < 0.001);
 }
