@@ -18,7 +18,7 @@ use abide_partition_client::scan::ScanError;
 use abide_partition_client::schedules::{Change, Schedule};
 use abide_partition_client::summary::{Summary, SummaryFilter};
 use abide_service_protocol::replay::{Recording, Verdict};
-use abide_types::{DeploymentId, Feature, InvocationId, QueueId, Role};
+use abide_types::{DeploymentId, Feature, InvocationId, QueueId, Role, ServiceKeys};
 use async_trait::async_trait;
 use bytes::Bytes;
 
@@ -130,6 +130,9 @@ pub(crate) trait Engine: Send + Sync {
     fn membership(&self) -> Option<Membership>;
     /// Whether all nodes support a feature.
     fn has(&self, feature: Feature) -> bool;
+
+    /// The partition keys of plain services.
+    fn service_keys(&self) -> ServiceKeys;
 }
 
 /// The engine of the cluster that this node belongs to.
@@ -307,5 +310,9 @@ impl Engine for ClusterEngine {
 
     fn has(&self, feature: Feature) -> bool {
         self.metadata.view().has(feature)
+    }
+
+    fn service_keys(&self) -> ServiceKeys {
+        self.metadata.view().service_keys()
     }
 }

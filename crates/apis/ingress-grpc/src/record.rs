@@ -6,7 +6,7 @@ use std::time::Duration;
 use abide_partition_client::api::{NewInvocation, Produced};
 use abide_schema::Schema;
 use abide_types::{
-    ConcurrencyScope, HandlerKind, ServiceKind, Timestamp, check_name, parse_limit_key,
+    ConcurrencyScope, HandlerKind, ServiceKeys, ServiceKind, Timestamp, check_name, parse_limit_key,
 };
 
 use crate::proto::{IngestionDefaults, IngestionInvocation};
@@ -23,6 +23,7 @@ pub(crate) fn invocation(
     record: IngestionInvocation,
     defaults: &IngestionDefaults,
     schema: &Schema,
+    keys: ServiceKeys,
     unique: u128,
     now: Timestamp,
 ) -> Result<Produced, RecordError> {
@@ -54,7 +55,7 @@ pub(crate) fn invocation(
     let scope = flow.as_ref().map(|flow| flow.scope.as_str());
     let target = handler.target(key);
     let invocation = NewInvocation {
-        id: target.scoped_id(scope, idempotency_key.as_deref(), unique),
+        id: target.id(keys, scope, idempotency_key.as_deref(), unique),
         target,
         flow,
         headers: headers(&defaults.headers, record.additional_headers),

@@ -223,7 +223,8 @@ where
         let now = Timestamp::from_system(abide_clock::time_of_day());
         let invocation = {
             let schema = self.context.schema.borrow();
-            record::invocation(record, &self.defaults, &schema, unique, now)
+            let keys = self.context.partitions.service_keys();
+            record::invocation(record, &self.defaults, &schema, keys, unique, now)
         };
         let rejection = |reason| Rejection::Record { offset, reason };
         let mut produced = invocation.map_err(rejection)?;

@@ -2,7 +2,6 @@
 //!
 //! Large futures are in boxes. Otherwise each caller would copy them, also for requests that are refused or do something else.
 
-use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -89,9 +88,9 @@ impl IngressService {
         let permits = options
             .concurrent_requests_max
             .map(|max| Semaphore::new(max.get().min(Semaphore::MAX_PERMITS)));
-        let cores = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
+        let width = options.turn_width;
         Self {
-            turns: Turns::new(partitions.leaders(), partitions.partition_count(), cores),
+            turns: Turns::new(partitions.leaders(), partitions.partition_count(), width),
             demand: Demand::new(partitions.fabric()),
             rate: RateLimiter::new(options.rate),
             options,
@@ -266,7 +265,8 @@ impl IngressService {
         }
         let (schema, grants) = (self.schema(), self.grants(sender));
         grants.allow_path(parts.uri.path())?;
-        match plan::operation(parts, &schema)? {
+        let keys = self.partitions.service_keys();
+        match plan::operation(parts, &schema, keys)? {
             Operation::Invoke(callee) => {
                 grants.allow(&Target::Handler(callee.target()))?;
                 *series = self.metrics.of(&callee.handler.service, callee.mode);
@@ -292,12 +292,12 @@ impl IngressService {
             Operation::GetByBody(read_mode) => {
                 drop(schema);
                 let (body, _memory) = self.read(body).await?;
-                let (id, named) = plan::invocation_in_body(&body)?;
+                let (id, named) = plan::invocation_in_body(&body, keys)?;
                 Box::pin(self.get(sender, read_mode, id, named)).await
             }
             Operation::LookUp => {
                 let (body, _memory) = self.read(body).await?;
-                let (id, _) = plan::invocation_in_body(&body)?;
+                let (id, _) = plan::invocation_in_body(&body, keys)?;
                 Ok(HandledRequest::completed(response::lookup_result(&id)))
             }
             Operation::Awakeable { id, resolve } => {
@@ -330,13 +330,14 @@ impl IngressService {
         body: Bytes,
         sender: &Sender,
     ) -> Result<NewInvocation, IngressError> {
-        let mut arrival = arrival(self.status.state_machine());
+        let (version, keys) = (self.status.state_machine(), self.partitions.service_keys());
+        let mut arrival = arrival(version);
         if callee.has_any_partition() {
             let service = &callee.handler.service;
             let choose = |nodes: &[_]| self.demand.choose(nodes, self.partitions.fabric());
-            arrival.unique = (self.turns).steer(service, arrival.unique, arrival.at, choose);
+            arrival.unique = self.turns.steer(service, arrival, version, choose);
         }
-        let mut invocation = plan::new_invocation(callee, parts, body, arrival)?;
+        let mut invocation = plan::new_invocation(callee, parts, body, arrival, keys)?;
         invocation.client = sender.client().map(str::to_owned);
         self.options.secret_headers.seal(&mut invocation.headers);
         if self.options.tracer.is_on() {

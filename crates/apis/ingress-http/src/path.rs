@@ -8,7 +8,8 @@ use std::borrow::Cow;
 use abide_access::{Handler, Target};
 use abide_schema::{Schema, ServiceView};
 use abide_types::{
-    AwakeableId, HandlerKind, InvocationId, InvocationTarget, LegacyAwakeableId, ServiceKind,
+    AwakeableId, HandlerKind, InvocationId, InvocationTarget, LegacyAwakeableId, ServiceKeys,
+    ServiceKind,
 };
 
 use crate::error::IngressError;
@@ -137,7 +138,11 @@ pub(crate) fn trimmed(path: &str) -> &str {
 }
 
 /// Parses a path.
-pub(crate) fn route<'a>(path: &'a str, schema: &'a Schema) -> Result<Route<'a>, IngressError> {
+pub(crate) fn route<'a>(
+    path: &'a str,
+    schema: &'a Schema,
+    keys: ServiceKeys,
+) -> Result<Route<'a>, IngressError> {
     let path = trimmed(path);
     // These paths cannot be calls: the first has no handler, and only `send` can follow a handler.
     match path {
@@ -152,7 +157,7 @@ pub(crate) fn route<'a>(path: &'a str, schema: &'a Schema) -> Result<Route<'a>, 
     }
     let mut segments = path.split('/');
     match segments.next().unwrap_or_default() {
-        "restate" => restate(segments, schema),
+        "restate" => restate(segments, schema, keys),
         "openapi" => Err(IngressError::NotFound),
         service => {
             let service = schema.service(service)?;
@@ -175,7 +180,11 @@ pub(crate) fn route<'a>(path: &'a str, schema: &'a Schema) -> Result<Route<'a>, 
 
 type Segments<'a> = std::str::Split<'a, char>;
 
-fn restate<'a>(mut segments: Segments<'a>, schema: &'a Schema) -> Result<Route<'a>, IngressError> {
+fn restate<'a>(
+    mut segments: Segments<'a>,
+    schema: &'a Schema,
+    keys: ServiceKeys,
+) -> Result<Route<'a>, IngressError> {
     match segments.next().unwrap_or_default() {
         "call" => invoke(Mode::Call, None, segments, schema),
         "send" => invoke(Mode::Send, None, segments, schema),
@@ -193,7 +202,7 @@ fn restate<'a>(mut segments: Segments<'a>, schema: &'a Schema) -> Result<Route<'
         "status" => get(ReadMode::Status, segments),
         "lookup" if segments.next().is_none() => Ok(Route::LookUp),
         "lookup" => Err(IngressError::ExpectedNewPath),
-        "invocation" => invocation(segments, schema),
+        "invocation" => invocation(segments, schema, keys),
         "workflow" => workflow(segments),
         "awakeables" | "a" => awakeable(segments),
         "health" => Ok(Route::Health),
@@ -269,6 +278,7 @@ fn read_mode(segment: Option<&str>, otherwise: IngressError) -> Result<ReadMode,
 fn invocation<'a>(
     mut segments: Segments<'a>,
     schema: &'a Schema,
+    keys: ServiceKeys,
 ) -> Result<Route<'a>, IngressError> {
     let otherwise = || IngressError::ExpectedInvocationPath;
     let first = segments.next().ok_or_else(otherwise)?;
@@ -281,7 +291,7 @@ fn invocation<'a>(
     let (key, handler) = callee(service, &mut segments, otherwise())?;
     let idempotency_key = segments.next().ok_or_else(otherwise)?;
     let read_mode = read_mode(segments.next(), otherwise())?;
-    let id = idempotent_id(None, &service.name, key, handler, idempotency_key);
+    let id = idempotent_id(keys, None, &service.name, key, handler, idempotency_key);
     let named = NamedHandler {
         service: service.name.clone(),
         handler: Some(handler.to_owned()),
@@ -356,6 +366,7 @@ pub(crate) fn workflow_id(scope: Option<&str>, workflow: &str, key: String) -> I
 /// The id of an invocation with an idempotency key. It depends on the target, but not on the kinds
 /// of service and handler.
 pub(crate) fn idempotent_id(
+    keys: ServiceKeys,
     scope: Option<&str>,
     service: &str,
     key: Option<String>,
@@ -373,7 +384,7 @@ pub(crate) fn idempotent_id(
         service_kind,
         handler_kind,
     };
-    target.scoped_id(scope, Some(idempotency_key), 0)
+    target.id(keys, scope, Some(idempotency_key), 0)
 }
 
 fn decode(segment: &str) -> Result<Cow<'_, str>, IngressError> {

@@ -12,8 +12,8 @@ use abide_partition_client::api::NewInvocation;
 use abide_schema::{ResolvedHandler, Schema, ServiceView};
 use abide_service_protocol::labels;
 use abide_types::{
-    AwakeableId, ConcurrencyScope, HandlerKind, InvocationId, ServiceKind, Timestamp, check_name,
-    generated_key, parse_limit_key,
+    AwakeableId, ConcurrencyScope, HandlerKind, InvocationId, ServiceKeys, ServiceKind, Timestamp,
+    check_name, generated_key, parse_limit_key,
 };
 use bytes::Bytes;
 use http::request::Parts;
@@ -87,8 +87,9 @@ impl Callee<'_> {
 pub(crate) fn operation<'a>(
     parts: &'a Parts,
     schema: &'a Schema,
+    keys: ServiceKeys,
 ) -> Result<Operation<'a>, IngressError> {
-    Ok(match path::route(parts.uri.path(), schema)? {
+    Ok(match path::route(parts.uri.path(), schema, keys)? {
         Route::Invoke {
             service,
             key,
@@ -196,6 +197,7 @@ pub(crate) fn new_invocation(
     parts: &Parts,
     body: Bytes,
     arrival: Arrival,
+    keys: ServiceKeys,
 ) -> Result<NewInvocation, IngressError> {
     let Callee {
         handler,
@@ -230,7 +232,7 @@ pub(crate) fn new_invocation(
     });
     let scope = flow.as_ref().map(|flow| flow.scope.as_str());
     Ok(NewInvocation {
-        id: target.scoped_id(scope, idempotency_key.as_deref(), arrival.unique),
+        id: target.id(keys, scope, idempotency_key.as_deref(), arrival.unique),
         target,
         flow,
         headers,
@@ -311,6 +313,7 @@ enum InvocationSelector {
 /// has to exist.
 pub(crate) fn invocation_in_body(
     body: &[u8],
+    keys: ServiceKeys,
 ) -> Result<(InvocationId, Option<NamedHandler>), IngressError> {
     let checked = |scope: Option<String>| match scope {
         Some(scope) => match check_name(&scope) {
@@ -342,8 +345,14 @@ pub(crate) fn invocation_in_body(
             scope,
         } => {
             let scope = checked(scope)?;
-            let id =
-                path::idempotent_id(scope.as_deref(), &service, key, &handler, &idempotency_key);
+            let id = path::idempotent_id(
+                keys,
+                scope.as_deref(),
+                &service,
+                key,
+                &handler,
+                &idempotency_key,
+            );
             let named = NamedHandler {
                 service,
                 handler: Some(handler),

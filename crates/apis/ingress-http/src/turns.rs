@@ -8,15 +8,17 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use abide_partition_client::Leaders;
-use abide_types::{NodeId, PartitionKey, Timestamp, generated_key, partition_of};
+use abide_types::{
+    Feature, NodeId, PartitionId, ServiceKeys, generated_key, partition_of, with_partition,
+};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use ulid::ULID_LEN;
 
+use crate::plan::Arrival;
+
 /// The length of a turn. Much longer than a call, and short enough to spread the data evenly.
 const TURN_MS: u64 = 4000;
-/// The number of cores that one leader can keep busy.
-const CORES_A_LEADER: usize = 4;
 /// The search for a key ends after this many times the expected tries. A partition can have no keys of a service.
 const TRIES_FACTOR: usize = 8;
 
@@ -38,15 +40,15 @@ struct State {
 #[derive(Default)]
 struct Chosen {
     nodes: Vec<NodeId>,
-    partitions: Vec<Vec<u16>>,
+    partitions: Vec<Vec<PartitionId>>,
 }
 
 impl Turns {
-    /// The turns in a cluster whose nodes have `cores` each.
+    /// The turns of `width` partitions of each node.
     pub(crate) fn new(
         leaders: watch::Receiver<Leaders>,
         partitions: u16,
-        cores: NonZeroUsize,
+        width: NonZeroUsize,
     ) -> Self {
         let state = State {
             leaders,
@@ -55,30 +57,39 @@ impl Turns {
         };
         Self {
             partitions,
-            width: cores.get().div_ceil(CORES_A_LEADER),
+            width: width.get(),
             state: Mutex::new(state),
         }
     }
 
-    /// Returns `unique` or a slightly later ULID. As an idempotency key of `service`, it belongs to a partition that has its turn.
-    /// `choose` returns the index of a node.
+    /// Changes the ULID of an arrival so that, as an idempotency key of `service`, it belongs to a partition that has its turn.
+    /// `version` is that of the state machine, and `choose` returns the index of a node.
     pub(crate) fn steer(
         &self,
         service: &str,
-        unique: u128,
-        at: Timestamp,
+        Arrival { at, unique }: Arrival,
+        version: u32,
         choose: impl FnOnce(&[NodeId]) -> usize,
     ) -> u128 {
         let Some(chosen) = self.chosen(at.0 / TURN_MS) else {
             return unique;
         };
         let chosen = &chosen.partitions[choose(&chosen.nodes)];
+        if !Feature::Spread.is_in(version) {
+            return self.search(service, unique, chosen);
+        }
+        let partition = chosen[unique as usize % chosen.len()];
+        with_partition(unique, service, partition, self.partitions)
+    }
+
+    /// Returns `unique` or a slightly later ULID. Older nodes find the partition of each key by its hash.
+    fn search(&self, service: &str, unique: u128, chosen: &[PartitionId]) -> u128 {
         let tries = TRIES_FACTOR * usize::from(self.partitions) / chosen.len();
         let mut text = [0; ULID_LEN];
         let has_turn = |candidate: &u128| {
             let key = generated_key(*candidate, &mut text);
-            let key = PartitionKey::of_idempotency_key(service, key);
-            chosen.contains(&partition_of(key, self.partitions).0)
+            let key = ServiceKeys::Few.key(service, Some(key), 0);
+            chosen.contains(&partition_of(key, self.partitions))
         };
         (unique..).take(tries).find(has_turn).unwrap_or(unique)
     }
@@ -91,7 +102,7 @@ impl Turns {
             let first = turn as usize * self.width;
             let partitions = nodes.values().map(|led| {
                 let indexes = first..first + self.width.min(led.len());
-                indexes.map(|index| led[index % led.len()].0).collect()
+                indexes.map(|index| led[index % led.len()]).collect()
             });
             let chosen = Chosen {
                 partitions: partitions.collect(),
@@ -104,52 +115,4 @@ impl Turns {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use abide_partition_client::Leader;
-    use abide_types::{Epoch, PartitionId};
-
-    use super::*;
-
-    fn leaders(nodes: u16) -> Leaders {
-        let leader = |partition: u16| Leader {
-            node: NodeId((partition % nodes).into()),
-            epoch: Epoch(1),
-        };
-        (0..24).map(|it| (PartitionId(it), leader(it))).collect()
-    }
-
-    /// The partitions that receive more than a tenth of `count` invocations.
-    fn preferred(turns: &Turns, turn: u64, count: u32) -> Vec<u16> {
-        let mut counts = BTreeMap::<u16, u32>::new();
-        for number in 0..count {
-            let (unique, at) = (u128::from(number) << 32, Timestamp(turn * TURN_MS));
-            let unique = turns.steer("S", unique, at, |nodes| number as usize % nodes.len());
-            let key =
-                PartitionKey::of_idempotency_key("S", generated_key(unique, &mut [0; ULID_LEN]));
-            *counts.entry(partition_of(key, 24).0).or_default() += 1;
-        }
-        counts.retain(|_, received| count / 10 < *received);
-        counts.into_keys().collect()
-    }
-
-    #[test]
-    fn an_ingress_uses_one_partition_of_each_node_in_turn() {
-        let (sender, receiver) = watch::channel(leaders(3));
-        let turns = Turns::new(receiver, 24, NonZeroUsize::MIN);
-        assert_eq!(preferred(&turns, 8, 3), [0, 1, 2]);
-        assert_eq!(preferred(&turns, 9, 100), [3, 4, 5]);
-        sender.send_replace(leaders(2));
-        assert_eq!(preferred(&turns, 9, 100), [18, 19]);
-        sender.send_replace(Leaders::default());
-        assert_eq!(preferred(&turns, 9, 1000), [0; 0]);
-    }
-
-    #[test]
-    fn nodes_with_more_cores_use_more_partitions() {
-        let cores = NonZeroUsize::MIN.saturating_add(7);
-        let turns = Turns::new(watch::channel(leaders(2)).1, 24, cores);
-        assert_eq!(preferred(&turns, 1, 2000), [4, 5, 6, 7]);
-    }
-}
+mod tests;

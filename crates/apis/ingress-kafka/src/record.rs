@@ -2,7 +2,7 @@
 
 use abide_partition_client::api::{NewInvocation, Produced};
 use abide_schema::{ResolveError, Schema, Subscription};
-use abide_types::DeploymentId;
+use abide_types::{DeploymentId, ServiceKeys};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use bytes::Bytes;
@@ -86,6 +86,7 @@ impl Record {
         subscription: &Subscription,
         producer: &[u8],
         schema: &Schema,
+        keys: ServiceKeys,
     ) -> Result<Produced, RecordError> {
         let service = schema.service(&subscription.service)?;
         let handler = schema.resolve_retained(&service.name, &subscription.handler)?;
@@ -107,7 +108,7 @@ impl Record {
         };
         let target = handler.target(key);
         let invocation = NewInvocation {
-            id: target.invocation_id(None, self.unique(producer)),
+            id: target.id(keys, None, None, self.unique(producer)),
             target,
             flow: None,
             headers: self.headers(subscription),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use abide_schema::{Defaults, Discovered, HttpVersion, RegisterOptions, register};
 use abide_service_protocol::manifest;
-use abide_types::{SubscriptionId, Timestamp};
+use abide_types::{SubscriptionId, Timestamp, partition_of};
 use expect_test::expect;
 
 use super::*;
@@ -67,7 +67,7 @@ fn record(key: Option<&'static [u8]>) -> Record {
 fn a_handler_receives_the_origin_of_its_record() {
     let cart = subscription("Cart", "add");
     let produced = record(Some(b"k1"))
-        .invocation(&cart, b"p", &schema())
+        .invocation(&cart, b"p", &schema(), ServiceKeys::Few)
         .unwrap();
     assert_eq!(produced.position, 42);
     assert_eq!(produced.invocation.target.to_string(), "Cart/k1/add");
@@ -92,7 +92,9 @@ fn a_record_gets_the_same_invocation_id_on_every_node() {
     let schema = schema();
     for subscription in [subscription("Cart", "add"), subscription("Mail", "send")] {
         let id = |record: Record, producer: &[u8]| {
-            let produced = record.invocation(&subscription, producer, &schema).unwrap();
+            let produced = record
+                .invocation(&subscription, producer, &schema, ServiceKeys::Few)
+                .unwrap();
             produced.invocation.id
         };
         let first = id(record(Some(b"k")), b"p");
@@ -107,11 +109,27 @@ fn a_record_gets_the_same_invocation_id_on_every_node() {
 }
 
 #[test]
+fn the_records_of_a_topic_spread_over_thirty_nodes() {
+    let (schema, mail) = (schema(), subscription("Mail", "send"));
+    let mut nodes = [0; 30];
+    for offset in 0..30_000 {
+        let record = Record {
+            offset,
+            ..record(None)
+        };
+        let produced = record.invocation(&mail, b"p", &schema, ServiceKeys::of_new_cluster(240));
+        let key = produced.unwrap().invocation.id.partition_key();
+        nodes[usize::from(partition_of(key, 240).0) % 30] += 1;
+    }
+    assert!(nodes.iter().all(|calls| *calls <= 1150), "{nodes:?}");
+}
+
+#[test]
 fn only_keyed_services_need_a_valid_key() {
     let schema = schema();
     let cart = subscription("Cart", "add");
     let target = |subscription: &Subscription, key| {
-        let produced = record(key).invocation(subscription, b"p", &schema)?;
+        let produced = record(key).invocation(subscription, b"p", &schema, ServiceKeys::Few)?;
         Ok::<_, RecordError>(produced.invocation.target.to_string())
     };
     assert_eq!(target(&cart, None).unwrap(), "Cart//add");

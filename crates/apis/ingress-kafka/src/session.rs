@@ -316,8 +316,9 @@ impl<'a> Session<'a> {
         };
         let subscription = &self.reader.subscription;
         let schema = self.reader.schema.borrow().clone();
+        let keys = self.reader.partitions.service_keys();
         while let Some(record) = assigned.held.front() {
-            match record.invocation(subscription, &assigned.producer.id, &schema) {
+            match record.invocation(subscription, &assigned.producer.id, &schema, keys) {
                 Ok(mut produced) => {
                     let secret_headers = &self.reader.options.secret_headers;
                     secret_headers.seal(&mut produced.invocation.headers);

@@ -76,6 +76,8 @@ features! {
     History = Version(7),
     /// Large values of states and results are stored once, and rows refer to them.
     SharedValues = Version(7),
+    /// A generated idempotency key can select its partition, and plain services can have many partition keys.
+    Spread = Version(7),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The journals of log servers have salted checksums.
@@ -102,6 +104,14 @@ impl Feature {
     /// Whether it is part of a version of the state machine. An announced feature is part of none.
     pub const fn is_in(self, version: u32) -> bool {
         matches!(self.since(), Since::Version(since) if since <= version)
+    }
+
+    /// The first version of the state machine that has it.
+    pub const fn version(self) -> Option<u32> {
+        match self.since() {
+            Since::Version(since) => Some(since),
+            Since::Announced(_) => None,
+        }
     }
 
     /// The name by which nodes announce it, unless it belongs to the state machine.

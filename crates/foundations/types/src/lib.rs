@@ -23,11 +23,11 @@ pub use concurrency_scope::{
 };
 pub use error_chain::error_chain;
 pub use feature::Feature;
-pub use generated_key::{generated_key, parse_generated_key, with_mark};
+pub use generated_key::{generated_key, parse_generated_key, with_mark, with_partition};
 pub use ids::{
     AwakeableId, DeploymentId, InvocationId, LegacyAwakeableId, QueueId, RunTag, SubscriptionId,
 };
-pub use partitioning::{PartitionId, PartitionKey, partition_of, partition_range};
+pub use partitioning::{PartitionId, PartitionKey, ServiceKeys, partition_of, partition_range};
 pub use position::{Epoch, Generation, Lsn, NodeId, NodeIncarnation};
 pub use replication::{ReplicationParseError, ReplicationSpec};
 pub use role::{Role, RoleError};

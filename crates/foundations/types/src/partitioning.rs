@@ -16,8 +16,42 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// Number of partition keys for the invocations of a plain service.
+/// The number of [`ServiceKeys::Few`].
 const SERVICE_BUCKETS: u64 = 512;
+/// The number of [`ServiceKeys::Many`] is this power of two. More keys would scatter the rows of a partition.
+const MANY_KEYS_BITS: u32 = 14;
+/// Up to this number of partitions, a new cluster has [`ServiceKeys::Few`].
+const FEW_KEYS_PARTITIONS_MAX: u16 = 24;
+
+/// The partition keys of a plain service. Fixed when a cluster is provisioned, because idempotency keys and records of other
+/// systems have to reach the same partition each time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum ServiceKeys {
+    /// 512 hashes, which give the same ids as in Restate. They are too uneven for many partitions.
+    #[default]
+    Few,
+    /// 16,384 keys at equal distances.
+    Many,
+}
+
+impl ServiceKeys {
+    /// The keys of a new cluster with this number of partitions.
+    pub const fn of_new_cluster(partitions: u16) -> Self {
+        match partitions <= FEW_KEYS_PARTITIONS_MAX {
+            true => Self::Few,
+            false => Self::Many,
+        }
+    }
+
+    /// The key of an invocation of `service`. Without an idempotency key, `random` selects it.
+    pub fn key(self, service: &str, idempotency_key: Option<&str>, random: u64) -> PartitionKey {
+        let number = idempotency_key.map_or(random, |key| hash_parts(&[key], None));
+        match self {
+            Self::Few => PartitionKey::of_bucket(service, number),
+            Self::Many => PartitionKey::spaced(service, number, MANY_KEYS_BITS),
+        }
+    }
+}
 
 /// A 64-bit hash that determines the partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -47,14 +81,12 @@ impl PartitionKey {
         Self(hash_parts(&[scope], None))
     }
 
-    /// The key of an invocation of a plain service with an idempotency key.
-    pub fn of_idempotency_key(service: &str, idempotency_key: &str) -> Self {
-        Self::of_bucket(service, hash_parts(&[idempotency_key], None))
+    /// One of 2^`width` keys of a plain service at equal distances. It begins with the last `width` bits of `number`.
+    pub(crate) fn spaced(service: &str, number: u64, width: u32) -> Self {
+        Self(number << (u64::BITS - width) | Self::of_bucket(service, 0).0 >> width)
     }
 
-    /// The key of an invocation of a plain service without an idempotency key. `random` distributes
-    /// invocations over the buckets.
-    pub fn of_bucket(service: &str, random: u64) -> Self {
+    fn of_bucket(service: &str, random: u64) -> Self {
         Self(hash_parts(
             &[service, "unscoped/service"],
             Some(random % SERVICE_BUCKETS),
@@ -108,10 +140,24 @@ mod tests {
     fn hashes_match_the_reference() {
         assert_eq!(PartitionKey::of_key("k1").0, 0x548a_e3cb_a540_55b3);
         assert_eq!(
-            PartitionKey::of_idempotency_key("greeter", "k10").0,
+            ServiceKeys::Few.key("greeter", Some("k10"), 0).0,
             0x38c3_2fd8_c406_c8f8
         );
         assert_eq!(PartitionKey::of_scope("tenA").0, 0x4fc3_ea43_0fc5_3530);
+    }
+
+    #[test]
+    fn many_keys_reach_all_partitions_equally() {
+        for (service, count) in [("greeter", 25), ("Cart", 240), ("mail", 960)] {
+            let mut keys = vec![0; usize::from(count)];
+            for number in 0..1 << MANY_KEYS_BITS {
+                let key = ServiceKeys::of_new_cluster(count).key(service, None, number);
+                keys[usize::from(partition_of(key, count).0)] += 1;
+            }
+            let least = (1 << MANY_KEYS_BITS) / count;
+            assert!(keys.iter().all(|it| (least..=least + 1).contains(it)));
+        }
+        assert_eq!(ServiceKeys::of_new_cluster(24), ServiceKeys::Few);
     }
 
     proptest! {

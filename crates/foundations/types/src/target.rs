@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use crate::generated_key::{TIME_BYTES, parse_generated_key};
+use crate::generated_key::{TIME_BYTES, parse_generated_key, selected_partition_key};
 use crate::ids::InvocationId;
-use crate::partitioning::{PartitionKey, named_uuid};
+use crate::partitioning::{PartitionKey, ServiceKeys, named_uuid};
 
 /// The type of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -61,18 +61,46 @@ pub struct InvocationTarget {
 }
 
 impl InvocationTarget {
-    /// Creates the ID of an invocation of this target. Workflow runs and calls with an idempotency
-    /// key have deterministic IDs, so that a retry finds the existing invocation. For other calls,
-    /// the first eight bytes of `random` select the bucket of a plain service, and all of it is the
-    /// UUID.
+    /// Creates the ID of an invocation of this target in a cluster with `keys`. Workflow runs and calls with an idempotency
+    /// key have deterministic IDs, so that a retry finds the existing invocation. For other calls, the last bits of `random`
+    /// select the partition key of a plain service, and all of it is the UUID.
+    ///
+    /// The same target and key identify different invocations in different scopes. All invocations of a scope belong to one
+    /// partition, which can therefore count them.
+    pub fn id(
+        &self,
+        keys: ServiceKeys,
+        scope: Option<&str>,
+        idempotency_key: Option<&str>,
+        random: u128,
+    ) -> InvocationId {
+        let id = self.ordered_id(scope, idempotency_key, random);
+        if scope.is_some() || self.key.is_some() {
+            return id;
+        }
+        let selected = (idempotency_key.and_then(parse_generated_key))
+            .and_then(|ulid| selected_partition_key(ulid, &self.service));
+        let key = || keys.key(&self.service, idempotency_key, random as u64);
+        InvocationId::new(selected.unwrap_or_else(key), id.uuid())
+    }
+
+    /// As [`Self::scoped_id`], without a scope.
     pub fn invocation_id(&self, idempotency_key: Option<&str>, random: u128) -> InvocationId {
         self.scoped_id(None, idempotency_key, random)
     }
 
-    /// As [`Self::invocation_id`], within a scope. The same target and key identify different
-    /// invocations in different scopes. All invocations of a scope belong to one partition, which
-    /// can therefore count them.
+    /// As [`Self::id`] with [`ServiceKeys::Few`]. Right in each cluster if the invocation has a key or a scope.
     pub fn scoped_id(
+        &self,
+        scope: Option<&str>,
+        idempotency_key: Option<&str>,
+        random: u128,
+    ) -> InvocationId {
+        self.id(ServiceKeys::Few, scope, idempotency_key, random)
+    }
+
+    /// As [`Self::scoped_id`] in the version in which no generated idempotency key selects its partition.
+    pub fn ordered_id(
         &self,
         scope: Option<&str>,
         idempotency_key: Option<&str>,
@@ -106,11 +134,10 @@ impl InvocationTarget {
         } else {
             random.to_be_bytes()
         };
-        let partition_key = match (scope, key, idempotency_key) {
-            (Some(scope), ..) => PartitionKey::of_scope(scope),
-            (None, Some(key), _) => PartitionKey::of_key(key),
-            (None, None, Some(key)) => PartitionKey::of_idempotency_key(&self.service, key),
-            (None, None, None) => PartitionKey::of_bucket(&self.service, random as u64),
+        let partition_key = match (scope, key) {
+            (Some(scope), _) => PartitionKey::of_scope(scope),
+            (None, Some(key)) => PartitionKey::of_key(key),
+            (None, None) => ServiceKeys::Few.key(&self.service, idempotency_key, random as u64),
         };
         InvocationId::new(partition_key, uuid)
     }
@@ -190,6 +217,27 @@ mod tests {
             object.invocation_id(Some("k10"), 7).to_string(),
             "inv_1foAirY4KKzi2z575de9oJaWADn6BWZ4Kk"
         );
+    }
+
+    #[test]
+    fn keys_that_released_versions_have_generated_keep_their_ids() {
+        let service = target("greeter", None, "greet", HandlerKind::Plain);
+        for key in ["01KD000000abde00000000000X", "07ZZZZZZZZabdeZZZZZZZZZZZZ"] {
+            let id = service.invocation_id(Some(key), 0);
+            assert_eq!(id, service.ordered_id(None, Some(key), 0));
+            let hashed = ServiceKeys::Few.key("greeter", Some(key), 0);
+            assert_eq!(id.partition_key(), hashed);
+        }
+    }
+
+    #[test]
+    fn a_generated_key_does_not_move_an_object_or_a_scope() {
+        let key = Some("20KD000000abde00000000000X");
+        let object = target("counter", Some("k1"), "add", HandlerKind::Exclusive);
+        let id = object.invocation_id(key, 0);
+        assert_eq!(id.partition_key(), PartitionKey::of_key("k1"));
+        let service = target("greeter", None, "greet", HandlerKind::Plain);
+        assert!(service.is_in_scope(service.scoped_id(Some("eu"), key, 0), "eu"));
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub mod keys {
     pub const HEADER_KEY: &str = "header-key";
     /// The schedule of backups, and how the last one has ended.
     pub const BACKUPS: &str = "backups";
+    /// Exists if the cluster was provisioned with [`ServiceKeys::Many`](abide_types::ServiceKeys::Many).
+    pub const MANY_SERVICE_KEYS: &str = "many-service-keys";
     /// Exists while a restored cluster must not call services.
     pub const PAUSED: &str = "paused";
 

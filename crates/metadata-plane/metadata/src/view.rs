@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use abide_types::Feature;
+use abide_types::{Feature, ServiceKeys};
 
 use crate::documents::{
-    ClusterDocument, Document, Nodes, PartitionRules, PartitionTable, Versioned,
+    ClusterDocument, Document, Nodes, PartitionRules, PartitionTable, Versioned, keys,
 };
 
 /// A consistent snapshot of all documents. It may be outdated, but its version never decreases.
@@ -34,6 +34,11 @@ impl View {
     /// Whether all nodes are known to support a feature.
     pub fn has(&self, feature: Feature) -> bool {
         (self.cluster.as_ref()).is_some_and(|cluster| cluster.has(feature))
+    }
+
+    /// The partition keys of plain services. They never change once the cluster is known.
+    pub fn service_keys(&self) -> ServiceKeys {
+        (self.raw(keys::MANY_SERVICE_KEYS)).map_or(ServiceKeys::Few, |_| ServiceKeys::Many)
     }
 
     /// The value of `key`.

@@ -83,6 +83,12 @@ fn check(key: &str, before: Option<&Versioned>, new: &Versioned) -> Result<(), O
                 what: "the key for headers",
             });
         }
+        // Idempotency keys would not find their invocations any more.
+        keys::MANY_SERVICE_KEYS => {
+            return Err(OperationError::Fixed {
+                what: "the number of partition keys",
+            });
+        }
         keys::ACCESS => {
             Tokens::from_json(&new.value).map_err(|error| invalid(error.to_string()))?;
         }

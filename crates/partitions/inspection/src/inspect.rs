@@ -78,7 +78,7 @@ pub async fn inspect(
             .for_each_row(partition, page_of(vec![range]), |row| {
                 bytes += row.value.len();
                 let entry = decode_entry(partition, row.value)?;
-                outline.add(&entry);
+                outline.add(&entry, client.service_keys());
                 if detail == Detail::Entries && bytes <= JOURNAL_BYTES_MAX {
                     journal.push(entry);
                 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use abide_service_protocol::awaiting::IsFailure;
 use abide_service_protocol::{Command, Notification, NotificationId, NotificationResult, RawEntry};
 use abide_state_machine::{VERSION, attach_target_id};
-use abide_types::{InvocationId, Timestamp};
+use abide_types::{InvocationId, ServiceKeys, Timestamp};
 
 /// The open steps and the results of a journal.
 #[derive(Debug, Clone, Default)]
@@ -39,12 +39,12 @@ pub(crate) enum OpenStep {
 }
 
 impl Outline {
-    /// Adds the next entry.
-    pub(crate) fn add(&mut self, entry: &RawEntry) {
+    /// Adds the next entry of a journal in a cluster with `keys`.
+    pub(crate) fn add(&mut self, entry: &RawEntry, keys: ServiceKeys) {
         self.last = None;
         if entry.is_command() {
             self.late_awakeables.clear();
-            if let Some((completion, step)) = self.step_of(entry) {
+            if let Some((completion, step)) = self.step_of(entry, keys) {
                 self.last = Some(completion);
                 self.open.insert(completion, step);
             }
@@ -53,7 +53,7 @@ impl Outline {
         }
     }
 
-    fn step_of(&mut self, entry: &RawEntry) -> Option<(u32, OpenStep)> {
+    fn step_of(&mut self, entry: &RawEntry, keys: ServiceKeys) -> Option<(u32, OpenStep)> {
         Some(match Command::decode(entry).ok()? {
             Command::Run { completion } => (completion, OpenStep::Run(entry.command_name())),
             Command::Sleep {
@@ -62,7 +62,7 @@ impl Outline {
             } => (completion, OpenStep::Sleep(wake_up_at)),
             Command::GetPromise { key, completion } => (completion, OpenStep::Promise(key)),
             Command::AttachInvocation { target, completion } => {
-                let (callee, is_keyed) = (Some(attach_target_id(&target, VERSION)), true);
+                let (callee, is_keyed) = (Some(attach_target_id(&target, VERSION, keys)), true);
                 (completion, OpenStep::Call { callee, is_keyed })
             }
             Command::Call(call) => {

@@ -16,8 +16,8 @@ use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
 use abide_service_protocol::{Failure, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
-    AwakeableId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKind,
-    Timestamp, partition_of,
+    AwakeableId, HandlerKind, InvocationId, PartitionId, PartitionKey, QueueId, ServiceKeys,
+    ServiceKind, Timestamp, partition_of,
 };
 use bytes::Bytes;
 use tokio::sync::{Mutex, watch};
@@ -52,6 +52,7 @@ pub trait LocalPartitions: Send + Sync + 'static {
 pub struct PartitionClient {
     inner: Arc<Inner>,
     leader_timeout: Duration,
+    service_keys: ServiceKeys,
 }
 
 struct Inner {
@@ -85,6 +86,7 @@ impl PartitionClient {
                 committed_after: (0..partitions).map(|_| Mutex::default()).collect(),
             }),
             leader_timeout,
+            service_keys: ServiceKeys::Few,
         }
     }
 
@@ -94,6 +96,19 @@ impl PartitionClient {
             leader_timeout,
             ..self
         }
+    }
+
+    /// Sets the partition keys with which the cluster was provisioned.
+    pub fn with_service_keys(self, service_keys: ServiceKeys) -> Self {
+        Self {
+            service_keys,
+            ..self
+        }
+    }
+
+    /// The partition keys of plain services, from which the ids of their invocations are derived.
+    pub fn service_keys(&self) -> ServiceKeys {
+        self.service_keys
     }
 
     /// The connections to the other nodes.

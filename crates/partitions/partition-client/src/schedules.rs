@@ -12,7 +12,7 @@ pub use abide_state_machine::proto::{
     SkipReason,
 };
 use abide_state_machine::{proto as state, schedule_id};
-use abide_types::{HandlerKind, InvocationId, InvocationTarget, PartitionId};
+use abide_types::{HandlerKind, InvocationId, InvocationTarget, PartitionId, ServiceKeys};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -57,6 +57,7 @@ impl Run {
     /// Resolves the handler with the current schema. `time` distinguishes the runs of a schedule.
     pub fn new(
         schema: &Schema,
+        keys: ServiceKeys,
         name: &str,
         definition: &state::ScheduleDefinition,
         time: &str,
@@ -73,7 +74,7 @@ impl Run {
         };
         let target = handler.target(key);
         Ok(Self {
-            id: target.invocation_id(idempotency_key.as_deref(), 0),
+            id: target.id(keys, None, idempotency_key.as_deref(), 0),
             target,
             retention: handler.retention(true),
             idempotency_key,

@@ -8,8 +8,8 @@ use abide_service_protocol::{
     OneWayCall, Outcome, RawEntry, SignalId, SignalResult,
 };
 use abide_types::{
-    Feature, HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKind, Timestamp,
-    parse_limit_key,
+    Feature, HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKeys, ServiceKind,
+    Timestamp, parse_limit_key,
 };
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
@@ -22,6 +22,7 @@ use crate::lifecycle::read_outcome;
 use crate::proto::{self, Invocation, Sink, SinkKind, Status, attempt_effect};
 use crate::state_rows::StateValue;
 use crate::store::StoreError;
+use crate::term::Term;
 
 /// The first calls of a handler to plain services stay in the caller's partition, which avoids the
 /// outbox and a commit in another partition. Further calls are distributed over the cluster.
@@ -287,7 +288,7 @@ impl Transaction<'_> {
             &callee,
             flow.as_deref(),
             request.idempotency_key.as_deref(),
-            self.term.version,
+            self.term,
         );
         self.notify(
             id,
@@ -365,7 +366,7 @@ impl Transaction<'_> {
         completion: u32,
         kind: SinkKind,
     ) {
-        let target = attach_target_id(target, self.term.version);
+        let target = attach_target_id(target, self.term.version, self.term.service_keys);
         self.send(
             &target,
             proto::message::Kind::Attach(proto::Attach {
@@ -473,7 +474,7 @@ fn callee_id(
     callee: &proto::Callee,
     flow: Option<&proto::ConcurrencyScope>,
     idempotency_key: Option<&str>,
-    version: u32,
+    term: Term,
 ) -> InvocationId {
     let mut seed = [0; InvocationId::LENGTH + 12];
     seed[..24].copy_from_slice(&id.to_bytes());
@@ -487,25 +488,36 @@ fn callee_id(
         return InvocationId::new(id.partition_key(), random.to_be_bytes());
     }
     let scope = flow.map(|flow| flow.scope.as_str());
-    id_in(version, &target, scope, idempotency_key, random)
+    // Without an idempotency key, only this journal has to find the callee again.
+    let keys = idempotency_key.map_or(ServiceKeys::Many, |_| term.service_keys);
+    id_in(
+        (term.version, keys),
+        &target,
+        scope,
+        idempotency_key,
+        random,
+    )
 }
 
 /// The id that all replicas of a version derive.
 fn id_in(
-    version: u32,
+    (version, keys): (u32, ServiceKeys),
     target: &InvocationTarget,
     scope: Option<&str>,
     idempotency_key: Option<&str>,
     random: u128,
 ) -> InvocationId {
-    match !Feature::OrderedIds.is_in(version) {
-        true => target.hashed_id(scope, idempotency_key, random),
-        false => target.scoped_id(scope, idempotency_key, random),
+    if Feature::Spread.is_in(version) {
+        target.id(keys, scope, idempotency_key, random)
+    } else if Feature::OrderedIds.is_in(version) {
+        target.ordered_id(scope, idempotency_key, random)
+    } else {
+        target.hashed_id(scope, idempotency_key, random)
     }
 }
 
 /// The id of the described invocation, which need not exist, in a version of the state machine.
-pub fn attach_target_id(target: &AttachTarget, version: u32) -> InvocationId {
+pub fn attach_target_id(target: &AttachTarget, version: u32, keys: ServiceKeys) -> InvocationId {
     match target {
         AttachTarget::Invocation(id) => *id,
         AttachTarget::Idempotent {
@@ -526,7 +538,13 @@ pub fn attach_target_id(target: &AttachTarget, version: u32) -> InvocationId {
                 },
                 handler_kind: HandlerKind::Shared,
             };
-            id_in(version, &target, scope.as_deref(), Some(idempotency_key), 0)
+            id_in(
+                (version, keys),
+                &target,
+                scope.as_deref(),
+                Some(idempotency_key),
+                0,
+            )
         }
         AttachTarget::Workflow {
             workflow,
@@ -548,6 +566,42 @@ impl From<SignalId> for proto::signal::Signal {
         match signal {
             SignalId::Index(index) => Self::Index(index),
             SignalId::Name(name) => Self::Name(name),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use abide_types::{PartitionKey, partition_of};
+
+    use super::*;
+
+    #[test]
+    fn the_calls_of_one_handler_spread_over_thirty_nodes() {
+        let (caller, row) = (
+            InvocationId::new(PartitionKey(1), [2; 16]),
+            Invocation::default(),
+        );
+        let mut term = Term::default();
+        term.version = crate::VERSION;
+        for service in ["S", "greeter", "Checkout"] {
+            let target = InvocationTarget {
+                service: service.to_owned(),
+                key: None,
+                handler: "run".to_owned(),
+                service_kind: ServiceKind::Service,
+                handler_kind: HandlerKind::Plain,
+            };
+            let callee = proto::Callee {
+                target: Some((&target).into()),
+                ..Default::default()
+            };
+            let mut nodes = [0; 30];
+            for index in 0..60_000 {
+                let id = callee_id(&caller, &row, index, &callee, None, None, term);
+                nodes[usize::from(partition_of(id.partition_key(), 240).0) % 30] += 1;
+            }
+            assert!(nodes.iter().all(|calls| *calls <= 2300), "{nodes:?}");
         }
     }
 }

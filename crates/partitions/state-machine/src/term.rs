@@ -1,6 +1,6 @@
 //! What the current leader has announced: the version of the behaviour, and the number of its term.
 
-use abide_types::{Epoch, Feature, Lsn};
+use abide_types::{Epoch, Feature, Lsn, ServiceKeys};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use crate::keys::{self, Table};
@@ -27,6 +27,8 @@ pub(crate) struct Term {
     epoch: u64,
     /// The last leases that this leader or a former one has announced.
     pub(crate) keeper_leases: Option<KeeperLeases>,
+    /// The partition keys of plain services in this cluster.
+    pub(crate) service_keys: ServiceKeys,
 }
 
 impl Term {
@@ -55,6 +57,10 @@ impl Term {
             keeper_leases: (announce.keeper_leases)
                 .filter(|_| Feature::KeeperLeases.is_in(version))
                 .or(self.keeper_leases),
+            service_keys: match announce.has_many_service_keys && Feature::Spread.is_in(version) {
+                true => ServiceKeys::Many,
+                false => self.service_keys,
+            },
         })
     }
 
@@ -68,13 +74,16 @@ impl Term {
     }
 
     pub(crate) fn to_bytes(self) -> Bytes {
-        let mut row = BytesMut::with_capacity(28);
+        let mut row = BytesMut::with_capacity(29);
         row.put_u32(self.version);
         row.put_u64(self.number);
         row.put_u64(self.epoch);
         if let Some(leases) = self.keeper_leases {
             row.put_u32(leases.start_ms);
             row.put_u32(leases.keeper_ms);
+        }
+        if self.service_keys == ServiceKeys::Many {
+            row.put_u8(1);
         }
         row.freeze()
     }
@@ -84,12 +93,17 @@ impl Term {
             version: row.try_get_u32().ok()?,
             number: row.try_get_u64().ok()?,
             epoch: row.try_get_u64().ok()?,
-            keeper_leases: match row.is_empty() {
+            keeper_leases: match row.len() <= 1 {
                 true => None,
                 false => Some(KeeperLeases {
                     start_ms: row.try_get_u32().ok()?,
                     keeper_ms: row.try_get_u32().ok()?,
                 }),
+            },
+            service_keys: match row {
+                [] => ServiceKeys::Few,
+                [1] => ServiceKeys::Many,
+                _ => return None,
             },
         })
     }
@@ -137,6 +151,22 @@ mod tests {
         let next = announce(with_leases(6), 2, 6).expect("version 6 has terms");
         assert_eq!(next.keeper_leases, keeper_leases);
         assert_eq!(Term::from_bytes(&next.to_bytes()), Some(next));
+    }
+
+    #[test]
+    fn the_keys_of_services_are_stored_and_never_change_back() {
+        for keeper_leases in [None, Some(KeeperLeases::default())] {
+            let first = Term::default().after(&AnnounceLeader {
+                state_machine_version: 7,
+                keeper_leases,
+                has_many_service_keys: true,
+                ..Default::default()
+            });
+            let next = first.and_then(|first| announce(first, 2, 7));
+            let next = next.expect("version 7 has terms");
+            assert_eq!(next.service_keys, ServiceKeys::Many);
+            assert_eq!(Term::from_bytes(&next.to_bytes()), Some(next));
+        }
     }
 
     #[test]

@@ -371,6 +371,7 @@ async fn trigger(
     let unique = ulid::Ulid::generate();
     let run = Run::new(
         &context.schema(),
+        context.engine.service_keys(),
         &name,
         &definition,
         &format!("{}-{unique}", text_of(now())),

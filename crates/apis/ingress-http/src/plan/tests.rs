@@ -26,12 +26,12 @@ fn parts(method: &str, path: &str, headers: &[(&str, &str)]) -> Parts {
 fn plan(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> String {
     let parts = parts(method, path, headers);
     let schema = schema();
-    let planned = operation(&parts, &schema).and_then(|operation| {
+    let planned = operation(&parts, &schema, ServiceKeys::Few).and_then(|operation| {
         Ok(match operation {
             Operation::Invoke(callee) => {
                 let mode = callee.mode;
                 let body = Bytes::copy_from_slice(body.as_bytes());
-                let new = new_invocation(callee, &parts, body, ARRIVAL)?;
+                let new = new_invocation(callee, &parts, body, ARRIVAL, ServiceKeys::Few)?;
                 let at = new
                     .execute_at
                     .map(|at| format!(" at {}", at.0))
@@ -52,10 +52,16 @@ fn plan(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Strin
             }
             Operation::Get { read_mode, id, .. } => format!("{read_mode:?} {id}"),
             Operation::GetByBody(read_mode) => {
-                format!("{read_mode:?} {}", invocation_in_body(body.as_bytes())?.0)
+                format!(
+                    "{read_mode:?} {}",
+                    invocation_in_body(body.as_bytes(), ServiceKeys::Few)?.0
+                )
             }
             Operation::LookUp => {
-                format!("LookUp {}", invocation_in_body(body.as_bytes())?.0)
+                format!(
+                    "LookUp {}",
+                    invocation_in_body(body.as_bytes(), ServiceKeys::Few)?.0
+                )
             }
             Operation::Awakeable { id: None, .. } => "nothing".to_owned(),
             Operation::Awakeable {
@@ -427,10 +433,10 @@ fn headers_can_be_in_utf8_or_latin_1() {
         for name in ["idempotency-key", "x-abide-label-customer"] {
             (parts.headers).insert(name, HeaderValue::from_bytes(value).unwrap());
         }
-        let Ok(Operation::Invoke(callee)) = operation(&parts, &schema) else {
+        let Ok(Operation::Invoke(callee)) = operation(&parts, &schema, ServiceKeys::Few) else {
             panic!("expected a call");
         };
-        new_invocation(callee, &parts, Bytes::new(), ARRIVAL).unwrap()
+        new_invocation(callee, &parts, Bytes::new(), ARRIVAL, ServiceKeys::Few).unwrap()
     };
     let (utf8, latin_1) = (invocation("Müller".as_bytes()), invocation(b"M\xFCller"));
     assert_eq!(utf8.idempotency_key.as_deref(), Some("Müller"));
@@ -443,10 +449,11 @@ fn the_id_depends_on_the_idempotency_key() {
     let schema = schema();
     let id = |headers: &[(&str, &str)]| {
         let parts = parts("POST", "/greeter/greet", headers);
-        let Operation::Invoke(callee) = operation(&parts, &schema).unwrap() else {
+        let Operation::Invoke(callee) = operation(&parts, &schema, ServiceKeys::Few).unwrap()
+        else {
             panic!("a call")
         };
-        new_invocation(callee, &parts, Bytes::new(), ARRIVAL)
+        new_invocation(callee, &parts, Bytes::new(), ARRIVAL, ServiceKeys::Few)
             .unwrap()
             .id
     };
@@ -543,4 +550,31 @@ proptest! {
         prop_assert_eq!(planned, format!("Call {:?}", format!("counter/{key}/add")));
     }
 
+}
+
+#[test]
+fn each_way_to_name_an_idempotency_key_finds_its_invocation() {
+    let schema = schema();
+    let selecting = "20KD000000abde00000000000X";
+    let ids = |keys, key: &str| {
+        let call = parts("POST", "/greeter/greet", &[("idempotency-key", key)]);
+        let Ok(Operation::Invoke(callee)) = operation(&call, &schema, keys) else {
+            panic!("expected a call");
+        };
+        let new = new_invocation(callee, &call, Bytes::new(), ARRIVAL, keys).unwrap();
+        let path = format!("/restate/invocation/greeter/greet/{key}/attach");
+        let attach = parts("GET", &path, &[]);
+        let Ok(Operation::Get { id, .. }) = operation(&attach, &schema, keys) else {
+            panic!("expected an attachment");
+        };
+        let body = format!(
+            r#"{{"target": "idempotentInvocation", "service": "greeter", "handler": "greet", "idempotencyKey": "{key}"}}"#
+        );
+        let (in_body, _) = invocation_in_body(body.as_bytes(), keys).unwrap();
+        assert_eq!((id, in_body), (new.id, new.id), "{keys:?} {key}");
+        id
+    };
+    let (few, many) = (ServiceKeys::Few, ServiceKeys::Many);
+    assert_ne!(ids(few, "k10"), ids(many, "k10"));
+    assert_eq!(ids(few, selecting), ids(many, selecting));
 }

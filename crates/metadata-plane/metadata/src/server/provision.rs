@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::{Generation, NodeId};
+use abide_types::{Feature, Generation, NodeId, ServiceKeys};
 use openraft::EmptyNode;
 use openraft::async_runtime::WatchReceiver;
 
@@ -12,7 +12,7 @@ use super::announce::identify;
 use super::core::Core;
 use super::leader::{Proposed, transaction};
 use crate::documents::{
-    ClusterDocument, Document as _, NodeEntry, NodeState, Nodes, Replication, Supports,
+    ClusterDocument, Document as _, NodeEntry, NodeState, Nodes, Replication, Supports, keys,
 };
 use crate::errors::ProvisionError;
 use crate::options::ProvisionSettings;
@@ -148,11 +148,16 @@ impl Core {
 
 fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
     let small = |number: u32| u8::try_from(number).unwrap_or(u8::MAX);
+    let partitions = u16::try_from(spec.partitions).unwrap_or(u16::MAX);
+    let has_many_keys = service_keys(partitions, &spec.documents) == ServiceKeys::Many;
+    // Older programs would derive other ids. This version keeps them out.
+    let state_machine = Feature::Spread.version().filter(|_| has_many_keys);
     let cluster = ClusterDocument {
         version: 0,
         name: spec.cluster_name.clone(),
         fingerprint: spec.fingerprint,
-        partitions: u16::try_from(spec.partitions).unwrap_or(u16::MAX),
+        partitions,
+        state_machine: state_machine.unwrap_or(0),
         replication: Replication {
             replicas: small(spec.replicas),
             write_quorum: small(spec.write_quorum),
@@ -183,11 +188,40 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
             supports: Supports::default(),
         },
     );
-    let first = Txn::new()
+    let mut first = Txn::new()
         .expect(ClusterDocument::KEY, 0)
         .replace(&nodes)
         .put(ClusterDocument::KEY, cluster.to_bytes());
+    if has_many_keys && spec.documents.is_empty() {
+        first = first.put(keys::MANY_SERVICE_KEYS, bytes::Bytes::from_static(b"{}"));
+    }
     (spec.documents.iter()).fold(first, |txn, document| {
         txn.put(&document.key, document.value.clone())
     })
+}
+
+/// The partition keys of plain services. A restore, which brings `documents`, keeps those of its backup.
+fn service_keys(partitions: u16, documents: &[pb::FirstDocument]) -> ServiceKeys {
+    if documents.is_empty() {
+        ServiceKeys::of_new_cluster(partitions)
+    } else if documents.iter().any(|it| it.key == keys::MANY_SERVICE_KEYS) {
+        ServiceKeys::Many
+    } else {
+        ServiceKeys::Few
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restored_cluster_has_the_partition_keys_of_its_backup() {
+        let documents = ["origin/0", keys::MANY_SERVICE_KEYS].map(|key| pb::FirstDocument {
+            key: key.to_owned(),
+            value: "{}".into(),
+        });
+        assert_eq!(service_keys(240, &documents[..1]), ServiceKeys::Few);
+        assert_eq!(service_keys(240, &documents), ServiceKeys::Many);
+    }
 }

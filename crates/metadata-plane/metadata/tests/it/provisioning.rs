@@ -5,7 +5,7 @@ use abide_metadata::{
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
 use abide_rpc::proto::metadata::raft_client::RaftClient;
-use abide_types::{Generation, NodeId, Role};
+use abide_types::{Generation, NodeId, Role, ServiceKeys};
 use tempfile::TempDir;
 
 use crate::cluster::{Node, addresses, describe, options, port, ports, soon, three};
@@ -27,9 +27,27 @@ async fn three_nodes_provision_a_cluster_automatically() {
     let cluster = view.cluster.as_ref().unwrap();
     assert_eq!(cluster.fingerprint, fingerprint);
     assert_eq!((cluster.name.as_str(), cluster.partitions), ("test", 24));
+    assert_eq!(view.service_keys(), ServiceKeys::Few);
     let (_, n1) = view.nodes.by_name("n1").unwrap();
     assert_eq!(n1.address, three.nodes[0].address);
     assert_eq!(n1.state, NodeState::Active);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_large_cluster_has_many_partition_keys_and_needs_programs_that_know_them() {
+    let ports = ports::<1>().await;
+    let (seeds, [port]) = (addresses(&ports), ports);
+    let (directory, of_tool) = (TempDir::new().unwrap(), options(&seeds));
+    let node = Node::start("n1", directory.path(), port, options(&seeds)).await;
+    let settings = ProvisionSettings {
+        partitions: 240,
+        replication: "1".parse().unwrap(),
+    };
+    let provisioning = Metadata::provision(&seeds[0], "test", settings, &of_tool);
+    let ((metadata, _), provisioned) = tokio::join!(node.join(), provisioning);
+    provisioned.unwrap();
+    assert_eq!(metadata.view().service_keys(), ServiceKeys::Many);
+    assert_eq!(metadata.view().state_machine_in_force(), 7);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

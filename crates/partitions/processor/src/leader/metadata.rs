@@ -106,6 +106,7 @@ pub(crate) fn announce(view: &View, partition: &mut Partition<'_>, scheduler: &m
         return;
     }
     partition.version = in_force;
+    partition.service_keys = view.service_keys();
     scheduler.can_defer = Feature::Backlog.is_in(in_force);
     partition.announce(None);
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use abide_partition_store::PartitionStore;
 use abide_state_machine::proto::{AnnounceLeader, Deferred, KeeperLeases, command::Kind};
-use abide_types::{Epoch, InvocationId, PartitionId};
+use abide_types::{Epoch, InvocationId, PartitionId, ServiceKeys};
 
 use super::deadlines::Deadlines;
 use super::proposals::{Callback, Proposals};
@@ -19,6 +19,8 @@ pub(crate) struct Partition<'a> {
     pub(crate) store: &'a mut PartitionStore,
     /// The version of the state machine that this leader has announced; 0 before. Commands must not use later features.
     pub(crate) version: u32,
+    /// The partition keys of plain services that it has announced.
+    pub(crate) service_keys: ServiceKeys,
     pub(crate) deadlines: Deadlines,
     pub(crate) proposals: Proposals<'a>,
 }
@@ -35,6 +37,7 @@ impl<'a> Partition<'a> {
             epoch,
             store,
             version: 0,
+            service_keys: ServiceKeys::Few,
             deadlines: Deadlines::new(abide_clock::now()),
             proposals: Proposals::new(&context.options),
         }
@@ -48,6 +51,7 @@ impl<'a> Partition<'a> {
             generation: self.context.node.generation.0,
             state_machine_version: self.version,
             keeper_leases,
+            has_many_service_keys: self.service_keys == ServiceKeys::Many,
         };
         (self.proposals).propose(Kind::AnnounceLeader(announcement), Callback::None);
     }

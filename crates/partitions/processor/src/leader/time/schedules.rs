@@ -12,7 +12,7 @@ use abide_state_machine::proto::{
     self as state, BackfillStep, Schedule, ScheduledRun, StepSchedule, command::Kind,
 };
 use abide_state_machine::{Store, StoreError, keys};
-use abide_types::{InvocationId, Timestamp};
+use abide_types::{InvocationId, ServiceKeys, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -47,8 +47,15 @@ pub(crate) fn step(
     };
     let now = context.now();
     let mut step = plan(&schedule, &definition, &calendar, now);
+    let service_keys = context.views.borrow().service_keys();
     let schema = context.schema.borrow();
-    if let Err(error) = resolve(&mut step, &schema, &schedule.name, &definition) {
+    if let Err(error) = resolve(
+        &mut step,
+        &schema,
+        service_keys,
+        &schedule.name,
+        &definition,
+    ) {
         let next = if step.nominal > 0 {
             step.nominal
         } else {
@@ -63,16 +70,17 @@ pub(crate) fn step(
 fn resolve(
     step: &mut StepSchedule,
     schema: &Schema,
+    keys: ServiceKeys,
     name: &str,
     definition: &state::ScheduleDefinition,
 ) -> Result<(), RunError> {
     if let Some(found) = &mut step.run {
-        *found = run(schema, name, definition, step.nominal)?;
+        *found = run(schema, keys, name, definition, step.nominal)?;
     }
     if let Some(backfill) = &mut step.backfill
         && backfill.nominal > 0
     {
-        backfill.run = Some(run(schema, name, definition, backfill.nominal)?);
+        backfill.run = Some(run(schema, keys, name, definition, backfill.nominal)?);
     }
     Ok(())
 }
@@ -145,11 +153,12 @@ pub(super) fn is_in_future(at: u64, now: Timestamp) -> bool {
 /// The invocation of a run.
 fn run(
     schema: &Schema,
+    keys: ServiceKeys,
     name: &str,
     definition: &state::ScheduleDefinition,
     nominal: u64,
 ) -> Result<ScheduledRun, RunError> {
-    let run = Run::new(schema, name, definition, &text_of(Timestamp(nominal)))?;
+    let run = Run::new(schema, keys, name, definition, &text_of(Timestamp(nominal)))?;
     Ok(ScheduledRun {
         id: Bytes::from(run.id),
         target: Some(state::Target::from(&run.target)),

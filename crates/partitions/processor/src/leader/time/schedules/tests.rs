@@ -87,6 +87,7 @@ fn a_backfill_contains_the_times_of_its_range() {
 fn a_run_waits_for_its_service() {
     let run = run(
         &Schema::default(),
+        ServiceKeys::Few,
         "test",
         &ScheduleDefinition::default(),
         60_000,
