@@ -20,17 +20,8 @@ data:
     # Must be shorter than terminationGracePeriodSeconds, so that a node can transfer leadership.
     shutdown-timeout = "60s"
 
-    # The sum of the memory budgets must be below the memory limit of the pod.
-    rocksdb-total-memory-size = "1 GiB"
-
     log-filter = "warn,abide=info"
     log-format = "json"
-
-    [admin.query-engine]
-    memory-size = "512 MiB"
-
-    [worker.invoker]
-    memory-limit = "1 GiB"
 
     # Addresses of the headless service, which include nodes that are not ready.
     [metadata-client]

@@ -41,10 +41,6 @@ x-environment: &environment
   ABIDE_AUTO_PROVISION: "false"
   ABIDE_METADATA_CLIENT__ADDRESSES: '["node1:5122", "node2:5122", "node3:5122"]'
   ABIDE_LOG_FILTER: ${ABIDE_LOG_FILTER:-warn,abide=info}
-  # The sum of the memory budgets must be below the limit above.
-  ABIDE_ROCKSDB_TOTAL_MEMORY_SIZE: 1 GiB
-  ABIDE_WORKER__INVOKER__MEMORY_LIMIT: 1 GiB
-  ABIDE_ADMIN__QUERY_ENGINE__MEMORY_SIZE: 512 MiB
   TZ: ${TZ:-UTC}
 
 services:

@@ -16,10 +16,6 @@ services:
       ABIDE_CLUSTER_NAME: abide
       ABIDE_DEFAULT_NUM_PARTITIONS: ${ABIDE_PARTITIONS:-24}
       ABIDE_LOG_FILTER: ${ABIDE_LOG_FILTER:-warn,abide=info}
-      # The sum of the memory budgets must be below the limit below.
-      ABIDE_ROCKSDB_TOTAL_MEMORY_SIZE: 1 GiB
-      ABIDE_WORKER__INVOKER__MEMORY_LIMIT: 1 GiB
-      ABIDE_ADMIN__QUERY_ENGINE__MEMORY_SIZE: 512 MiB
       TZ: ${TZ:-UTC}
     ports:
       - "${INGRESS_PORT_OVERRIDE:-8080}:8080"

@@ -43,11 +43,11 @@ logging:
   env_filter: warn,abide=info
   format: json
 
-# Memory budgets. Their sum must be well below the memory limit of the container.
+# Memory budgets, such as `1 GiB`. Empty ones follow the cores and the memory limit of the container.
 memory:
-  rocksdb: 1 GiB
-  invoker: 1 GiB
-  queryEngine: 512 MiB
+  rocksdb: ""
+  invoker: ""
+  queryEngine: ""
 resources:
   requests:
     cpu: "1"

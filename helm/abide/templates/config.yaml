@@ -12,7 +12,9 @@ data:
     auto-provision = false
     default-replication = {{ include "abide.replication" . }}
     default-num-partitions = {{ .Values.cluster.partitions }}
-    rocksdb-total-memory-size = {{ .Values.memory.rocksdb | toJson }}
+    {{- with .Values.memory.rocksdb }}
+    rocksdb-total-memory-size = {{ . | toJson }}
+    {{- end }}
     log-filter = {{ .Values.logging.env_filter | toJson }}
     log-format = {{ .Values.logging.format | toJson }}
     {{- with .Values.config }}
@@ -21,10 +23,14 @@ data:
     {{- end }}
 
     [admin.query-engine]
-    memory-size = {{ .Values.memory.queryEngine | toJson }}
+    {{- with .Values.memory.queryEngine }}
+    memory-size = {{ . | toJson }}
+    {{- end }}
 
     [worker.invoker]
-    memory-limit = {{ .Values.memory.invoker | toJson }}
+    {{- with .Values.memory.invoker }}
+    memory-limit = {{ . | toJson }}
+    {{- end }}
     {{- if .Values.identityPrivateKey.enabled }}
     request-identity-private-key-pem-file = {{ printf "/opt/identity/%s" .Values.identityPrivateKey.keyName | toJson }}
     {{- end }}
