@@ -84,7 +84,8 @@ impl PartitionManager {
             inbox.clone(),
             dependencies.partitions,
             dependencies.options.give_up_after,
-        );
+        )
+        .with_service_keys(dependencies.metadata.view().service_keys());
         let stop = CancellationToken::new();
         let mut task = None;
         let mut context = None;
@@ -109,7 +110,7 @@ impl PartitionManager {
                 now: abide_clock::times,
                 metrics: Metrics::new(dependencies.partitions),
                 figures: figures.clone(),
-                statuses: Statuses::default(),
+                statuses: Statuses::new(dependencies.partitions),
             });
             let placement = Placement {
                 context: shared.clone(),
@@ -156,6 +157,12 @@ impl PartitionManager {
     pub fn has_caught_up(&self, partition: PartitionId, status: &PartitionStatus) -> bool {
         (self.context.as_ref())
             .is_some_and(|context| replica::has_caught_up(context, partition, status))
+    }
+
+    /// The time since a replica of this node has last fetched data, also a file of a snapshot that is not loaded yet.
+    pub fn since_last_fetch(&self) -> Option<std::time::Duration> {
+        let bandwidth = &self.context.as_ref()?.catch_ups.bandwidth;
+        bandwidth.idle_for(abide_clock::now())
     }
 
     /// Reads the rows of a partition. `None` if the partition does not run on this node.

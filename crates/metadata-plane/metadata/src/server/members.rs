@@ -1,5 +1,6 @@
 //! Updates raft's membership according to the `nodes` document. New servers replicate first and
-//! vote later; removed servers lose their vote first. Runs on the leader. Start at [`next_change`].
+//! vote later; removed servers lose their vote first. The votes are spread over regions and zones.
+//! Runs on the leader. Start at [`next_change`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,10 +23,11 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The current membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Members {
+    pub(crate) leader: u64,
     /// One set, or two while a change is in progress.
     pub(crate) voter_sets: Vec<BTreeSet<u64>>,
     pub(crate) learners: BTreeSet<u64>,
-    /// Learners that have nearly all log entries.
+    /// Learners that answer and have nearly all log entries.
     pub(crate) caught_up: BTreeSet<u64>,
 }
 
@@ -66,7 +68,7 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
 
     let may_vote: BTreeSet<u64> = active.difference(&mute).copied().collect();
     let staying: BTreeSet<u64> = voters.intersection(&may_vote).copied().collect();
-    let candidates: Vec<u64> = members
+    let candidates: BTreeSet<u64> = members
         .caught_up
         .intersection(&may_vote)
         .filter(|node| !staying.contains(node))
@@ -82,12 +84,19 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
     };
     let wanted = odd.max(staying.len());
     let mut next = staying.clone();
-    next.extend(candidates.iter().take(wanted - staying.len()));
+    while next.len() < wanted
+        && let Some(node) = least_crowded(nodes, &next, &candidates)
+    {
+        next.insert(node);
+    }
     if next.is_empty() {
         // The last voter stays until there is another one, regardless of the document.
         next = voters.clone();
     }
     if next != *voters {
+        return Some(Change::SetVoters(next));
+    }
+    if let Some(next) = spread(nodes, &staying, &candidates, members.leader) {
         return Some(Change::SetVoters(next));
     }
 
@@ -96,6 +105,44 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
         .iter()
         .find(|node| !active.contains(node) && !draining.contains(node))
         .map(|node| Change::RemoveLearner(*node))
+}
+
+/// Moves one vote to a location with fewer voters. The leader keeps its vote, so that no election is needed.
+fn spread(
+    nodes: &Nodes,
+    voters: &BTreeSet<u64>,
+    candidates: &BTreeSet<u64>,
+    leader: u64,
+) -> Option<BTreeSet<u64>> {
+    let followers = voters.iter().filter(|node| **node != leader);
+    let moves = followers.filter_map(|from| {
+        let mut next = voters - &BTreeSet::from([*from]);
+        let to = least_crowded(nodes, &next, candidates)?;
+        let (before, after) = (crowd(nodes, &next, *from), crowd(nodes, &next, to));
+        next.insert(to);
+        (after < before).then_some((before, next))
+    });
+    moves.max().map(|(_, next)| next)
+}
+
+/// The candidate that has the fewest of `voters` near it, and is not one of them.
+fn least_crowded(nodes: &Nodes, voters: &BTreeSet<u64>, candidates: &BTreeSet<u64>) -> Option<u64> {
+    let others = candidates.difference(voters).copied();
+    others.min_by_key(|node| crowd(nodes, voters, *node))
+}
+
+/// How many of `voters` are in the region of `node`, and how many in its zone.
+fn crowd(nodes: &Nodes, voters: &BTreeSet<u64>, node: u64) -> (usize, usize) {
+    let place = |node: u64| {
+        let zone = nodes.get(to_node(node)).map_or("", |it| &it.location);
+        (zone.split('.').next(), zone)
+    };
+    let (region, zone) = place(node);
+    let places = || voters.iter().map(|voter| place(*voter));
+    (
+        places().filter(|it| it.0 == region).count(),
+        places().filter(|it| it.1 == zone).count(),
+    )
 }
 
 /// Updates the membership while this server is the leader. Ends with raft.
@@ -109,7 +156,7 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
         let mut waits_for_learners = false;
         if leads {
             let lock = core.membership_lock.lock().await;
-            let members = members(&raft);
+            let members = members(&core, &raft);
             waits_for_learners = members.learners.len() > members.caught_up.len();
             let nodes = core.nodes();
             if let Some(change) = next_change(&nodes, &members, core.options.voters_max) {
@@ -140,7 +187,7 @@ pub(super) async fn expel(core: &Core, node: NodeId) -> bool {
         return false;
     };
     let _lock = core.membership_lock.lock().await;
-    let (node, members) = (u64::from(node.0), members(&raft));
+    let (node, members) = (u64::from(node.0), members(core, &raft));
     let [voters] = members.voter_sets.as_slice() else {
         return false;
     };
@@ -151,9 +198,9 @@ pub(super) async fn expel(core: &Core, node: NodeId) -> bool {
 }
 
 /// The membership known to the leader.
-pub(crate) fn members(raft: &Raft) -> Members {
-    let stored = Arc::clone(&raft.server_metrics().borrow_watched().membership_config);
-    let membership = stored.membership();
+fn members(core: &Core, raft: &Raft) -> Members {
+    let server = raft.server_metrics().borrow_watched().clone();
+    let membership = server.membership_config.membership();
     let learners: BTreeSet<u64> = membership.learner_ids().collect();
     let data = raft.data_metrics().borrow_watched().clone();
     let last = data.last_log.map_or(0, |id| id.index);
@@ -161,10 +208,18 @@ pub(crate) fn members(raft: &Raft) -> Members {
         let matched = data.replication.as_ref()?.get(node)?.as_ref()?;
         Some(matched.index)
     };
+    // The log grows slowly, so a dead learner can have nearly all entries for a long time.
+    let answers = |node: &&u64| {
+        let heard = data.heartbeat.as_ref().and_then(|all| *all.get(*node)?);
+        let timeout = core.options.election_timeout_max;
+        heard.is_some_and(|at| abide_clock::now() < at.into_inner().0 + timeout)
+    };
     Members {
+        leader: server.id,
         voter_sets: membership.get_joint_config().clone(),
         caught_up: learners
             .iter()
+            .filter(answers)
             .filter(|node| matched(node).is_some_and(|matched| matched + LAG_MAX >= last))
             .copied()
             .collect(),
@@ -215,7 +270,7 @@ mod tests {
 
     /// `states`: one letter per node, starting at 1: `a`ctive, `m`ute, `d`raining, `r`emoved, `-`
     /// without the role.
-    fn change(states: &str, voters: &[u64], learners: &[u64], caught_up: &[u64]) -> Option<Change> {
+    fn nodes(states: &str) -> Nodes {
         let mut nodes = Nodes::default();
         for (index, letter) in states.chars().enumerate() {
             let entry = NodeEntry {
@@ -241,12 +296,51 @@ mod tests {
             };
             nodes.nodes.insert(NodeId(index as u32 + 1), entry);
         }
+        nodes
+    }
+
+    fn change(states: &str, voters: &[u64], learners: &[u64], caught_up: &[u64]) -> Option<Change> {
         let members = Members {
+            leader: 1,
             voter_sets: vec![voters.iter().copied().collect()],
             learners: learners.iter().copied().collect(),
             caught_up: caught_up.iter().copied().collect(),
         };
-        next_change(&nodes, &members, 5)
+        next_change(&nodes(states), &members, 5)
+    }
+
+    /// The sorted locations of the voters after nodes at `locations` have joined one after the other. The first one leads.
+    fn voters_at(locations: &str) -> String {
+        let locations: Vec<&str> = locations.split(' ').collect();
+        let mut voters = BTreeSet::from([1]);
+        for count in 1..=locations.len() {
+            let mut nodes = nodes(&"a".repeat(count));
+            for (entry, location) in nodes.nodes.values_mut().zip(&locations) {
+                entry.location = (*location).to_owned();
+            }
+            for round in 0.. {
+                let learners = &(1..=count as u64).collect::<BTreeSet<_>>() - &voters;
+                let members = Members {
+                    leader: 1,
+                    voter_sets: vec![voters.clone()],
+                    caught_up: learners.clone(),
+                    learners,
+                };
+                match next_change(&nodes, &members, 5) {
+                    Some(Change::SetVoters(next)) if next.contains(&1) && round < 5 => {
+                        voters = next
+                    }
+                    None => break,
+                    other => panic!("{other:?} after {voters:?}"),
+                }
+            }
+        }
+        let mut found: Vec<&str> = voters
+            .iter()
+            .map(|it| locations[*it as usize - 1])
+            .collect();
+        found.sort_unstable();
+        found.join(" ")
     }
 
     fn voters(voters: &[u64]) -> Option<Change> {
@@ -269,6 +363,27 @@ mod tests {
             change("aaaaaaa", &[1, 2, 3], &[4, 5, 6, 7], &[4, 5, 6, 7]),
             voters(&[1, 2, 3, 4, 5])
         );
+    }
+
+    #[test]
+    fn no_zone_keeps_a_majority_in_any_order_of_joining() {
+        for order in 0..3_usize.pow(7) {
+            let zone = |digit: u32| ["eu.a", "eu.b", "eu.c"][order / 3_usize.pow(digit) % 3];
+            let mut zones: Vec<&str> = (0..7).map(zone).collect();
+            zones.extend(["eu.a", "eu.a", "eu.b", "eu.b", "eu.c"]);
+            let voters = voters_at(&zones.join(" "));
+            let mut counts = ["eu.a", "eu.b", "eu.c"].map(|zone| voters.matches(zone).count());
+            counts.sort_unstable();
+            assert_eq!(counts, [1, 2, 2], "{zones:?}");
+        }
+        assert_eq!(voters_at("eu.a eu.a eu.b eu.c"), "eu.a eu.b eu.c");
+    }
+
+    #[test]
+    fn regions_come_before_zones() {
+        let voters = voters_at("eu.a eu.b eu.c eu.d eu.e us.a us.a us.a ap.a");
+        let counts = ["ap.", "eu.", "us."].map(|region| voters.matches(region).count());
+        assert_eq!(counts, [1, 2, 2]);
     }
 
     #[test]
@@ -311,6 +426,7 @@ mod tests {
     #[test]
     fn an_interrupted_change_is_completed() {
         let members = Members {
+            leader: 1,
             voter_sets: vec![BTreeSet::from([1]), BTreeSet::from([1, 2, 3])],
             learners: BTreeSet::new(),
             caught_up: BTreeSet::new(),

@@ -34,7 +34,7 @@ use super::time::rewind::Rewind;
 use crate::context::Context;
 use crate::error::PartitionError;
 use crate::event::{Event, Incoming, Notice};
-use crate::status::{PartitionLoad, PartitionRole};
+use crate::status::{PartitionLoad, PartitionRole, Throughput};
 use crate::store_writes;
 
 /// The pause between two passes of the loop if there is no deadline.
@@ -140,12 +140,16 @@ impl<'a> Leader<'a> {
     async fn lead(&mut self) -> Result<StepDown, PartitionError> {
         let mut views = self.partition.context.views.clone();
         let mut peers = self.partition.context.fabric.peers();
+        views.mark_changed();
         loop {
-            if let Some(entry) = (self.metadata).update(
-                &views.borrow_and_update(),
-                &mut self.partition,
-                &mut self.parts,
-            )? {
+            // Borrowing takes a lock that all leaders share.
+            if views.has_changed().unwrap_or(true)
+                && let Some(entry) = (self.metadata).update(
+                    &views.borrow_and_update(),
+                    &mut self.partition,
+                    &mut self.parts,
+                )?
+            {
                 self.maintenance.set_replicas(&entry.replicas);
                 if self.partition.epoch < entry.epoch {
                     return Ok(StepDown::Reassigned);
@@ -169,8 +173,9 @@ impl<'a> Leader<'a> {
                 biased;
                 () = self.log.changed() => {}
                 // An error means that the node stops.
-                changed = views.changed() => if changed.is_err() {
-                    return Ok(StepDown::Reassigned);
+                changed = views.changed() => match changed {
+                    Ok(()) => views.mark_changed(),
+                    Err(_) => return Ok(StepDown::Reassigned),
                 },
                 Ok(()) = peers.changed() => self.log.follow_connections(),
                 Some((request, responder)) = self.incoming.snapshot_requests.recv(), if self.active => {
@@ -290,6 +295,7 @@ impl<'a> Leader<'a> {
             let begun = abide_clock::now();
             let waited = begun.saturating_duration_since(record.appended_at);
             metrics.committed(waited, &record.appended);
+            self.parts.hot_spots.committed(waited);
             let is_full = !self.partition.proposals.has_room();
             (self.parts.attempts.scheduler).on_commit(waited, is_full, begun);
             self.partition.deadlines.touch(Deadline::Attempts);
@@ -338,6 +344,7 @@ impl<'a> Leader<'a> {
         partition.context.statuses.report(partition.id, |status| {
             status.role = PartitionRole::Leader;
             status.epoch = partition.epoch;
+            status.throughput = Throughput::default();
             status.tail = self.log.sequencer().next();
         });
         let took = abide_clock::now() - self.begun;
@@ -526,7 +533,9 @@ impl<'a> Leader<'a> {
     }
 
     fn report(&mut self) {
-        let (partition, parts, now) = (&self.partition, &self.parts, abide_clock::now());
+        let now = abide_clock::now();
+        let throughput = self.parts.hot_spots.finish(now);
+        let (partition, parts) = (&self.partition, &self.parts);
         let scheduler = &parts.attempts.scheduler;
         if self.blocked.0 <= now {
             self.blocked = (now + RECOUNT_AFTER, scheduler.waiting());
@@ -552,6 +561,9 @@ impl<'a> Leader<'a> {
         let snapshots = self.maintenance.snapshot_health(now, partition.context);
         partition.context.statuses.report(partition.id, |status| {
             status.load = load;
+            if let Some(throughput) = throughput {
+                status.throughput = throughput;
+            }
             status.applied = partition.store.applied();
             status.durable = partition.store.durable_applied();
             status.snapshot_lsn = self.maintenance.snapshot_lsn().unwrap_or_default();

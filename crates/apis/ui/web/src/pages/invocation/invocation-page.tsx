@@ -329,7 +329,8 @@ const crockford = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 function isGenerated({ idempotency_key: key, created_at }: Invocation): boolean {
     if (!key || !/^[0-7][0-9A-HJKMNP-TV-Z]{25}$/i.test(key)) return false;
     const at = [...key.slice(0, 10)].reduce((time, digit) => time * 32 + crockford.indexOf(digit), 0);
-    return Math.abs(at - (parseTime(created_at) ?? 0)) < 1000;
+    // The first five of the 48 bits are not part of the time.
+    return Math.abs((at % 2 ** 43) - (parseTime(created_at) ?? 0)) < 1000;
 }
 
 function Caller({ invocation }: { invocation: Invocation }) {
