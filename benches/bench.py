@@ -39,6 +39,7 @@ class Setup:
     """What a case needs of its cluster. Only Abide reads `settings`, which are environment variables."""
 
     nodes: int = 3
+    nodes_max: int = 3
     typescript: bool = False
     snapshots: bool = False
     settings: dict[str, str] = field(default_factory=dict)
@@ -67,7 +68,7 @@ class Round:
             if setup.typescript or self.arguments.typescript:
                 command = node_command("services.js", typescript_packages(), folder)
             with service(command, {**os.environ, "PORT": str(port), "RESTATE_LOGGING": "ERROR"}):
-                cluster = Cluster(self.side, setup.nodes, folder, self.settings(setup, folder), self.arguments.round_trip)
+                cluster = Cluster(self.side, setup.nodes, setup.nodes_max, folder, self.settings(setup, folder), self.arguments.round_trip)
                 try:
                     yield Bench(self, cluster, cluster.start(f"http://127.0.0.1:{port}"))
                 finally:

@@ -36,9 +36,9 @@ class Side(NamedTuple):
 
 
 class Cluster:
-    """The nodes of one side, which a copy of cluster.sh runs in the empty `folder`."""
+    """The nodes of one side, which a copy of cluster.sh runs in the empty `folder`. There are ports for `nodes_max`."""
 
-    def __init__(self, side: Side, nodes: int, folder: Path, settings: dict[str, str], round_trip_ms: float):
+    def __init__(self, side: Side, nodes: int, nodes_max: int, folder: Path, settings: dict[str, str], round_trip_ms: float):
         self.side = side
         self.nodes = range(nodes)
         self.folder = folder
@@ -48,12 +48,12 @@ class Cluster:
         (folder / "bin/abide-server").symlink_to(side.server)
         # The script requires the file, and runs it only for a secure side.
         (folder / "bin/abidectl").symlink_to(side.ctl if side.is_secure else shutil.which("false") or "/bin/false")
-        first = free_ports(4 * nodes)
-        self.ports = {"INGRESS": first, "ADMIN": first + nodes, "NODE": first + 2 * nodes}
+        first = free_ports(4 * nodes_max)
+        self.ports = {"INGRESS": first, "ADMIN": first + nodes_max, "NODE": first + 2 * nodes_max}
         self.relay = None
         if round_trip_ms:
-            self.ports["RELAY"] = first + 3 * nodes
-            pairs = [f"{self.ports['RELAY'] + index}:{self.ports['NODE'] + index}" for index in self.nodes]
+            self.ports["RELAY"] = first + 3 * nodes_max
+            pairs = [f"{self.ports['RELAY'] + index}:{self.ports['NODE'] + index}" for index in range(nodes_max)]
             self.relay = subprocess.Popen([sys.executable, ROOT / "benches/relay.py", str(round_trip_ms / 2), *pairs])
         ports = {f"ABIDE_{kind}_BASE_PORT": str(port) for kind, port in self.ports.items()}
         self.environment = {**os.environ, "DO_NOT_TRACK": "1", "ABIDE_BIN": "bin", **ports, **settings}
@@ -112,6 +112,14 @@ class Cluster:
             headers["authorization"] = f"Bearer {self.token}"
         with self.http.open(urllib.request.Request(url, data, headers, method=method), timeout=timeout) as response:
             return bytes(response.read())
+
+    def ctl(self, *arguments: str) -> str:
+        """Runs abidectl against the first node, which has no TLS, and returns its lines of JSON."""
+        command: list[str | Path] = [self.side.ctl, "--address", self.url("NODE", 0), "--json", "--yes", *arguments]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise Failure(f"abidectl {' '.join(arguments)} failed: {done.stderr}")
+        return done.stdout
 
     def metrics(self) -> Metrics:
         """The metrics of all nodes, which must run. Other servers than Abide have none."""

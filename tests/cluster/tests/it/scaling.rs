@@ -1,0 +1,185 @@
+//! Grows a loaded cluster from three nodes to nine, and shrinks it again. `benches/compare --only growth` measures the time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use abide_test_cluster::observe::{self, eventually, require, within};
+use abide_test_cluster::under_load::UnderLoad;
+use abide_test_cluster::{Cluster, Load, Options};
+use http::Method;
+use rand::rngs::StdRng;
+use rand::{RngCore as _, SeedableRng as _};
+use serde_json::Value;
+
+const WITHIN: Duration = Duration::from_secs(180);
+const VALUES: u64 = 96;
+const VALUE_BYTES: usize = 256 << 10;
+/// Copies take seconds, so that a kill interrupts them.
+const SLOW_COPIES: &str = "worker.copy-bandwidth-limit = \"2 MiB\"\n\
+    worker.storage.flush-interval = \"1s\"\n";
+const NEW_NODES: &str = "node4 node5 node6 node7 node8 node9";
+
+/// Starts three nodes, with clients at the first two.
+async fn start(config: String) -> UnderLoad {
+    let load = Load {
+        ingresses: Some(2),
+        clients: 2,
+        ..Load::default()
+    };
+    let options = Options::default().with_config(config);
+    UnderLoad::with(Cluster::prepare(3, options), load).await
+}
+
+fn value(key: u64) -> Vec<u8> {
+    let mut value = vec![0; VALUE_BYTES];
+    StdRng::seed_from_u64(key).fill_bytes(&mut value);
+    value
+}
+
+fn value_url(cluster: &Cluster, key: u64) -> String {
+    let admin = cluster.admin(0);
+    format!("{admin}/api/v1/state/DrillCounter/large-{key}/value")
+}
+
+async fn write_values(cluster: &Cluster) {
+    for key in 0..VALUES {
+        let url = value_url(cluster, key);
+        // The version of the state machine is raised shortly after the start.
+        eventually(&url, async || {
+            let set = cluster.api().request(Method::PUT, &url, &[], value(key));
+            let set = set.await.map_err(|error| error.to_string())?;
+            require(set.status == 200, set.text())
+        })
+        .await;
+    }
+}
+
+async fn check_values(cluster: &Cluster) {
+    for key in 0..VALUES {
+        let found = cluster.api().get(&value_url(cluster, key)).await;
+        assert!(found.expect_status(200).body == value(key), "value {key}");
+    }
+}
+
+/// Waits until `nodes` nodes share the leaders and replicas evenly. Fails if a partition ever has fewer than three replicas.
+async fn wait_until_balanced(cluster: &Cluster, nodes: usize) {
+    within(WITHIN, "leaders and replicas are balanced", async || {
+        let partitions = cluster.try_operator("partitions list").await?;
+        let (mut led, mut held) = (BTreeMap::new(), BTreeMap::new());
+        for row in &partitions {
+            let replicas = row["replicas"].as_array().unwrap();
+            assert!(3 <= replicas.len(), "{row}");
+            *led.entry(row["leader"].to_string()).or_insert(0) += 1;
+            for node in replicas {
+                *held.entry(node.to_string()).or_insert(0) += 1;
+            }
+        }
+        let is_done = |row: &Value| row["state"] == "active" && row["replicas"][3].is_null();
+        (partitions.iter()).try_for_each(|row| require(is_done(row), row))?;
+        [led, held].iter().try_for_each(|counts| {
+            let difference = counts.values().max().unwrap() - counts.values().min().unwrap();
+            require(counts.len() == nodes && difference <= 1, counts)
+        })
+    })
+    .await;
+}
+
+async fn wait_for_copy(cluster: &Cluster) {
+    let has_next = |row: &Value| !row["next"][0].is_null();
+    let show = "partitions placement show";
+    observe::rows(cluster, show, |rows| rows.iter().any(has_next)).await;
+}
+
+async fn kill_and_restart(drill: &mut UnderLoad, node: usize) {
+    drill.cluster.kill(node);
+    drill.wait_for_progress("after a kill").await;
+    drill.cluster.start_node(node);
+}
+
+async fn remove_new_nodes(mut drill: UnderLoad) {
+    let drain = format!("nodes drain {NEW_NODES}");
+    drill.cluster.operate_until_done(&*drain).await;
+    let remove = format!("nodes remove {NEW_NODES} --yes");
+    drill.cluster.operator(&*remove).await;
+    for node in 3..9 {
+        observe::exit(&mut drill.cluster, node).await;
+    }
+    drill.wait_for_progress("with three nodes").await;
+    drill.audit().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_nodes_grow_to_nine_and_shrink_again() {
+    let mut drill = start(String::new()).await;
+    (3..9).for_each(|_| _ = drill.cluster.add_node());
+    wait_until_balanced(&drill.cluster, 9).await;
+    observe::healthy(&drill.cluster).await;
+    let drain = format!("nodes drain {NEW_NODES} --yes");
+    drill.cluster.operator(&*drain).await;
+    wait_until_balanced(&drill.cluster, 3).await;
+    remove_new_nodes(drill).await;
+}
+
+/// Kills a sender and a receiver of copies in both directions.
+async fn scale_with_kills(mut drill: UnderLoad) {
+    (3..9).for_each(|_| _ = drill.cluster.add_node());
+    for victim in [2, 3] {
+        wait_for_copy(&drill.cluster).await;
+        kill_and_restart(&mut drill, victim).await;
+        drill.cluster.wait_until_serving().await;
+    }
+    wait_until_balanced(&drill.cluster, 9).await;
+    check_values(&drill.cluster).await;
+
+    let drain = format!("nodes drain {NEW_NODES} --yes");
+    drill.cluster.operator(&*drain).await;
+    for victim in [2, 8] {
+        wait_for_copy(&drill.cluster).await;
+        kill_and_restart(&mut drill, victim).await;
+        drill.cluster.wait_until_serving().await;
+    }
+    wait_until_balanced(&drill.cluster, 3).await;
+    check_values(&drill.cluster).await;
+    remove_new_nodes(drill).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn state_moves_from_other_replicas_in_spite_of_kills() {
+    let drill = start(SLOW_COPIES.to_owned()).await;
+    write_values(&drill.cluster).await;
+    scale_with_kills(drill).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn state_moves_from_snapshots_in_spite_of_kills() {
+    let folder = tempfile::tempdir().unwrap();
+    let destination = format!("file://{}", folder.path().display());
+    let config = format!("{SLOW_COPIES}worker.snapshots.destination = \"{destination}\"");
+    let drill = start(config).await;
+    write_values(&drill.cluster).await;
+    eventually("all logs are trimmed", async || {
+        (drill.cluster.try_operator("snapshots create --trim-log")).await?;
+        let logs = drill.cluster.try_operator("logs describe").await?;
+        (logs.iter()).try_for_each(|log| require(Some(0) < log["trimmed"].as_u64(), log))
+    })
+    .await;
+    scale_with_kills(drill).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_whose_nodes_have_all_stalled_becomes_balanced() {
+    let mut drill = start(String::new()).await;
+    (3..7).for_each(|_| _ = drill.cluster.add_node());
+    drill.cluster.wait_until_serving().await;
+    let cluster = &drill.cluster;
+    // Like overloaded cores, on which each node misses heartbeats in turn.
+    for node in (2..7).cycle().take(15) {
+        cluster.pause(node);
+        tokio::time::sleep(Duration::from_millis(1800)).await;
+        cluster.resume(node);
+    }
+    // A node that stalls three times alone gets no leaders for two minutes.
+    let balanced = tokio::time::timeout(Duration::from_secs(90), wait_until_balanced(cluster, 7));
+    balanced.await.expect("the cluster is balanced");
+    drill.finish().await;
+}
