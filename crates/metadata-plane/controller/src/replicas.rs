@@ -86,15 +86,13 @@ impl<'a> Replicas<'a> {
     /// Adds replicas until the partition has enough on nodes that can keep them.
     fn fill(&mut self, partition: PartitionId) {
         loop {
-            let set = &self.sets[&partition];
-            let kept = set
-                .iter()
-                .filter(|node| self.cluster.keeps_replicas(**node))
-                .count();
-            if kept >= self.wanted {
+            // The location of a replica that leaves is free for its successor.
+            let mut kept = self.sets[&partition].clone();
+            kept.retain(|node| self.cluster.keeps_replicas(*node));
+            if kept.len() >= self.wanted {
                 return;
             }
-            let Some(node) = self.best_node(set) else {
+            let Some(node) = self.best_node(&kept) else {
                 return;
             };
             self.add(partition, node);

@@ -221,6 +221,7 @@ fn balancing_avoids_a_node_that_did_not_take_over() {
     test.settled(1);
     test.cluster.limits.takeovers = 1;
     test.cluster.balances = true;
+    test.report_replicas();
     let moved = plan(&test.cluster);
     let (partition, placement) = moved.first_key_value().unwrap();
     let failed = (*partition, placement.leader.unwrap());
@@ -577,9 +578,10 @@ fn a_replica_moves_with_its_leader_if_no_other_can_move() {
     test.cluster.balances = true;
     test.check(expect![[r#"
         1 e2 N1:1 of N1 N2 N3, then N2 N3
+        2 e2 N2:1 of N1 N2
     "#]]);
     test.check(expect![[r#"
-        1 e3 N2:1 of N2 N3
+        1 e3 N3:1 of N2 N3
     "#]]);
     test.check(expect![""]);
 }

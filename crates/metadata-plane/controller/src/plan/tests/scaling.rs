@@ -116,6 +116,20 @@ fn any_steps_end_in_balance() {
 }
 
 #[test]
+fn shrinking_keeps_a_replica_in_each_zone() {
+    let mut test = TestCluster::of(48, 12, &ZONES);
+    for drained in [12..=12, 8..=11, 7..=7] {
+        drained.for_each(|node| test.member(node).eligible = false);
+        test.converge();
+        for placement in test.cluster.table.values() {
+            let zones: BTreeSet<u32> = placement.replicas.iter().map(|it| it.0 % 3).collect();
+            assert_eq!(zones.len(), 3, "{placement:?}");
+        }
+    }
+    test.assert_balanced();
+}
+
+#[test]
 fn the_leaders_of_a_failed_node_go_to_many_others() {
     let mut grown = TestCluster::of(240, 3, &ZONES);
     grown.grow_to(30, &ZONES);
