@@ -80,9 +80,10 @@ async fn a_removed_node_loses_its_vote_and_cannot_return() {
         status.voters.len() == 2 && status.learners.is_empty()
     })
     .await;
-    let view = client.view();
-    let entry = view.nodes.nodes.get(&removed).unwrap();
-    assert_eq!(entry.state, NodeState::Removed);
+    // A follower knows a new membership before it has applied the entries before it.
+    let mut views = client.watch();
+    let shown = views.wait_for(|view| view.nodes.is_removed(removed));
+    drop(soon("the removal in the view", shown).await.unwrap());
     // The removed node receives no more entries, possibly not even its removal, so it asks the
     // others.
     let mut failure = gone.server.failure();
