@@ -6,7 +6,9 @@ use std::time::Duration;
 use abide_test_cluster::observe::{all_nodes_lead, eventually, require};
 use abide_test_cluster::{Cluster, Options};
 use abide_types::{InvocationId, partition_of};
+use futures::StreamExt as _;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use http::Method;
 use restate_sdk::prelude::*;
 use serde_json::json;
@@ -118,27 +120,25 @@ async fn a_stuck_key_refuses_its_own_calls_of_any_size_and_no_others() {
         .send(0, "Stock/stuck/reserve", &json!(3_600_000))
         .await;
     let url = format!("{}/Stock/stuck/reserve", cluster.ingress(0));
-    // The client leaves if its call is accepted.
     let call = async |padding: usize| {
         let (headers, body) = (
             [("content-type", "application/json")],
             " ".repeat(padding) + "0",
         );
         let answer = cluster.api().request(Method::POST, &url, &headers, body);
-        let answer = tokio::time::timeout(Duration::from_secs(1), answer).await;
-        answer.ok().map(Result::unwrap)
+        answer.await.unwrap()
     };
     let queued = "select count(*) > 512 as found from sys_invocation where status = 'pending'";
-    assert!(
-        join_all((0..600).map(|_| call(0)))
-            .await
-            .iter()
-            .all(Option::is_none)
-    );
-    wait_for(&cluster, 0, queued, json!(true)).await;
+    let mut calls: FuturesUnordered<_> = (0..600).map(|_| call(0)).collect();
+    tokio::select! {
+        answer = calls.next() => panic!("a call did not wait: {}", answer.unwrap().text()),
+        () = wait_for(&cluster, 0, queued, json!(true)) => drop(calls),
+    }
     for padding in [0, 200_000] {
         let refused = eventually("a refusal", async || {
-            call(padding).await.ok_or_else(String::new)
+            // The client leaves if its call is accepted.
+            let answer = tokio::time::timeout(Duration::from_secs(1), call(padding)).await;
+            answer.map_err(|error| error.to_string())
         })
         .await;
         assert!(
