@@ -19,6 +19,7 @@ use super::progress::Progress;
 use super::status::{Conflicts, ServerState, ServerStatus};
 use super::storage::{Database, SharedState, State, StateMachine};
 use super::types::{RaftTypes, to_node};
+use crate::documents::Nodes;
 use crate::errors::{ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription};
 use crate::transport::Channels;
@@ -46,6 +47,8 @@ pub(crate) struct Core {
     pub(super) progress: watch::Sender<Progress>,
     /// The configured addresses at which another cluster answers.
     pub(super) foreign: Mutex<BTreeSet<String>>,
+    /// The last `nodes` document that was parsed.
+    pub(super) parsed_nodes: Mutex<Arc<Nodes>>,
     identity: watch::Sender<pb::IdentityRecord>,
     raft: watch::Sender<Option<Raft>>,
     failure: watch::Sender<Option<ServerFailure>>,
@@ -78,6 +81,7 @@ impl Core {
             membership_lock: tokio::sync::Mutex::new(()),
             progress: watch::Sender::new(progress),
             foreign: Mutex::default(),
+            parsed_nodes: Mutex::default(),
             identity: watch::Sender::new(identity),
             raft: watch::Sender::new(None),
             failure: watch::Sender::new(None),

@@ -2,6 +2,7 @@
 //! removal of nodes. Other servers respond with the address of the leader.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
@@ -315,7 +316,7 @@ impl Core {
     async fn set_state(&self, node: NodeId, state: NodeState) -> pb::remove_reply::Outcome {
         use pb::remove_reply::Outcome;
         for _ in 0..REGISTER_TRIES {
-            let mut nodes: Nodes = self.nodes();
+            let mut nodes = Arc::unwrap_or_clone(self.nodes());
             let Some(entry) = nodes.nodes.get_mut(&node) else {
                 return Outcome::Refused(format!("{node} does not exist"));
             };
@@ -345,9 +346,13 @@ impl Core {
             .ok()
     }
 
-    /// The nodes in the state of this server.
-    pub(crate) fn nodes(&self) -> Nodes {
-        self.document().unwrap_or_default()
+    /// The nodes in the state of this server. Each version is parsed once, because all other servers ask each second.
+    pub(crate) fn nodes(&self) -> Arc<Nodes> {
+        let mut parsed = self.parsed_nodes.lock();
+        if parsed.version != self.shared.read(|state| state.version_of(Nodes::KEY)) {
+            *parsed = Arc::new(self.document().unwrap_or_default());
+        }
+        Arc::clone(&parsed)
     }
 
     /// Whether the node was a member and has been removed.
