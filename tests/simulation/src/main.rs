@@ -8,9 +8,13 @@ use std::time::{Duration, Instant};
 
 use abide_probe::Probe;
 use abide_simulation::coverage::Coverage;
+use abide_simulation::partitions::scale::{self, Size};
 use abide_simulation::runner::{Failure, Scenario, Summary, default_threads, run_all};
 use abide_simulation::trace;
 use clap::Parser;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The percentage of a search's time that each scenario gets.
 const SHARES: [(Scenario, u32); 3] = [
@@ -32,13 +36,16 @@ struct Arguments {
     /// Run one seed and print its trace.
     #[arg(long)]
     seed: Option<u64>,
+    /// Number of nodes and partitions in one seed of the scenario `scale`, such as 30x240.
+    #[arg(long, value_name = "NODESxPARTITIONS", requires = "seed")]
+    size: Option<Size>,
     /// Number of seeds to run.
     #[arg(long, default_value_t = 1000, conflicts_with = "seed")]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 0, conflicts_with = "seed")]
     from: u64,
-    /// Run new seeds of all scenarios for some minutes, and fail if they miss a rare path [default: 30].
+    /// Run new seeds of partitions, log and control for some minutes, and fail if they miss a rare path [default: 30].
     #[arg(long, value_name = "MINUTES", num_args = 0..=1, default_missing_value = "30")]
     #[arg(conflicts_with_all = ["scenario", "seed", "seeds", "from"])]
     search: Option<u64>,
@@ -77,7 +84,16 @@ fn main() -> ExitCode {
 
 fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
     let scenario = arguments.scenario;
-    let (outcome, trace) = match trace::record(&arguments.filter, || scenario.run(seed)) {
+    if arguments.size.is_some() && scenario != Scenario::Scale {
+        eprintln!("error: cannot choose the size of this scenario: add `--scenario scale`");
+        return ExitCode::from(2);
+    }
+    let size = arguments.size.unwrap_or(Size::SMALL);
+    let run = || match scenario {
+        Scenario::Scale => scale::run(seed, size, &|figures| println!("{figures}")),
+        _ => scenario.run(seed),
+    };
+    let (outcome, trace) = match trace::record(&arguments.filter, run) {
         Ok(recorded) => recorded,
         Err(error) => {
             eprintln!("error: invalid filter '{}': {error}", arguments.filter);

@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use parking_lot::Mutex;
 
 use crate::coverage::{self, Coverage};
+use crate::partitions::scale::{self, Size};
 use crate::world::{self, Violation};
 use crate::{control, log, partitions};
 
@@ -18,6 +19,8 @@ pub enum Scenario {
     Control,
     /// Whole nodes with partitions, and clients that call handlers.
     Partitions,
+    /// Whole nodes in three zones, which grow, restart and fail under load.
+    Scale,
 }
 
 /// A seed that violates a rule.
@@ -41,6 +44,7 @@ impl Scenario {
             Self::Log => world::run(seed, log::scenario::run),
             Self::Control => control::scenario::run(seed),
             Self::Partitions => partitions::scenario::run(seed),
+            Self::Scale => scale::run(seed, Size::SMALL, &|_| {}),
         }
     }
 
@@ -50,6 +54,7 @@ impl Scenario {
             Self::Log => "log",
             Self::Control => "control",
             Self::Partitions => "partitions",
+            Self::Scale => "scale",
         }
     }
 

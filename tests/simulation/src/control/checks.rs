@@ -6,6 +6,7 @@
 //! - A log server does not promise the same epoch to two leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use abide_metadata::{PartitionTable, View};
@@ -16,6 +17,9 @@ use parking_lot::Mutex;
 #[derive(Clone, Default)]
 pub struct Checks(Arc<Mutex<State>>);
 
+/// A further rule for the metadata.
+type Rule = Box<dyn FnMut(&View) -> Result<(), String> + Send>;
+
 #[derive(Default)]
 struct State {
     violation: Option<String>,
@@ -23,8 +27,9 @@ struct State {
     replaced: BTreeSet<u64>,
     /// The newest version of the register that a client knows.
     newest: u64,
-    /// The versions of all documents in each version of the metadata.
-    documents: BTreeMap<u64, BTreeMap<String, u64>>,
+    /// A digest of the versions of all documents, for each version of the metadata.
+    documents: BTreeMap<u64, u64>,
+    rule: Option<Rule>,
     granted: BTreeMap<(PartitionId, Epoch), NodeIncarnation>,
     /// The last version of the partition table that was checked.
     table_version: u64,
@@ -98,20 +103,28 @@ impl Checks {
         };
     }
 
+    /// Passes the metadata to `rule` whenever a node receives a version that is newer than all others.
+    pub fn set_rule(&self, rule: impl FnMut(&View) -> Result<(), String> + Send + 'static) {
+        self.0.lock().rule = Some(Box::new(rule));
+    }
+
     /// A node has received a version of the metadata.
     pub fn seen(&self, view: &View) {
         let table: &PartitionTable = &view.partition_table;
         let mut state = self.0.lock();
         let version = |key: &str| view.raw(key).map_or(0, |stored| stored.version);
-        let documents = view.keys().map(|key| (key.to_owned(), version(key)));
-        let documents: BTreeMap<String, u64> = documents.collect();
-        let first = state.documents.entry(view.version);
-        let first = first.or_insert_with(|| documents.clone());
-        if *first != documents {
-            let violation = format!(
-                "version {} of the metadata contains {first:?} and {documents:?}",
-                view.version
-            );
+        let documents = || view.keys().map(|key| (key, version(key)));
+        let mut hasher = DefaultHasher::new();
+        documents().for_each(|document| document.hash(&mut hasher));
+        let is_newest = state.documents.range(view.version..).next().is_none();
+        let digest = hasher.finish();
+        if *state.documents.entry(view.version).or_insert(digest) != digest {
+            let (version, documents): (_, Vec<_>) = (view.version, documents().collect());
+            state.fail(format!(
+                "version {version} of the metadata contains {documents:?} only on some nodes"
+            ));
+        }
+        if is_newest && let Some(Err(violation)) = state.rule.as_mut().map(|rule| rule(view)) {
             state.fail(violation);
         }
         for (partition, entry) in &table.partitions {

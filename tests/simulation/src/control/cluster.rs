@@ -27,6 +27,7 @@ use super::links::Links;
 use super::node::{DataPlane, Directory, Member, Program, Running, are_equal, differences};
 use super::streams::Streams;
 use super::takeover::has_taken_over;
+use super::traffic::Traffic;
 use crate::random::Random;
 use crate::world::Violation;
 use crate::{panics, trace};
@@ -50,6 +51,8 @@ pub struct ControlPlane {
     links: Links,
     checks: Checks,
     nodes: Vec<Program>,
+    /// The number of them that belong to the cluster. The others can be added.
+    count: usize,
     /// Commands of operators that were not waited for.
     commands: Vec<JoinHandle<()>>,
 }
@@ -93,6 +96,8 @@ impl ControlPlane {
         let program = |host| Program {
             host,
             addresses: addresses.clone(),
+            founders: nodes,
+            location: String::new(),
             partitions,
             disk: MetadataDisk::new(seed, host),
             links: links.clone(),
@@ -108,6 +113,7 @@ impl ControlPlane {
         Self {
             random: Random::new(seed, "scenario"),
             nodes: (0..nodes).map(program).collect(),
+            count: nodes,
             hosts: Hosts::new(seed, nodes + 1),
             outside: nodes,
             commands: Vec::new(),
@@ -123,7 +129,31 @@ impl ControlPlane {
 
     /// The number of nodes.
     pub fn count(&self) -> usize {
-        self.nodes.len()
+        self.count
+    }
+
+    /// Creates the cluster with only its first nodes. None may have started.
+    pub fn begin_with(&mut self, founders: usize) {
+        self.count = founders;
+        for node in &mut self.nodes {
+            node.founders = founders;
+        }
+    }
+
+    /// Starts the next node that [`Self::begin_with`] has left out.
+    pub fn add_node(&mut self) {
+        self.count += 1;
+        self.start(self.count - 1);
+    }
+
+    /// Sets the `region.zone` of a node, from its next start on.
+    pub fn set_location(&mut self, host: HostId, location: &str) {
+        location.clone_into(&mut self.nodes[host].location);
+    }
+
+    /// The messages between nodes since the run began.
+    pub fn traffic(&self) -> Traffic {
+        self.links.traffic()
     }
 
     /// The number of partitions.

@@ -27,7 +27,7 @@ pub type HostId = usize;
 const RESOLUTION: Duration = Duration::from_millis(1);
 
 /// More polls at the same time are an endless loop.
-const POLLS_MAX: u32 = 20_000;
+const POLLS_MAX: u32 = 200_000;
 
 /// All hosts.
 pub struct Hosts {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::hosts::HostId;
+use super::traffic::Traffic;
 use crate::random::Random;
 
 /// Interval at which a lost packet is sent again.
@@ -19,6 +20,7 @@ pub struct Links(Arc<Inner>);
 struct Inner {
     random: Random,
     state: Mutex<State>,
+    traffic: Mutex<Traffic>,
 }
 
 #[derive(Default)]
@@ -39,7 +41,17 @@ impl Links {
         Self(Arc::new(Inner {
             random: Random::new(seed, "links"),
             state: Mutex::default(),
+            traffic: Mutex::default(),
         }))
+    }
+
+    /// The messages between nodes since the run began.
+    pub fn traffic(&self) -> Traffic {
+        *self.0.traffic.lock()
+    }
+
+    pub(super) fn count(&self, count: impl FnOnce(&mut Traffic)) {
+        count(&mut self.0.traffic.lock());
     }
 
     /// Cuts or restores the direction from one host to another.
@@ -111,6 +123,7 @@ impl Links {
         while from != to && (is_cut(from) || is_cut(to)) {
             abide_clock::sleep(RETRY_INTERVAL).await;
         }
+        self.count(|traffic| traffic.metadata += u64::from(from != to));
         self.pass(from, to).await;
     }
 

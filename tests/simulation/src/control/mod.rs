@@ -14,3 +14,4 @@ pub mod node;
 pub mod scenario;
 pub mod streams;
 mod takeover;
+pub mod traffic;

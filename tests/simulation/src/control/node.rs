@@ -29,6 +29,8 @@ use super::links::Links;
 use super::streams::Streams;
 use super::takeover::{Takeover, open_replicas};
 
+/// The default of a server.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a node reports its replicas.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// How often each node changes the register.
@@ -65,6 +67,10 @@ pub struct Program {
     pub host: HostId,
     /// The addresses of all nodes, by host.
     pub addresses: Vec<String>,
+    /// The number of nodes that create the cluster. The configuration of each node lists them.
+    pub founders: usize,
+    /// `region.zone`, or empty.
+    pub location: String,
     /// The number of partitions.
     pub partitions: u16,
     /// Stores the metadata.
@@ -152,10 +158,10 @@ impl Program {
             ingress_address: None,
             admin_address: None,
             roles: vec![Role::MetadataServer, Role::LogServer, Role::Worker],
-            location: String::new(),
+            location: self.location.clone(),
         };
         let options = MetadataOptions {
-            addresses: self.addresses.clone(),
+            addresses: self.addresses[..self.founders].to_vec(),
             auto_provision: (self.auto_provision && self.host == 0).then_some(ProvisionSettings {
                 partitions: self.partitions,
                 ..ProvisionSettings::default()
@@ -262,10 +268,8 @@ impl Program {
             server: Some(server.clone()),
             peers: fabric.clone(),
         };
-        let controller = Arc::new(Controller::start(
-            parts,
-            controller_options(&self.addresses),
-        ));
+        let options = ControllerOptions::new(FAILURE_TIMEOUT, self.founders);
+        let controller = Arc::new(Controller::start(parts, options));
         notices.0.get_or_init(|| Arc::downgrade(&controller));
         let member = Member {
             own: incarnation(fabric),
@@ -290,6 +294,7 @@ impl Program {
                 if stream.read_exact(&mut preface).await.is_ok()
                     && let Some(fabric) = fabric.upgrade()
                 {
+                    stream.count_frames();
                     fabric.accept(stream).await;
                 }
             });
@@ -348,10 +353,6 @@ impl Program {
 /// The name of the node on a host.
 pub(crate) fn node_name(host: HostId) -> String {
     format!("n{}", host + 1)
-}
-
-fn controller_options(addresses: &[String]) -> ControllerOptions {
-    ControllerOptions::new(Duration::from_secs(1), addresses.len())
 }
 
 /// Passes the notices of other nodes to the controller. The references are weak, because the controller

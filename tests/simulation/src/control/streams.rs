@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 
 use super::hosts::HostId;
 use super::links::Links;
+use super::traffic::Frames;
 
 /// Bytes on their way in one direction. Writers wait while there are more.
 const WINDOW_BYTES: usize = 256 << 10;
@@ -247,6 +248,8 @@ pub struct End {
     arrival: Option<Pin<Box<Sleep>>>,
     /// Whether the last read has found no packet.
     is_idle: bool,
+    /// The frames that were read and those that were written, if they are counted.
+    frames: Option<(Frames, Frames)>,
 }
 
 impl End {
@@ -256,7 +259,13 @@ impl End {
             outgoing,
             arrival: None,
             is_idle: false,
+            frames: None,
         }
+    }
+
+    /// Counts the frames of `abide_rpc::Fabric` in both directions. The next byte must begin one.
+    pub(super) fn count_frames(&mut self) {
+        self.frames = Some(Default::default());
     }
 }
 
@@ -282,8 +291,16 @@ impl AsyncRead for End {
                 ready!(arrival.as_mut().poll(context));
                 self.arrival = None;
             }
+            let filled = buffer.filled().len();
             match self.incoming.read(context, buffer) {
-                Ok(()) => return Poll::Ready(Ok(())),
+                Ok(()) => {
+                    let end = &mut *self;
+                    if let Some((frames, _)) = &mut end.frames {
+                        let read = &buffer.filled()[filled..];
+                        (end.incoming.links).count(|traffic| frames.count(read, traffic));
+                    }
+                    return Poll::Ready(Ok(()));
+                }
                 Err(None) => {
                     self.is_idle = true;
                     return Poll::Pending;
@@ -300,7 +317,12 @@ impl AsyncWrite for End {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.outgoing.write(context, bytes)
+        let end = self.get_mut();
+        let written = ready!(end.outgoing.write(context, bytes))?;
+        if let Some((_, frames)) = &mut end.frames {
+            (end.outgoing.links).count(|traffic| frames.count(&bytes[..written], traffic));
+        }
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {

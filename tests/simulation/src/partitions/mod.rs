@@ -5,6 +5,7 @@
 //! `node` composes a node, `services` are the handlers, `workload`
 //! are the clients, and [`operators`] run commands. Handlers and clients note what they see in the `ledger` and in `visits`.
 //! `replicas` examines the stores, and `durability` the disks and the `repository`. Start at [`scenario::run`].
+//! [`scale`] runs the same nodes in a large cluster.
 
 mod durability;
 pub mod faults;
@@ -17,6 +18,7 @@ mod program;
 pub mod punctuality;
 mod replicas;
 mod repository;
+pub mod scale;
 pub mod scenario;
 mod services;
 pub mod settings;

@@ -75,6 +75,12 @@ pub(super) fn run(
     let (seed, nodes, partitions) = (settings.seed, settings.nodes, settings.partitions);
     cluster::run(seed, nodes, partitions, data_plane, |cluster| {
         let surroundings = surroundings.get().expect("a cluster has nodes").clone();
+        if let Some(founders) = settings.founders {
+            cluster.begin_with(founders);
+        }
+        for (host, location) in settings.locations.iter().enumerate() {
+            cluster.set_location(host, location);
+        }
         let parts = Parts::start(cluster, surroundings, engines.take());
         parts.prepare(cluster)?;
         parts.clients.set_pace(Pace::Busy);

@@ -17,7 +17,7 @@ use abide_processor::PartitionRole;
 use abide_state_machine::keys::{self as rows, Table};
 use abide_state_machine::proto::{Invocation, Status};
 use abide_state_machine::{StoreError, expires_at};
-use abide_types::{NodeId, Timestamp};
+use abide_types::{NodeId, PartitionId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -29,6 +29,8 @@ use crate::control::checks::Checks;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The stores are read after this many intervals.
 const COMPARE_AFTER: u32 = 15;
+/// Larger clusters take turns with their partitions.
+const COMPARED_MAX: u16 = 12;
 /// A healthy log server lacks committed records for less than this time.
 const LAG_MAX: Duration = Duration::from_millis(500);
 /// Greater than every key.
@@ -48,11 +50,14 @@ impl Replicas {
 
     /// Checks the rules again and again.
     pub(super) async fn watch(self, checks: Checks) {
+        let count = self.settings.partitions;
+        let mut partitions = (0..count).map(PartitionId).cycle();
         for round in 1_u32.. {
             sleep(INTERVAL).await;
             let mut checked = self.check_statuses();
             if round.is_multiple_of(COMPARE_AFTER) {
-                checked = checked.and_then(|()| self.compare());
+                let next = partitions.by_ref().take(count.min(COMPARED_MAX).into());
+                checked = checked.and_then(|()| self.compare_some(next));
             }
             if let Err(violation) = checked {
                 checks.fail(violation);
@@ -62,7 +67,11 @@ impl Replicas {
 
     /// Compares the replicas that have applied the same records.
     pub(super) fn compare(&self) -> Result<(), String> {
-        for partition in self.settings.partition_ids() {
+        self.compare_some(self.settings.partition_ids())
+    }
+
+    fn compare_some(&self, partitions: impl Iterator<Item = PartitionId>) -> Result<(), String> {
+        for partition in partitions {
             let mut digests = BTreeMap::new();
             for engine in &self.engines {
                 let Some(reader) = engine.reader(partition) else {

@@ -44,6 +44,10 @@ pub struct Settings {
     pub has_snapshots: bool,
     /// Whether operators run commands.
     pub has_operators: bool,
+    /// The number of nodes that create the cluster, if the scenario adds the others.
+    pub(super) founders: Option<usize>,
+    /// The `region.zone` of each node, or none.
+    pub(super) locations: Vec<&'static str>,
     pub(super) processor: ProcessorOptions,
     pub(super) archive: ArchiveOptions,
     pub(super) stores: StoreOptions,
@@ -74,7 +78,9 @@ impl Settings {
             effects_lag: millis(random.one_of([0, 2, 15])),
             has_snapshots,
             has_operators: old_version.is_none() && random.chance(0.27),
-            processor: processor(&random),
+            founders: None,
+            locations: Vec::new(),
+            processor: with_copies(processor(&random), &Random::new(seed, "copies")),
             archive: archive(&random, has_snapshots),
             stores: stores(&random),
             invoker: InvokerOptions {
@@ -99,6 +105,43 @@ impl Settings {
             old_version: None,
             has_operators: true,
             ..Self::new(seed)
+        }
+    }
+
+    /// The default options of a server, and services without faults. The cluster begins with the first three `locations`.
+    pub(super) fn located(seed: u64, locations: Vec<&'static str>, partitions: u16) -> Self {
+        let invoker = InvokerOptions {
+            scopes: true,
+            ..InvokerOptions::default()
+        };
+        let stores = StoreOptions {
+            memory_bytes: 64 << 20,
+            // Old segments are trimmed soon after a phase, and not during the next one.
+            flush_interval: millis(3000),
+            expected_partitions: partitions,
+            simulation: Some(Simulation::Spills),
+            ..StoreOptions::default()
+        };
+        Self {
+            seed,
+            nodes: locations.len(),
+            partitions,
+            old_version: None,
+            latency: Duration::ZERO,
+            skew_max: Duration::ZERO,
+            protocol: 7,
+            is_bidirectional: true,
+            inactivity_timeout: millis(60_000),
+            broken_attempts: 0.0,
+            effects_lag: Duration::ZERO,
+            has_snapshots: false,
+            has_operators: false,
+            founders: Some(3),
+            locations,
+            processor: ProcessorOptions::default(),
+            archive: ArchiveOptions::default(),
+            stores,
+            invoker,
         }
     }
 
@@ -248,6 +291,15 @@ fn processor(random: &Random) -> ProcessorOptions {
     }
 }
 
+fn with_copies(options: ProcessorOptions, random: &Random) -> ProcessorOptions {
+    let usual = options.copy_bytes_per_second;
+    ProcessorOptions {
+        copies_max: random.one_of([1, 2, options.copies_max]),
+        copy_bytes_per_second: random.one_of([64 << 10, 512 << 10, usual, usual]),
+        ..options
+    }
+}
+
 fn archive(random: &Random, has_snapshots: bool) -> ArchiveOptions {
     let with_snapshots = [
         DurabilityMode::Balanced,
@@ -277,6 +329,7 @@ fn stores(random: &Random) -> StoreOptions {
         spill_after_bytes: random.one_of([2 << 10, 8 << 10, 1 << 20]),
         flush_after_bytes: 32 << 10,
         open_files_max: 512,
+        parallelism: Default::default(),
         expected_partitions: u16::from(has_files),
         flush_interval: millis(random.one_of([1000, 3000])),
         simulation: Some(if has_files {

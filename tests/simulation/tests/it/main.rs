@@ -5,4 +5,8 @@
 mod control_plane;
 mod log;
 mod partitions;
+mod scale;
 mod seeds;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -106,6 +106,11 @@ impl Engine {
         self.0.statuses()
     }
 
+    /// Whether the last report of the node says that its replica has caught up.
+    pub(crate) fn has_caught_up(&self, partition: PartitionId) -> bool {
+        self.0.running.lock().report.caught_up.contains(&partition)
+    }
+
     /// The last record whose effects are on the disk, whatever the node reports.
     pub(crate) fn on_disk(&self, partition: PartitionId) -> Lsn {
         self.0.on_disk(partition)

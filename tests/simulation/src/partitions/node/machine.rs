@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use abide_controller::ReplicaReport;
 use abide_log_server::LogServer;
 use abide_metadata::{Metadata, View, keys};
 use abide_partition_store::{Exported, PartitionStores, Simulation};
@@ -72,6 +73,8 @@ pub(super) struct Running {
     pub(super) metadata: Option<Metadata>,
     pub(super) log_server: Option<Arc<LogServer>>,
     pub(super) partitions: Option<Arc<PartitionManager>>,
+    /// What the process has last told the controllers.
+    pub(super) report: ReplicaReport,
     /// Asks the process to hand its partitions over and to end.
     pub(super) stop: Arc<Notify>,
     /// Whether it was asked.
@@ -104,9 +107,14 @@ impl Machine {
     /// The partition stores for a new process.
     pub(super) fn open_stores(&self) -> Arc<PartitionStores> {
         let mut kept = self.stores.lock();
-        let options = &self.surroundings.settings.stores;
+        let settings = &self.surroundings.settings;
+        let mut options = settings.stores;
+        // Each column family keeps a file open, and all nodes share one process.
+        if settings.founders.is_some_and(|count| count <= self.host) {
+            options.expected_partitions = 0;
+        }
         let stores = kept.take().unwrap_or_else(|| {
-            let opened = PartitionStores::open(self.directory().join("partitions"), *options);
+            let opened = PartitionStores::open(self.directory().join("partitions"), options);
             let opened = opened.expect("the former process has closed the stores");
             opened.allow_blobs();
             opened

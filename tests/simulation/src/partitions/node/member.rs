@@ -109,7 +109,7 @@ impl Member {
                 self.program.accept(&fabric),
                 self.follow_releases(&schema, &partitions),
                 reports.support(version),
-                reports.replicas(&partitions),
+                reports.replicas(&partitions, &self.machine),
                 surroundings.ingress.serve(host, partitions.router()),
             )
         };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use abide_clock::sleep;
+use abide_clock::{now, sleep, sleep_until};
 use abide_controller::ReplicaReport;
 use abide_log::BoxFuture;
 use abide_metadata::{Metadata, Nodes, Txn};
@@ -14,8 +14,12 @@ use abide_types::{NodeIncarnation, PartitionId};
 use bytes::Bytes;
 use prost::Message as _;
 
-/// How often a node reports its replicas.
+use super::machine::Machine;
+
+/// How often a node checks its replicas.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// An unchanged report is repeated after this time.
+const REPEAT_AFTER: Duration = Duration::from_secs(10);
 /// How often a node that stops repeats that it leaves, and for how many rounds.
 const LEAVING: (Duration, u32) = (Duration::from_millis(100), 20);
 
@@ -45,15 +49,26 @@ impl Reports<'_> {
         }
     }
 
-    /// Reports to the controllers which replicas could lead.
-    pub(super) async fn replicas(&self, partitions: &PartitionManager) {
+    /// Reports to the controllers which replicas could lead: after a change, when a node connects, and at intervals.
+    pub(super) async fn replicas(&self, partitions: &PartitionManager, machine: &Machine) {
+        let mut peers = self.fabric.peers();
+        let (mut check_at, mut repeat_at) = (now(), now());
         loop {
+            tokio::select! {
+                biased;
+                Ok(()) = peers.changed() => repeat_at = now(),
+                () = sleep_until(check_at) => check_at = now() + REPORT_INTERVAL,
+            }
             let report = report(partitions);
+            if report == machine.running.lock().report && now() < repeat_at {
+                continue;
+            }
+            repeat_at = now() + REPEAT_AFTER;
             self.notify(notice::Body::Behind(Behind {
                 partitions: numbers(&report.behind),
                 caught_up: numbers(&report.caught_up),
             }));
-            sleep(REPORT_INTERVAL).await;
+            machine.running.lock().report = report;
         }
     }
 
