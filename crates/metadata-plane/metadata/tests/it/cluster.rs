@@ -92,9 +92,16 @@ impl Node {
     ) -> Self {
         let roles = [Role::MetadataServer, Role::Worker];
         let description = describe(name, &port.address, &roles);
-        let server = MetadataServer::start(directory, description, options)
-            .await
-            .unwrap();
+        // A read of the former server in this process can hold the lock of the directory for a moment.
+        let opened = async {
+            loop {
+                match MetadataServer::start(directory, description.clone(), options.clone()).await {
+                    Err(abide_metadata::StartError::Open { .. }) => tokio::task::yield_now().await,
+                    started => break started.unwrap(),
+                }
+            }
+        };
+        let server = soon("opening the store", opened).await;
         let routes = server.routes();
         let behind = server.clone();
         let gate = move |request| match is_open(&behind) {
