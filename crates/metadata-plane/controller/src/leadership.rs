@@ -198,18 +198,27 @@ impl<'a> Leadership<'a> {
     /// than another.
     fn improvement(&self, touched: &BTreeSet<PartitionId>) -> Option<Vec<(PartitionId, NodeId)>> {
         let loads = self.load.iter().map(|(node, load)| (*load, *node));
-        let (least, _) = loads.clone().filter(|it| self.has_room(it.1)).min()?;
+        // Nodes that are not ready yet count, so that their share does not go to others first.
+        let expected = self.cluster.nodes.iter().filter(|(node, member)| {
+            member.eligible && !member.health.is_dead() && self.unfit(**node).is_none()
+        });
+        let share = self.leaders.len().div_ceil(expected.count().max(1));
+        let takers = loads
+            .clone()
+            .filter(|it| it.0 < share && self.has_room(it.1));
+        let (least, _) = takers.min()?;
         let mut busiest: Vec<(usize, NodeId)> = loads.filter(|it| least + 2 <= it.0).collect();
         busiest.sort_unstable_by(|left, right| right.cmp(left));
         busiest
             .into_iter()
-            .find_map(|(load, node)| self.relief(node, load, touched))
+            .find_map(|(load, node)| self.relief(node, share.min(load - 1), touched))
     }
 
+    /// The shortest chain from `from` to a node that leads fewer than `load_max` partitions.
     fn relief(
         &self,
         from: NodeId,
-        load: usize,
+        load_max: usize,
         touched: &BTreeSet<PartitionId>,
     ) -> Option<Vec<(PartitionId, NodeId)>> {
         let mut reached: BTreeMap<NodeId, Option<(NodeId, PartitionId)>> =
@@ -218,7 +227,7 @@ impl<'a> Leadership<'a> {
         while !distance.is_empty() {
             let relieved = distance
                 .iter()
-                .filter(|node| self.load[*node] + 2 <= load)
+                .filter(|node| self.load[*node] < load_max)
                 .min_by_key(|node| (self.load[*node], **node));
             if let Some(end) = relieved {
                 return Some(Self::unwind(&reached, *end));

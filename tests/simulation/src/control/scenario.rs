@@ -15,8 +15,6 @@ pub const NODES: usize = 3;
 const PARTITIONS: u16 = 6;
 /// How long a cluster may take to recover after all faults have ended.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(30);
-/// Two of three nodes can become reliable at different times. Balancing does not wait for the second, so each can move a leader.
-pub(crate) const BALANCING_MOVES_MAX: u32 = 2;
 
 /// Runs one seed.
 ///
@@ -43,7 +41,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
         cluster.checks().take_moves();
         // Balancing moves some leaders to nodes that have returned.
         cluster.run_for(Duration::from_secs(30))?;
-        check_moves(cluster, BALANCING_MOVES_MAX)
+        check_moves(cluster, 1)
     })
 }
 

@@ -17,7 +17,7 @@ use super::punctuality::time_retries;
 use super::settings::Settings;
 use super::workload::clients::Pace;
 use crate::control::cluster::ControlPlane;
-use crate::control::scenario::{BALANCING_MOVES_MAX, RECOVERY_MAX, check_moves};
+use crate::control::scenario::{RECOVERY_MAX, check_moves};
 use crate::coverage;
 use crate::world::Violation;
 
@@ -189,7 +189,7 @@ fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
         cluster.checks().take_moves();
         // Balancing moves some leaders to nodes that have returned.
         cluster.run_for(Duration::from_secs(10))?;
-        check_moves(cluster, BALANCING_MOVES_MAX)?;
+        check_moves(cluster, 1)?;
     }
     Ok(())
 }
