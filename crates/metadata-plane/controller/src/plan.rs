@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use abide_types::PartitionId;
+use abide_types::{NodeId, PartitionId};
 
 use crate::cluster::{Cluster, Placement};
 use crate::leadership::Leadership;
@@ -39,7 +39,7 @@ pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
                 .unwrap_or_default()
                 .next(),
             leader: Some(leader),
-            write_quorum: write_quorum(cluster, replicas.len(), goal.len()),
+            write_quorum: write_quorum(cluster, &replicas, goal),
             replicas,
             next,
         };
@@ -51,13 +51,25 @@ pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
 }
 
 /// The write quorum of a partition with `replicas`, of which `kept` remain after the current change.
-fn write_quorum(cluster: &Cluster, replicas: usize, kept: usize) -> usize {
-    let quorum = cluster.quorum_of(kept);
-    if replicas < 3 {
+fn write_quorum(cluster: &Cluster, replicas: &[NodeId], kept: &[NodeId]) -> usize {
+    let quorum = cluster.quorum_of(kept.len());
+    if replicas.len() < 3 {
         return quorum;
     }
     // With a quorum of one, the next takeover would need all replicas, also one that has failed already.
-    quorum.max(cluster.quorum_of(replicas).min(2))
+    let least = quorum.max(cluster.quorum_of(replicas.len()).min(2));
+    // A replica and its successor are often in one zone. Its loss must not take records that only they have.
+    let crowd = most_in_a_zone(cluster, replicas);
+    match most_in_a_zone(cluster, kept) < quorum && crowd < replicas.len() {
+        true => least.max(crowd + 1),
+        false => least,
+    }
+}
+
+fn most_in_a_zone(cluster: &Cluster, nodes: &[NodeId]) -> usize {
+    let zone = |node: &NodeId| cluster.nodes.get(node).map(|member| &member.location);
+    let beside = |node| nodes.iter().filter(|it| zone(it) == zone(node)).count();
+    nodes.iter().map(beside).max().unwrap_or_default()
 }
 
 impl Placement {

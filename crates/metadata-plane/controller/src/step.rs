@@ -87,7 +87,14 @@ impl<'a> Steps<'a> {
         let is_dead = |node: &NodeId| cluster.health(*node).is_dead();
         let mut departing = current.replicas.iter().filter(|node| !goal.contains(node));
         let loses_only_dead = departing.all(is_dead);
-        let settled = |node: &NodeId| cluster.is_settled(partition, *node);
+        // After the loss of a zone, the others can take the log over, but are too few for the quorum of the change. They
+        // cannot report that they have caught up until it ends.
+        let dead = current.replicas.iter().filter(|node| is_dead(node)).count();
+        let is_blocked = dead.max(current.replicas.len() - dead) < current.write_quorum;
+        let settled = |node: &NodeId| match loses_only_dead && is_blocked {
+            true => current.replicas.contains(node) && !is_dead(node),
+            false => cluster.is_settled(partition, *node),
+        };
         let is_excused =
             |node: &NodeId| loses_only_dead && is_dead(node) && current.replicas.contains(node);
         let ready = goal.iter().filter(|node| settled(node)).count();

@@ -21,12 +21,15 @@ const NEW_NODES: &str = "node4 node5 node6 node7 node8 node9";
 
 /// Starts three nodes, with clients at the first two.
 async fn start(config: String) -> UnderLoad {
+    start_with(Options::default().with_config(config)).await
+}
+
+async fn start_with(options: Options) -> UnderLoad {
     let load = Load {
         ingresses: Some(2),
         clients: 2,
         ..Load::default()
     };
-    let options = Options::default().with_config(config);
     UnderLoad::with(Cluster::prepare(3, options), load).await
 }
 
@@ -164,6 +167,28 @@ async fn state_moves_from_snapshots_in_spite_of_kills() {
     })
     .await;
     scale_with_kills(drill).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_zone_in_which_replicas_move_can_be_lost() {
+    let options = Options {
+        locations: ["eu.a", "eu.b", "eu.c"].map(str::to_owned).into(),
+        ..Options::default().with_config(SLOW_COPIES)
+    };
+    let mut drill = start_with(options).await;
+    write_values(&drill.cluster).await;
+    let zone = [2, drill.cluster.add_node()];
+    drill.cluster.wait_until_serving().await;
+    drill.cluster.operator("nodes drain node3 --yes").await;
+    let has_voted = |row: &Value| row["log_copies"][3]["end"].as_u64() > Some(1);
+    let list = "partitions list";
+    observe::rows(&drill.cluster, list, |rows| rows.iter().any(has_voted)).await;
+    zone.into_iter().for_each(|node| drill.cluster.kill(node));
+    check_values(&drill.cluster).await;
+    drill.wait_for_progress("without a zone").await;
+    (zone.into_iter()).for_each(|node| drill.cluster.start_node(node));
+    wait_until_balanced(&drill.cluster, 3).await;
+    drill.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,7 @@ mod scaling;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use abide_types::{Generation, NodeId, NodeIncarnation};
+use abide_types::{Generation, NodeIncarnation};
 use expect_test::{Expect, expect};
 
 use super::*;

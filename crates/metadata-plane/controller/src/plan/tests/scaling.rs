@@ -130,6 +130,25 @@ fn shrinking_keeps_a_replica_in_each_zone() {
 }
 
 #[test]
+fn a_partition_survives_the_loss_of_the_zone_in_which_its_replica_moves() {
+    let mut test = TestCluster::of(1, 3, &ZONES);
+    test.grow_to(4, &ZONES);
+    test.member(1).eligible = false;
+    test.behind(0, 4);
+    let step = |test: &mut TestCluster| {
+        test.step();
+        let placement = &test.cluster.table[&PartitionId(0)];
+        (placement.replicas.len(), placement.write_quorum)
+    };
+    assert_eq!(step(&mut test), (4, 3));
+    test.health(1, Health::Dead);
+    assert_eq!(step(&mut test), (4, 3));
+    test.health(4, Health::Dead);
+    test.behind(0, 2);
+    assert_eq!(step(&mut test), (3, 2));
+}
+
+#[test]
 fn the_leaders_of_a_failed_node_go_to_many_others() {
     let mut grown = TestCluster::of(240, 3, &ZONES);
     grown.grow_to(30, &ZONES);
@@ -194,6 +213,20 @@ fn a_drained_node_keeps_its_replicas_while_their_successor_is_dead() {
     test.check(expect![[r#"
         0 e3 N1:1 of N1 N2 N4
     "#]]);
+}
+
+#[test]
+fn the_share_of_a_node_that_is_not_stable_moves_once() {
+    let mut test = TestCluster::of(24, 3, &[""]);
+    let mut led_with = |second, third| {
+        test.health(2, second);
+        test.health(3, third);
+        test.converge();
+        test.led().into_values().collect::<Vec<_>>()
+    };
+    assert_eq!(led_with(Health::Dead, Health::Dead), [24, 0, 0]);
+    assert_eq!(led_with(Health::Stable, Health::Alive), [16, 8, 0]);
+    assert_eq!(led_with(Health::Stable, Health::Stable), [8, 8, 8]);
 }
 
 #[test]
