@@ -14,7 +14,7 @@ chart() {
     check_load
     local first_pods
     first_pods=$(pod_ids abide-{0,1,2})
-    for replicas in 5 3; do
+    for replicas in 7 3; do
         step "Helm sets $replicas replicas"
         upgrade_chart --set replicaCount=$replicas --wait
         settles_with $replicas

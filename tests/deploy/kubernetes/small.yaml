@@ -1,4 +1,4 @@
-# Values with which five nodes fit on one small machine. The charts of all releases accept them.
+# Values with which seven nodes fit on one small machine. The charts of all releases accept them.
 cluster:
   partitions: 6
 resources:
