@@ -26,7 +26,7 @@ const LINKED: [&str; 8] = [
     "README.md",
 ];
 /// The number of consecutive ports of one kind, such as the ports of all ingresses.
-const RANGE: u16 = 5;
+const RANGE: u16 = 10;
 /// The first port of each range in the pages: ingress, admin, node, services.
 const DOCUMENTED: [u16; 4] = [8080, 9070, 9090, 9080];
 /// The timeout of a command. Generous, because tests share few cores.
