@@ -109,7 +109,6 @@ export const en = {
             unready: "Not ready",
         },
         leads: "Leads",
-        holds: "Replicas",
         invocationRate: "Invocations/s",
         recordRate: "Records/s",
         cores: "CPU cores",

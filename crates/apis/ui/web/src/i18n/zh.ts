@@ -109,7 +109,6 @@ export const zh: Messages = {
             unready: "未就绪",
         },
         leads: "领导分区数",
-        holds: "副本数",
         invocationRate: "调用/秒",
         recordRate: "记录/秒",
         cores: "CPU 核",

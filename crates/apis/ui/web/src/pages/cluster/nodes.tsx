@@ -81,7 +81,6 @@ function nodeColumns({ stats, rates }: LiveCluster, onChange: () => void): Colum
             },
         },
         number(t.leads, "64px", ({ leads }) => (leads === null ? null : formatNumber(leads))),
-        number(t.holds, "72px", ({ leads, follows }) => (leads === null ? null : formatNumber(leads + (follows ?? 0)))),
         number(t.invocationRate, "96px", (member) => rate(member, "invocations")),
         number(t.recordRate, "80px", (member) => rate(member, "records")),
         number(t.cores, "72px", (member) => rate(member, "cores")),
