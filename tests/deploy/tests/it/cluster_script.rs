@@ -38,7 +38,11 @@ async fn a_running_cluster_grows_and_shrinks_and_removed_nodes_join_again() {
         ("abidectl nodes drain node{4..10} --wait --yes", 0, ""),
         ("abidectl nodes remove node{4..10} --yes", 0, ""),
         ("./cluster.sh start 3", 0, ""),
-        ("./cluster.sh start 5", 0, "node5 was removed from the cluster, so it joins as a new node; ..."),
+        (
+            "./cluster.sh start 5",
+            0,
+            "node5 was removed from the cluster, so it joins as a new node; ...",
+        ),
         ("abidectl status", 0, "5 of 5 nodes alive, 24 of 24 ..."),
     ])
     .await;
