@@ -179,7 +179,7 @@ pub(crate) fn open_files(machine: Machine) -> usize {
     usize::try_from(machine.open_files).unwrap_or(usize::MAX)
 }
 
-/// How often `each` fits into `memory`. Unknown memory is no limit.
+/// How often `each` fits into `memory`. Without a known memory, any count fits.
 fn count_within(memory: Option<ByteCount>, each: ByteCount) -> usize {
     memory.map_or(usize::MAX, |memory| ByteCount(memory.0 / each.0).as_usize())
 }

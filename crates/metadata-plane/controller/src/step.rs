@@ -80,7 +80,7 @@ impl<'a> Steps<'a> {
         has_room
     }
 
-    /// Whether the replicas in `goal` can do without the others. A dead one is no substitute for one that lives: it may
+    /// Whether the replicas in `goal` can do without the others. A dead one cannot replace one that lives: it may
     /// never have received its copy.
     fn has_settled(&self, partition: PartitionId, current: &Placement, goal: &[NodeId]) -> bool {
         let cluster = self.cluster;
