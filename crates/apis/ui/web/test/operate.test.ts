@@ -158,12 +158,13 @@ test("problems name nodes instead of their ids", () => {
 
 test("every problem of the server has a Chinese text", () => {
     const folder = `${process.cwd()}/../../../node/status/src/problems/`;
-    const sources = readdirSync(folder).map((name) => readFileSync(folder + name, "utf8"));
+    const names = readdirSync(folder).filter((name) => name.endsWith(".rs"));
+    const sources = names.map((name) => readFileSync(folder + name, "utf8"));
     const codes = sources.flatMap((source) => [...source.matchAll(/Severity::\w+,\s+"([a-z-]+)"/g)]);
     assert.ok(codes.length > 15);
     language.value = "zh";
     for (const [, code = ""] of codes) {
-        const values = { partitions: "2", nodes: "N1", offset_ms: "-3000" };
+        const values = { partitions: "2", nodes: "N1", offset_ms: "-3000", count: "4" };
         const { title } = describeProblem({ code, subjects: ["N1"], values, message: "English: text" }, []);
         assert.match(title, /\p{Script=Han}/u, code);
         assert.doesNotMatch(title, /English|text|undefined|NaN/, code);
