@@ -3,7 +3,7 @@ import { readFileSync, readdirSync } from "node:fs";
 import { test } from "node:test";
 import { type ClusterEvent, failoversIn, toHappenings } from "../src/data/history";
 import { parseProperties } from "../src/data/kafka";
-import type { Load, Problem } from "../src/data/cluster";
+import type { Load, Problem, Replica } from "../src/data/cluster";
 import { describeProblem, sortProblems, withNames } from "../src/data/problems";
 import { ratesBetween } from "../src/data/rates";
 import { type Result, columnsOf, locate } from "../src/data/sql";
@@ -12,6 +12,7 @@ import { en } from "../src/i18n/en";
 import { zh } from "../src/i18n/zh";
 import { language } from "../src/lib/preferences";
 import { RowSplitter } from "../src/lib/row-splitter";
+import { cellOf } from "../src/pages/cluster/cells";
 import { criticalPath } from "../src/pages/invocation/critical-path";
 import type { Row } from "../src/pages/invocation/rows";
 import { toText } from "../src/pages/sql/export";
@@ -154,6 +155,11 @@ test("problems name nodes instead of their ids", () => {
     assert.equal(withNames("N3 (node2) is dead", members), "node2 is dead");
     assert.equal(withNames("start N3 again", members), "Start node2 again");
     assert.equal(withNames("N7 is dead", members), "N7 is dead");
+});
+
+test("a replica that is being copied has not failed", () => {
+    const look = (state: string) => cellOf({ role: "follower", state, problem: "a reason" } as Replica).look;
+    assert.deepEqual(["rebuilding", "stopped"].map(look), ["behind", "broken"]);
 });
 
 test("every problem of the server has a Chinese text", () => {

@@ -129,7 +129,7 @@ export const en = {
             problem: "Failed",
             "taking-over": "Taking over",
             "catching-up": "Catching up",
-            rebuilding: "Rebuilding",
+            rebuilding: "Copying",
             stopped: "Stopped",
         },
         behind: (records: string) => `${records} behind`,

@@ -129,7 +129,7 @@ export const zh: Messages = {
             problem: "故障",
             "taking-over": "接管中",
             "catching-up": "追赶中",
-            rebuilding: "重建中",
+            rebuilding: "复制中",
             stopped: "已停止",
         },
         behind: (records) => `落后 ${records}`,

@@ -8,6 +8,10 @@ export function cellOf(replica: Replica | undefined): { look: string; text: stri
     const t = messages.value.operate;
     if (!replica) return { look: "none", text: "" };
     if (replica.role === null) return { look: "silent", text: t.cells.silent };
+    // The problem of a replica that is being copied only says why.
+    if (replica.state === "rebuilding") {
+        return { look: "behind", text: t.cells.rebuilding, title: replica.problem ?? undefined };
+    }
     if (replica.problem) return { look: "broken", text: t.cells.problem, title: replica.problem };
     const isLeader = replica.role === "leader";
     if (replica.state === "catching-up") {
