@@ -7,7 +7,6 @@ use abide_test_cluster::disk::SmallDisk;
 use abide_test_cluster::observe::{self, eventually, require};
 use abide_test_cluster::under_load::UnderLoad;
 use abide_test_cluster::{Cluster, Options};
-use serde_json::Value;
 
 const VICTIM: usize = 2;
 const DISK_BYTES: u64 = 4 << 30;
@@ -31,10 +30,6 @@ async fn a_node_whose_disk_hangs_stops_with_the_reason_and_others_take_over() {
     let mut load = UnderLoad::of(cluster).await;
     // Dropped first, because the nodes of a failed test cannot exit until it thaws.
     let disk = mounted;
-    // A write to the metadata can block the whole node, which then cannot send its reason.
-    let has_features = |rows: &[Value]| !rows[0]["features"][0].is_null();
-    observe::rows(&load.cluster, "config get", has_features).await;
-    load.wait_for_progress("with all features").await;
     load.clients.expect_down(VICTIM);
     disk.freeze().unwrap();
     wait_until_reported(&load.cluster, "made no progress for 20s").await;

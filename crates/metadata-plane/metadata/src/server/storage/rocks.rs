@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch,
 };
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::flusher::Flusher;
 use crate::disk::{Disk, DiskDatabase, Row, Synced};
@@ -81,7 +82,12 @@ impl DiskDatabase for RocksDatabase {
     }
 
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
-        self.db.write(batch).map_err(io::Error::other)
+        let write = || self.db.write(batch).map_err(io::Error::other);
+        // A busy disk can delay it for seconds. The worker may be the one that polls all sockets, so heartbeats would stop.
+        match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+            Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(write),
+            _ => write(),
+        }
     }
 
     fn sync(&self, done: Synced) {
