@@ -1,6 +1,6 @@
 //! Measures the writer of a log server alone, and prints how many cores of calls it can serve.
 //!
-//! One thread keeps a fixed number of appends in flight at a real log server with the logs of a large node. There is no network
+//! One thread keeps a fixed number of appends in flight at a real log server with the logs of a large node. It uses no network
 //! and no partition. The result is the CPU time of the writer's thread, which Linux reports in `/proc`. Start at [`measure`].
 
 use std::error::Error;

@@ -32,7 +32,7 @@ export function describeProblem(
     const { code, values = {}, message, advice = "" } = problem;
     const subjects = problem.subjects.map((subject) => withNames(subject, members));
     const [title, translatedAdvice] = messages.value.problems(code, subjects, values) ?? [message, advice];
-    // A key such as `N1` is no node.
+    // A key such as `N1` must not be replaced by the name of a node.
     const quotesUser = "key" in values || "scope" in values;
     return { title: withNames(title, quotesUser ? [] : members), advice: withNames(translatedAdvice, members) };
 }
