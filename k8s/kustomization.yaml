@@ -17,4 +17,4 @@ resources:
 images:
   - name: abide
     newName: abide
-    newTag: 0.2.0
+    newTag: 0.4.0-dev
