@@ -37,7 +37,7 @@ x-environment: &environment
   # A write is committed when two of three replicas have stored it.
   ABIDE_DEFAULT_REPLICATION: 2
   ABIDE_DEFAULT_NUM_PARTITIONS: ${ABIDE_PARTITIONS:-24}
-  # Only one node may create the cluster. The others join it.
+  # node1 creates the cluster when all three nodes have answered that they have none. The others join it.
   ABIDE_AUTO_PROVISION: "false"
   ABIDE_METADATA_CLIENT__ADDRESSES: '["node1:5122", "node2:5122", "node3:5122"]'
   ABIDE_LOG_FILTER: ${ABIDE_LOG_FILTER:-warn,abide=info}
@@ -106,7 +106,7 @@ services:
       start_period: 60s
       start_interval: 1s
       retries: 3
-    # Does not wait for healthy nodes, because nginx skips nodes that do not respond.
+    # Does not wait for healthy nodes, because a node refuses connections until it serves, and nginx then tries the next one.
     depends_on: [node1, node2, node3]
     restart: unless-stopped
     deploy:

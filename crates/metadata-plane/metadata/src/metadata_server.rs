@@ -49,15 +49,7 @@ impl MetadataServer {
             && core.options.former_directory.is_none()
             && let Some(settings) = core.options.auto_provision
         {
-            match core.provision(settings, Vec::new()).await {
-                Ok(_) | Err(ProvisionError::AlreadyProvisioned { .. }) => {}
-                Err(ProvisionError::Start(error)) => return Err(error.into()),
-                Err(ProvisionError::Invalid(detail)) => return Err(JoinError::Invalid(detail)),
-                // The provisioning that has started is completed below.
-                Err(error @ (ProvisionError::Unavailable { .. } | ProvisionError::Waiting(_))) => {
-                    tracing::warn!(%error, "provisioning is not complete; retrying");
-                }
-            }
+            core.provision_automatically(settings).await?;
         }
         let (joined, version) = join_until_stopped(core).await?;
         let mut identity = core.identity();
@@ -79,6 +71,11 @@ impl MetadataServer {
     /// Creates a cluster with this server as its first member. Returns the fingerprint.
     pub async fn provision(&self, settings: ProvisionSettings) -> Result<u64, ProvisionError> {
         self.core.provision(settings, Vec::new()).await
+    }
+
+    /// Why [`Self::join`] has not created a cluster yet, although the server is configured to create one.
+    pub fn provisioning_obstacle(&self) -> Option<String> {
+        self.core.provisioning_obstacle.lock().clone()
     }
 
     /// Subscribes to the known leader.

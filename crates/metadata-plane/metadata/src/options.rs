@@ -19,8 +19,7 @@ pub struct MetadataOptions {
     /// `host:port` of the nodes to contact first, optionally with the prefix `http://`. May include
     /// this server's own address.
     pub addresses: Vec<String>,
-    /// Creates a cluster at the first start if no node at `addresses` belongs to one. Set it on at
-    /// most one node.
+    /// Creates a cluster at the first start, when all nodes at `addresses` have answered that they have none.
     pub auto_provision: Option<ProvisionSettings>,
     /// The default settings for an operator who creates a cluster with this server.
     pub provision_defaults: ProvisionSettings,

@@ -75,6 +75,16 @@ pub enum NodeError {
         /// The addresses that it asked.
         addresses: String,
     },
+    /// The node has not joined in time, and a new cluster would not solve that.
+    #[error(
+        "cannot join the cluster within {waited:?}: {reason}; start the other nodes, check `metadata-client.addresses`, or raise `initialization-timeout`"
+    )]
+    NotJoined {
+        /// How long the node waited.
+        waited: Duration,
+        /// What it was waiting for.
+        reason: String,
+    },
     /// A task that opens a database panicked.
     #[error("a component failed to start: {0}")]
     Component(String),

@@ -12,7 +12,11 @@ use crate::state::{Member, NodeState, Phase};
 pub(crate) fn unready_reason(state: &NodeState) -> Option<String> {
     let member = match state.joined() {
         Ok(member) => member,
-        Err(blocker) => return Some(format!("the node has not joined a cluster: {blocker}")),
+        Err(blocker) => {
+            let obstacle = state.server.get().and_then(|it| it.provisioning_obstacle());
+            let reason = obstacle.unwrap_or_else(|| blocker.to_string());
+            return Some(format!("the node has not joined a cluster: {reason}"));
+        }
     };
     match state.phase() {
         Phase::Starting => return Some("the node is starting its roles".to_owned()),
@@ -29,6 +33,13 @@ pub(crate) fn unready_reason(state: &NodeState) -> Option<String> {
             | ServerState::Follower
             | ServerState::Candidate
             | ServerState::Leader => {}
+        }
+        let conflicts = server.conflicts();
+        if conflicts.is_outnumbered {
+            let addresses = conflicts.foreign_addresses.join(", ");
+            return Some(format!(
+                "the node belongs to a second cluster: a larger one answers at {addresses}"
+            ));
         }
     }
     if let Some(reason) = member.controller.connectivity().isolation {

@@ -11,6 +11,7 @@ use abide_rpc::proto::metadata::marks::Memory;
 use abide_types::{Generation, NodeId};
 
 use super::core::Core;
+use super::foreign::ForeignServer;
 use super::marks::MARK_INTERVAL;
 use super::progress::Progress;
 use crate::errors::ServerFailure;
@@ -57,6 +58,31 @@ impl Core {
         all.remove(host_and_port(&self.description.address));
         all.into_iter().collect()
     }
+
+    /// Records a caller whose cluster has a member with the name and the address of this server.
+    pub(super) fn note_expectation(&self, caller: u32, expected: &pb::ExpectedMember) {
+        if expected.name == self.description.name {
+            self.note_server(
+                host_and_port(&expected.caller),
+                expected.fingerprint,
+                caller,
+            );
+        }
+    }
+
+    /// Records the server at `address` if it belongs to another cluster.
+    fn note_server(&self, address: &str, fingerprint: u64, node: u32) {
+        let identity = self.identity();
+        let is_known = [0, identity.fingerprint].contains(&fingerprint)
+            || identity.former.contains(&fingerprint);
+        let mut foreign = self.foreign.lock();
+        if is_known || identity.fingerprint == 0 {
+            foreign.remove(address);
+        } else {
+            let server = ForeignServer { fingerprint, node };
+            foreign.insert(address, server, abide_clock::now());
+        }
+    }
 }
 
 /// Sends this server's address to the other servers and records theirs.
@@ -74,20 +100,7 @@ async fn announce(core: &Core) {
 
 async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
     let Ok(reply) = identify(core, &address, Some(from)).await else {
-        // The server may belong to another or a recovered cluster, which answers callers without a fingerprint.
-        let reply = identify(core, &address, None).await.unwrap_or_default();
-        check(core, &reply);
-        let identity = core.identity();
-        let mut known = identity.former.iter().chain([&0, &identity.fingerprint]);
-        let mut configured = core.options.addresses.iter();
-        if known.all(|known| *known != reply.fingerprint)
-            && configured.any(|it| host_and_port(it) == address)
-        {
-            core.foreign.lock().insert(address);
-        } else {
-            core.foreign.lock().remove(&address);
-        }
-        return;
+        return look_for_other_cluster(core, &address).await;
     };
     core.foreign.lock().remove(&address);
     check(core, &reply);
@@ -95,6 +108,31 @@ async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
     for server in reply.servers {
         let (node, generation) = (NodeId(server.node), Generation(server.generation));
         core.addresses.learn(node, generation, &server.address);
+    }
+}
+
+/// Asks a server again that has not accepted the announcement. It may belong to another or a recovered cluster, which
+/// answers callers without a fingerprint.
+async fn look_for_other_cluster(core: &Core, address: &str) {
+    let (identity, nodes) = (core.identity(), core.nodes());
+    let member = nodes.members().find(|(_, entry)| entry.address == address);
+    let message = pb::IdentifyRequest {
+        member: identity.node,
+        expected: member.map(|(_, entry)| pb::ExpectedMember {
+            name: entry.name.clone(),
+            fingerprint: identity.fingerprint,
+            caller: core.description.address.clone(),
+        }),
+        ..pb::IdentifyRequest::default()
+    };
+    let timeout = core.options.attempt_timeout;
+    let reply = identify_at(&core.channels, address, 0, message, timeout).await;
+    let reply = reply.unwrap_or_default();
+    check(core, &reply);
+    // Another cluster may have got the former address of a member, for example that of a pod.
+    let is_configured = (core.options.addresses.iter()).any(|it| host_and_port(it) == address);
+    if is_configured || member.is_some_and(|(_, entry)| entry.name == reply.name) {
+        core.note_server(address, reply.fingerprint, reply.node);
     }
 }
 
@@ -122,6 +160,7 @@ pub(crate) async fn identify(
         marks: from.is_some().then(|| core.marks(Memory::Unchecked)),
         from,
         member: core.identity().node,
+        expected: None,
     };
     let timeout = core.options.attempt_timeout;
     identify_at(&core.channels, address, fingerprint, message, timeout).await

@@ -1,8 +1,8 @@
 //! The state that all parts of a metadata server share. Start at [`Core`].
 
-use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use abide_clock::Instant;
 use abide_rpc::proto::metadata as pb;
@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::addresses::AddressBook;
+use super::foreign::ForeignServers;
 use super::progress::Progress;
 use super::status::{Conflicts, ServerState, ServerStatus};
 use super::storage::{Database, SharedState, State, StateMachine};
@@ -45,8 +46,11 @@ pub(crate) struct Core {
     /// Held while the leader changes the membership.
     pub(super) membership_lock: tokio::sync::Mutex<()>,
     pub(super) progress: watch::Sender<Progress>,
-    /// The configured addresses at which another cluster answers.
-    pub(super) foreign: Mutex<BTreeSet<String>>,
+    pub(super) foreign: Mutex<ForeignServers>,
+    /// Whether this server is about to create a cluster.
+    pub(super) is_founding: AtomicBool,
+    /// Why the automatic provisioning is waiting.
+    pub(crate) provisioning_obstacle: Mutex<Option<String>>,
     /// The last `nodes` document that was parsed.
     pub(super) parsed_nodes: Mutex<Arc<Nodes>>,
     identity: watch::Sender<pb::IdentityRecord>,
@@ -81,6 +85,8 @@ impl Core {
             membership_lock: tokio::sync::Mutex::new(()),
             progress: watch::Sender::new(progress),
             foreign: Mutex::default(),
+            is_founding: AtomicBool::new(false),
+            provisioning_obstacle: Mutex::default(),
             parsed_nodes: Mutex::default(),
             identity: watch::Sender::new(identity),
             raft: watch::Sender::new(None),
@@ -260,7 +266,8 @@ impl Core {
 
     /// What this server has found wrong with its own data and with its configured addresses.
     pub(crate) fn conflicts(&self) -> Conflicts {
-        let progress = self.progress.borrow();
+        let (now, own_servers) = (abide_clock::now(), self.addresses.all().len());
+        let (progress, foreign) = (self.progress.borrow(), self.foreign.lock());
         Conflicts {
             outdated_by: progress.outdated_by().map(NodeId),
             diverged_from: progress
@@ -269,7 +276,8 @@ impl Core {
                 .copied()
                 .map(NodeId)
                 .collect(),
-            foreign_addresses: self.foreign.lock().iter().cloned().collect(),
+            foreign_addresses: foreign.addresses(now),
+            is_outnumbered: own_servers < foreign.count(now),
         }
     }
 

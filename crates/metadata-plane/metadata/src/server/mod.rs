@@ -10,6 +10,8 @@ mod announce;
 mod codec;
 mod contact;
 mod core;
+mod foreign;
+mod founding;
 mod joining;
 mod leader;
 mod marks;

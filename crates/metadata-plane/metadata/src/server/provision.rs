@@ -2,47 +2,71 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
 use abide_types::{Feature, Generation, NodeId, ServiceKeys};
 use openraft::EmptyNode;
 use openraft::async_runtime::WatchReceiver;
 
-use super::announce::identify;
 use super::core::Core;
+use super::founding::Silence;
 use super::leader::{Proposed, transaction};
 use crate::documents::{
     ClusterDocument, Document as _, NodeEntry, NodeState, Nodes, Replication, Supports, keys,
 };
-use crate::errors::ProvisionError;
+use crate::errors::{JoinError, ProvisionError};
 use crate::options::ProvisionSettings;
 use crate::transport::host_and_port;
 use crate::txn::Txn;
 
 /// The node that creates a cluster gets the first ID.
 const FIRST: NodeId = NodeId(1);
+/// Nodes that are started together answer within this time, so a shorter wait for them is not logged.
+const FIRST_LOG_AFTER: Duration = Duration::from_secs(2);
+/// The interval of further log messages while the server waits.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Core {
-    /// Like [`Self::provision`], after all configured addresses have said that they have no cluster. Nodes with data may
-    /// still be starting. A restore, which brings `documents`, does not wait, because it follows the loss of machines.
-    pub(crate) async fn provision_if_all_are_empty(
+    /// Creates a cluster as soon as all configured addresses have answered that they have none. Also returns if one of
+    /// them has a cluster, which the caller then joins.
+    pub(crate) async fn provision_automatically(
         self: &Arc<Self>,
         settings: ProvisionSettings,
-        documents: Vec<pb::FirstDocument>,
-    ) -> Result<u64, ProvisionError> {
-        if self.node().is_none() && documents.is_empty() {
-            match self.cluster_at_addresses().await {
-                Ok(None) => {}
-                Ok(Some(fingerprint)) => {
-                    return Err(ProvisionError::AlreadyProvisioned { fingerprint });
+    ) -> Result<(), JoinError> {
+        let mut log_at = abide_clock::now() + FIRST_LOG_AFTER;
+        loop {
+            let provisioned = self.provision(settings, Vec::new()).await;
+            let is_waiting = matches!(provisioned, Err(ProvisionError::Waiting(_)));
+            let obstacle = provisioned.as_ref().err().filter(|_| is_waiting);
+            *self.provisioning_obstacle.lock() = obstacle.map(ToString::to_string);
+            match provisioned {
+                Ok(_) | Err(ProvisionError::AlreadyProvisioned { .. }) => return Ok(()),
+                Err(ProvisionError::Start(error)) => return Err(error.into()),
+                Err(ProvisionError::Invalid(detail)) => return Err(JoinError::Invalid(detail)),
+                // The join completes a provisioning that has started.
+                Err(error @ ProvisionError::Unavailable { .. }) => {
+                    tracing::warn!(%error, "provisioning is not complete; retrying");
+                    return Ok(());
                 }
-                Err(silent) => return Err(ProvisionError::Waiting(silent)),
+                Err(ProvisionError::Waiting(silent)) if log_at <= abide_clock::now() => {
+                    log_at = abide_clock::now() + LOG_INTERVAL;
+                    tracing::warn!(
+                        silent,
+                        "not creating a cluster yet, because a node that does not answer may have one; start all nodes in `metadata-client.addresses`, or remove their addresses"
+                    );
+                }
+                Err(ProvisionError::Waiting(_)) => {}
+            }
+            abide_clock::sleep(self.options.retry_pause_max).await;
+            if *self.stopping().borrow() {
+                return Err(JoinError::Stopped);
             }
         }
-        self.provision(settings, documents).await
     }
 
-    /// Creates a cluster with this server as its first member, unless one answers at the configured addresses.
+    /// Creates a cluster with this server as its first member, if all configured addresses answer that they have none.
+    /// A restore, which brings `documents`, ignores addresses that do not answer, because it follows the loss of machines.
     pub(crate) async fn provision(
         self: &Arc<Self>,
         settings: ProvisionSettings,
@@ -50,14 +74,15 @@ impl Core {
     ) -> Result<u64, ProvisionError> {
         settings.validate().map_err(ProvisionError::Invalid)?;
         let _guard = self.joining_lock.lock().await;
-        let already = |fingerprint| ProvisionError::AlreadyProvisioned { fingerprint };
+        self.check_not_a_member()?;
+        let silence = match documents.is_empty() {
+            true => Silence::Blocks,
+            false => Silence::Expected,
+        };
+        let _turn = self.wait_for_turn(silence).await?;
+        // The server may have joined a cluster while it was asking.
+        self.check_not_a_member()?;
         let mut identity = self.identity();
-        if identity.node != 0 {
-            return Err(already(identity.fingerprint));
-        }
-        if let Ok(Some(fingerprint)) = self.cluster_at_addresses().await {
-            return Err(already(fingerprint));
-        }
         let fingerprint = abide_clock::random::bits().max(1);
         identity.node = FIRST.0;
         identity.fingerprint = fingerprint;
@@ -79,17 +104,11 @@ impl Core {
         Ok(fingerprint)
     }
 
-    /// The fingerprint of the cluster at the configured addresses. Without one, the errors of those that do not answer.
-    async fn cluster_at_addresses(&self) -> Result<Option<u64>, String> {
-        let asked = self.other_addresses().into_iter();
-        let asked = asked.map(|address| async move { identify(self, &address, None).await });
-        let replies = futures::future::join_all(asked).await;
-        let mut fingerprints = replies.iter().flatten().map(|reply| reply.fingerprint);
-        let found = fingerprints.find(|fingerprint| *fingerprint != 0);
-        let silent: Vec<String> = replies.into_iter().filter_map(Result::err).collect();
-        match found.is_some() || silent.is_empty() {
-            true => Ok(found),
-            false => Err(silent.join("; ")),
+    fn check_not_a_member(&self) -> Result<(), ProvisionError> {
+        let fingerprint = self.fingerprint();
+        match self.node() {
+            None => Ok(()),
+            Some(_) => Err(ProvisionError::AlreadyProvisioned { fingerprint }),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
@@ -312,8 +313,14 @@ impl pb::metadata_server::Metadata for Service {
                 marks = Some(core.marks(core.compare_marks(from.node, &theirs)));
             }
         }
+        if let Some(expected) = &request.get_ref().expected {
+            core.note_expectation(request.get_ref().member, expected);
+        }
+        // A founder stores its fingerprint before it lowers the flag. In this order, the caller sees at least one of them.
+        let is_founding = core.is_founding.load(Ordering::SeqCst);
         let identity = core.identity();
         Ok(Response::new(pb::IdentifyReply {
+            founder: if is_founding { identity.directory } else { 0 },
             name: core.description.name.clone(),
             node: identity.node,
             fingerprint: identity.fingerprint,
@@ -348,9 +355,8 @@ impl pb::metadata_server::Metadata for Service {
             Ok(settings) => {
                 // In a separate task, so that a cancelled request does not interrupt it.
                 let core = Arc::clone(&self.core);
-                let provisioned = tokio::spawn(async move {
-                    core.provision_if_all_are_empty(settings, documents).await
-                });
+                let provisioned =
+                    tokio::spawn(async move { core.provision(settings, documents).await });
                 match provisioned.await.map_err(stopped)? {
                     Ok(fingerprint) => Outcome::Provisioned(fingerprint),
                     Err(ProvisionError::AlreadyProvisioned { fingerprint }) => {

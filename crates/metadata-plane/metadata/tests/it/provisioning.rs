@@ -1,6 +1,10 @@
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use abide_metadata::{
-    JoinError, Metadata, MetadataServer, NodeState, ProvisionError, ProvisionSettings, Replication,
-    StartError,
+    JoinError, Metadata, MetadataOptions, MetadataServer, NodeState, ProvisionError,
+    ProvisionSettings, Replication, StartError,
 };
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
@@ -130,6 +134,79 @@ async fn no_cluster_is_created_while_a_configured_address_is_silent() {
     assert!(names_it, "{refused:?}");
     let _second = Node::start("n2", directories[1].path(), second, options(&addresses)).await;
     provision().await.unwrap();
+}
+
+/// Options of a server that creates a cluster if it finds none at `addresses`.
+fn founding(addresses: &[String]) -> MetadataOptions {
+    MetadataOptions {
+        auto_provision: Some(ProvisionSettings::default()),
+        ..options(addresses)
+    }
+}
+
+/// Polls until `holds` returns true.
+async fn poll(what: &str, holds: impl Fn() -> bool) {
+    let mut ticks = tokio::time::interval(Duration::from_millis(5));
+    soon(what, async {
+        while !holds() {
+            ticks.tick().await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn an_empty_founder_waits_for_a_silent_address_and_joins_its_cluster() {
+    let directories = [TempDir::new().unwrap(), TempDir::new().unwrap()];
+    let is_reachable = Arc::new(AtomicBool::new(false));
+    let is_open = {
+        let is_reachable = Arc::clone(&is_reachable);
+        move |_: &MetadataServer| is_reachable.load(Ordering::SeqCst)
+    };
+    let first = Node::start_behind(
+        "n2",
+        directories[0].path(),
+        port().await,
+        founding(&[]),
+        is_open,
+    );
+    let first = first.await;
+    let (_, existing) = first.join().await;
+
+    let seeds = [first.address.clone()];
+    let empty = Node::start("n1", directories[1].path(), port().await, founding(&seeds)).await;
+    let answer_later = async {
+        let server = &empty.server;
+        let has_asked =
+            || server.provisioning_obstacle().is_some() || server.status().node.is_some();
+        poll("the first question", has_asked).await;
+        assert_eq!(server.status().node, None);
+        assert!(server.provisioning_obstacle().unwrap().contains(&seeds[0]));
+        is_reachable.store(true, Ordering::SeqCst);
+    };
+    let ((_, joined), ()) = tokio::join!(empty.join(), answer_later);
+    assert_eq!(joined.fingerprint, existing.fingerprint);
+    assert_eq!(empty.server.provisioning_obstacle(), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn founders_that_start_together_create_one_cluster() {
+    let ports = ports::<3>().await;
+    // Each server also reaches itself under a second name.
+    let mut seeds = addresses(&ports);
+    seeds.extend(
+        addresses(&ports)
+            .iter()
+            .map(|it| it.replace("127.0.0.1", "localhost")),
+    );
+    let directories = [(); 3].map(|()| TempDir::new().unwrap());
+    let mut nodes = Vec::new();
+    for ((name, port), directory) in ["n1", "n2", "n3"].into_iter().zip(ports).zip(&directories) {
+        nodes.push(Node::start(name, directory.path(), port, founding(&seeds)).await);
+    }
+    let joined = futures::future::join_all(nodes.iter().map(Node::join)).await;
+    let fingerprints: Vec<u64> = joined.iter().map(|(_, it)| it.fingerprint).collect();
+    assert_eq!(fingerprints, [fingerprints[0]; 3]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

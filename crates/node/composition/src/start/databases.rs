@@ -57,12 +57,15 @@ async fn open_metadata_server(
     let description = joining::description(state);
     let mut options = joining::metadata_options(state);
     options.former_directory = former_directory;
-    if !path.exists() && data_dir::is_claimed(&state.config.node_dir()) {
+    let has_joined_before = data_dir::is_claimed(&state.config.node_dir());
+    if has_joined_before {
         // A new cluster would have other records at the same positions as the logs on this disk.
-        tracing::warn!(directory = %path.display(), "the metadata of this node is missing; waiting for its cluster");
         options.auto_provision = None;
     }
     let server = MetadataServer::start(&path, description, options).await?;
+    if has_joined_before && former_directory.is_none() && server.status().node.is_none() {
+        tracing::warn!(directory = %path.display(), "the metadata of this node is missing; waiting for its cluster");
+    }
     let watch = watch_metadata_server(server.clone(), fatal.clone(), path);
     tokio::spawn(abide_supervisor::guard("metadata server watch", watch));
     Ok(Some(state.server.get_or_init(|| server).clone()))

@@ -76,11 +76,23 @@ async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
     tokio::select! {
         joined = joining => Ok(joined?),
         () = log_wait => unreachable!("this future never ends"),
-        () = tokio::time::sleep(timeout) => Err(NodeError::NoCluster {
-            waited: timeout,
-            addresses: config.metadata_client.addresses.join(", "),
-        }),
+        () = tokio::time::sleep(timeout) => Err(timed_out(state)),
     }
+}
+
+/// The error after `initialization-timeout`. It advises creating a cluster only if there is no sign of an existing one.
+fn timed_out(state: &NodeState) -> NodeError {
+    let (config, waited) = (&state.config, state.config.initialization_timeout);
+    let obstacle = state.server.get().and_then(|it| it.provisioning_obstacle());
+    let reason = match obstacle {
+        Some(obstacle) => obstacle,
+        None if !data_dir::is_claimed(&config.node_dir()) => {
+            let addresses = config.metadata_client.addresses.join(", ");
+            return NodeError::NoCluster { waited, addresses };
+        }
+        None => "no majority of the cluster that owns the data directory has answered".to_owned(),
+    };
+    NodeError::NotJoined { waited, reason }
 }
 
 /// Checks that the data in this node's directory belongs to the cluster that it has joined.

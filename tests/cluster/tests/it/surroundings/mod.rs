@@ -5,5 +5,6 @@
 mod clocks;
 mod counters;
 mod disks;
+mod founding;
 mod links;
 mod pods;

@@ -1,0 +1,75 @@
+//! Remembers the servers of other clusters that get in the way of this one. Start at [`ForeignServers`].
+//!
+//! A server is foreign if it answers at a configured address, or if it calls this server and expects a member of its own
+//! cluster with the same name. The second case finds a node that has lost its disk and has created a new cluster, although
+//! its configuration lists no other address.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use abide_clock::Instant;
+
+/// Servers ask each other once a second. One that has been silent for this time has stopped.
+const FORGET_AFTER: Duration = Duration::from_secs(10);
+/// Further addresses are ignored.
+const ADDRESSES_MAX: usize = 64;
+
+/// A server of another cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ForeignServer {
+    pub(super) fingerprint: u64,
+    pub(super) node: u32,
+}
+
+/// The foreign servers by their address, each with the time of its last message.
+#[derive(Debug, Default)]
+pub(super) struct ForeignServers(BTreeMap<String, (ForeignServer, Instant)>);
+
+impl ForeignServers {
+    pub(super) fn insert(&mut self, address: &str, server: ForeignServer, now: Instant) {
+        self.0.retain(|_, (_, seen)| now < *seen + FORGET_AFTER);
+        if self.0.len() < ADDRESSES_MAX || self.0.contains_key(address) {
+            self.0.insert(address.to_owned(), (server, now));
+        }
+    }
+
+    pub(super) fn remove(&mut self, address: &str) {
+        self.0.remove(address);
+    }
+
+    pub(super) fn addresses(&self, now: Instant) -> Vec<String> {
+        let current = self.current(now);
+        current.map(|(address, _)| address.clone()).collect()
+    }
+
+    /// The number of servers. A server with several addresses counts once.
+    pub(super) fn count(&self, now: Instant) -> usize {
+        let servers: BTreeSet<_> = self.current(now).map(|(_, server)| server).collect();
+        servers.len()
+    }
+
+    fn current(&self, now: Instant) -> impl Iterator<Item = (&String, ForeignServer)> {
+        let current = (self.0.iter()).filter(move |(_, (_, seen))| now < *seen + FORGET_AFTER);
+        current.map(|(address, (server, _))| (address, *server))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_counts_once_and_only_while_it_sends_messages() {
+        let (mut foreign, start) = (ForeignServers::default(), abide_clock::now());
+        let server = |node| ForeignServer {
+            fingerprint: 7,
+            node,
+        };
+        foreign.insert("n2:5122", server(2), start);
+        foreign.insert("n2.example:5122", server(2), start);
+        foreign.insert("n3:5122", server(3), start + FORGET_AFTER / 2);
+        assert_eq!(foreign.count(start + FORGET_AFTER / 2), 2);
+        assert_eq!(foreign.addresses(start + FORGET_AFTER), ["n3:5122"]);
+        assert_eq!(foreign.count(start + FORGET_AFTER), 1);
+    }
+}

@@ -1,0 +1,81 @@
+//! Decides whether this server may create a cluster. Start at [`Core::wait_for_turn`].
+//!
+//! An empty directory does not show whether a cluster is new or a disk was lost. A server therefore creates a cluster only
+//! after every configured address has answered that it has none.
+//!
+//! Several empty servers can get these answers at the same time. So a server first raises a flag, which it shows to every
+//! caller, and then asks again. It proceeds only if no other server shows a flag. Of two servers with a flag, the one with
+//! the lower name keeps it, and the other one lowers it and later joins the new cluster.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use abide_rpc::proto::metadata as pb;
+
+use super::announce::identify;
+use super::core::Core;
+use crate::errors::ProvisionError;
+
+/// What a configured address that does not answer means for a new cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Silence {
+    /// Its node may have the data of a cluster, so none is created.
+    Blocks,
+    /// The operator restores a backup, usually because machines are lost.
+    Expected,
+}
+
+/// The right to create a cluster. Dropping it lowers the flag.
+pub(super) struct Turn<'a>(&'a AtomicBool);
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::SeqCst);
+    }
+}
+
+impl Core {
+    /// Waits until no other server is about to create a cluster. The caller holds `joining_lock`, and keeps the result
+    /// until the identity of this server contains the new fingerprint.
+    pub(super) async fn wait_for_turn(&self, silence: Silence) -> Result<Turn<'_>, ProvisionError> {
+        let turn = Turn(&self.is_founding);
+        let own = (self.description.name.as_str(), self.identity().directory);
+        loop {
+            let had_flag = turn.0.load(Ordering::SeqCst);
+            let replies = self.ask_all_addresses(silence).await?;
+            // A configured address can be another name of this server.
+            let rivals = (replies.iter()).filter(|reply| ![0, own.1].contains(&reply.founder));
+            let first_rival = rivals.map(|it| (it.name.as_str(), it.founder)).min();
+            match first_rival {
+                None if had_flag => return Ok(turn),
+                None => turn.0.store(true, Ordering::SeqCst),
+                Some(rival) => {
+                    turn.0.store(had_flag && own < rival, Ordering::SeqCst);
+                    abide_clock::sleep(self.options.retry_pause_min).await;
+                }
+            }
+        }
+    }
+
+    /// The replies of all other servers. Fails if one of them has a cluster, or may have one.
+    async fn ask_all_addresses(
+        &self,
+        silence: Silence,
+    ) -> Result<Vec<pb::IdentifyReply>, ProvisionError> {
+        let asked = self.other_addresses().into_iter();
+        let asked = asked.map(|address| async move { identify(self, &address, None).await });
+        let (mut replies, mut errors) = (Vec::new(), Vec::new());
+        for result in futures::future::join_all(asked).await {
+            match result {
+                Ok(pb::IdentifyReply { fingerprint, .. }) if fingerprint != 0 => {
+                    return Err(ProvisionError::AlreadyProvisioned { fingerprint });
+                }
+                Ok(reply) => replies.push(reply),
+                Err(error) => errors.push(error),
+            }
+        }
+        if silence == Silence::Blocks && !errors.is_empty() {
+            return Err(ProvisionError::Waiting(errors.join("; ")));
+        }
+        Ok(replies)
+    }
+}
