@@ -143,6 +143,8 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
+# Spreads the pods. Each pod reports its zone, so that the replicas of a partition are in different zones, too. Before
+# Kubernetes 1.35 that needs a permission; see "Zones" in docs/kubernetes.md.
 topologySpreadConstraints:
   - maxSkew: 1
     topologyKey: topology.kubernetes.io/zone

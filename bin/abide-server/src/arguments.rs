@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use abide_config::{Config, LogFormat, Warning, adopt_restate_variables};
+use abide_config::{Config, LogFormat, Warning, adopt_restate_variables, host_name};
 use abide_input::{duration, number};
 use abide_types::{ReplicationSpec, Role};
 use clap::{ArgAction, Parser, ValueEnum};
@@ -29,7 +29,7 @@ pub(crate) struct Arguments {
     /// Use the defaults for production: do not create a cluster automatically
     #[arg(long)]
     production: bool,
-    /// Set the name of this node, which must be unique and cannot change [default: host name]
+    /// Set the name of this node, which must be unique and cannot change [default: that of the data in the base directory, or the host name]
     #[arg(long, value_name = "NAME")]
     node_name: Option<String>,
     /// Set the name of the cluster to create or join [default: localcluster]
@@ -128,11 +128,15 @@ impl Arguments {
             (environment().collect(), None)
         };
         let machine = abide_config::Machine::detect();
-        let (mut config, mut warnings) = Config::load_within(machine, file, environment)?;
+        let (mut config, mut warnings) =
+            Config::load_without_default_name(machine, file, environment)?;
         warnings.extend(warning);
         self.apply(&mut config);
         if let Some(home) = std::env::home_dir() {
             config.expand_home(&home);
+        }
+        if config.node_name.is_empty() && self.node_name.is_none() {
+            config.node_name = abide_node::name_from_data(&config.base_dir, &host_name())?;
         }
         config.validate()?;
         Ok((config, warnings))
@@ -258,6 +262,25 @@ mod tests {
         assert_eq!((config.bind_port, config.auto_provision), (7001, false));
         assert_eq!(config.roles, [Role::Worker, Role::LogServer]);
         assert_eq!(config.shutdown_timeout, Duration::from_secs(10));
+    }
+
+    #[test]
+    fn a_node_without_a_name_continues_with_the_data_of_another_host_name() {
+        let volume = tempfile::tempdir().unwrap();
+        let former = volume.path().join("3f2a9c1e77b0");
+        std::fs::create_dir(&former).unwrap();
+        std::fs::write(former.join("node.json"), "{}").unwrap();
+        let name_with = |options: &[&str]| {
+            let command = [
+                "abide-server",
+                "--base-dir",
+                volume.path().to_str().unwrap(),
+            ];
+            let arguments = Arguments::parse_from([&command, options].concat());
+            arguments.config().unwrap().0.node_name
+        };
+        assert_eq!(name_with(&[]), "3f2a9c1e77b0");
+        assert_eq!(name_with(&["--node-name", &host_name()]), host_name());
     }
 
     #[test]

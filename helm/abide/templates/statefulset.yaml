@@ -94,6 +94,20 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            # The node derives its `location` from these variables, unless that option is set. Kubernetes 1.35 sets the labels.
+            # For earlier versions, see "Zones" in docs/kubernetes.md.
+            - name: POD_TOPOLOGY_REGION
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/region']
+            - name: POD_TOPOLOGY_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: POD_TOPOLOGY_MACHINE
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             - name: SERVICE_NAME
               value: {{ include "abide.headless" . }}
             - name: ABIDE_CONFIG

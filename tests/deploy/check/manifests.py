@@ -11,6 +11,12 @@ SHUTDOWN_SECONDS = 60
 PROBES = {"startupProbe": "/health/live", "readinessProbe": "/health/ready", "livenessProbe": "/health/live"}
 # A busy node may not respond for some time.
 HUNG_SECONDS = 60
+# The variables from which a node derives its location.
+TOPOLOGY = {
+    "POD_TOPOLOGY_REGION": "metadata.labels['topology.kubernetes.io/region']",
+    "POD_TOPOLOGY_ZONE": "metadata.labels['topology.kubernetes.io/zone']",
+    "POD_TOPOLOGY_MACHINE": "spec.nodeName",
+}
 
 
 def check(objects):
@@ -74,6 +80,10 @@ def _stateful_set(where, item, objects):
     hung = node["livenessProbe"].get("periodSeconds", 10) * node["livenessProbe"].get("failureThreshold", 3)
     if hung < HUNG_SECONDS:
         raise Invalid(f"{where}: livenessProbe restarts a node after {hung} s, although a busy node may not respond")
+    fields = {entry["name"]: entry.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath") for entry in node.get("env", [])}
+    for name, field in TOPOLOGY.items():
+        if fields.get(name) != field:
+            raise Invalid(f"{where}: {name} must come from {field}, so that the node knows its zone")
     claims = [claim["metadata"]["name"] for claim in spec.get("volumeClaimTemplates", [])]
     data = [mount["name"] for mount in node["volumeMounts"] if mount["mountPath"] == "/abide-data"]
     kept = claims + [volume["name"] for volume in pod["volumes"] if "persistentVolumeClaim" in volume]

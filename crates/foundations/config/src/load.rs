@@ -43,6 +43,23 @@ impl Config {
         path: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Self, Vec<Warning>), ConfigError> {
+        let (mut config, warnings) = Self::load_without_default_name(machine, path, environment)?;
+        if config.node_name.is_empty() {
+            config.node_name = host_name();
+        }
+        Ok((config, warnings))
+    }
+
+    /// As [`Config::load_within`], but `node_name` stays empty if no source sets it. The server then looks for the name
+    /// in `base_dir`.
+    ///
+    /// # Errors
+    /// The first problem, with its location and valid alternatives.
+    pub fn load_without_default_name(
+        machine: Machine,
+        path: Option<&Path>,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(Self, Vec<Warning>), ConfigError> {
         let mut warnings = Vec::new();
         let variables = variables::sort(environment, &mut warnings)?;
         let file = path.map(read_file).transpose()?;
@@ -84,7 +101,9 @@ impl Config {
         let mut config: Self =
             (merged.clone().try_deserialize()).map_err(|error| origin.locate(&error))?;
         config.fit_into(machine, |key| merged.get::<config::Value>(key).is_ok());
-        if config.node_name.is_empty() {
+        let has_name = !config.node_name.is_empty();
+        if !has_name {
+            // The validation requires a name.
             config.node_name = host_name();
         }
         config
@@ -97,6 +116,9 @@ impl Config {
                 None => invalid.into(),
             })?;
         warnings.extend(origin.doubts(merged, &config));
+        if !has_name {
+            config.node_name.clear();
+        }
         Ok((config, warnings))
     }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use abide_config::Config;
 use abide_metadata::{JoinError, ServerFailure};
-use abide_node_operations::kubernetes::StatefulSet;
 use abide_node_operations::kubernetes::stopping::wait_until_dispensable;
+use abide_node_operations::kubernetes::{StatefulSet, location};
 use abide_node_status::log_filter::LogFilter;
 use abide_node_status::peer_calls;
 use abide_node_status::state::Phase;
@@ -20,7 +20,7 @@ use crate::error::{ExitReason, FatalSender, NodeError};
 use crate::signals::{SignalAction, Signals};
 use crate::start::running::Running;
 use crate::start::start;
-use crate::storage::outdated;
+use crate::storage::{data_dir, node_name, outdated};
 
 /// Time to export the last spans.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,12 +38,20 @@ impl Node {
     /// # Errors
     /// The node cannot start, its storage fails, or it cannot stay in the cluster.
     pub async fn run(
-        config: Config,
+        mut config: Config,
         log_filter: LogFilter,
         commit: &'static str,
     ) -> Result<ExitReason, NodeError> {
+        // First, because the first process of a container ignores signals for which it has no handler.
+        let signals = Signals::listen().map_err(NodeError::Signals)?;
+        let _held = data_dir::hold(&config.node_dir())?;
+        node_name::log_empty_start(&config);
+        data_dir::prepare(&config.node_dir(), &config.cluster_name, &config.node_name)?;
+        if config.location.is_empty() && StatefulSet::of(&config).is_some() {
+            config.location = Box::pin(location::of_this_pod(&config.node_dir())).await;
+        }
         let config = Arc::new(config);
-        let ended = Self::run_until_stopped(Arc::clone(&config), log_filter, commit).await;
+        let ended = Self::run_until_stopped(Arc::clone(&config), signals, log_filter, commit).await;
         match ended {
             // The StatefulSet has grown again, and has kept the volume.
             Err(NodeError::Removed { node } | NodeError::Join(JoinError::Removed { node }))
@@ -58,10 +66,10 @@ impl Node {
 
     async fn run_until_stopped(
         config: Arc<Config>,
+        signals: Signals,
         log_filter: LogFilter,
         commit: &'static str,
     ) -> Result<ExitReason, NodeError> {
-        let signals = Signals::listen().map_err(NodeError::Signals)?;
         let (fatal, failures) = FatalSender::new();
         let mut events = Events {
             signals,

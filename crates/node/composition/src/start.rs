@@ -40,7 +40,6 @@ use crate::listen::metrics_port;
 use crate::listen::node_port::NodePort;
 use crate::listen::routes;
 use crate::options;
-use crate::storage::data_dir;
 
 /// Returns when the node serves requests.
 pub(crate) async fn start(
@@ -52,7 +51,6 @@ pub(crate) async fn start(
     abide_supervisor::count_panics();
     abide_supervisor::start_watchdog().map_err(NodeError::Watchdog)?;
     let prometheus = recorder::install(&config)?;
-    data_dir::prepare(&config.node_dir(), &config.cluster_name, &config.node_name)?;
     // Invalid settings should fail the start before other nodes rely on this one.
     let invoker = options::invoker(&config)?;
     let snapshots = SnapshotRepository::open(options::snapshots(&config))?;
@@ -112,7 +110,7 @@ pub(crate) async fn start(
         member,
         engine: &engine,
     };
-    servers.start(access, listeners.ingress, listeners.admin);
+    servers.start(access, listeners.ingress.listen()?, listeners.admin);
     state.enter(Phase::Alive);
     tracing::info!(
         node = %member.incarnation(),

@@ -84,18 +84,45 @@ fn cause(error: &io::Error) -> &'static str {
 /// Connections that the operating system queues until the node accepts them.
 const BACKLOG: u32 = 1024;
 
-/// Listens on `address`. On a machine without IPv6, `::` means all IPv4 addresses.
+/// A port that is bound, but refuses connections until [`ReservedPort::listen`].
+#[derive(Debug)]
+pub struct ReservedPort {
+    port: Port,
+    address: SocketAddr,
+    socket: TcpSocket,
+}
+
+impl ReservedPort {
+    /// The local address.
+    pub const fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Begins to accept connections. Fails if another program has begun to listen on the port in the meantime.
+    pub fn listen(self) -> Result<TcpListener, BindError> {
+        self.socket.listen(BACKLOG).map_err(|source| BindError {
+            port: self.port,
+            address: self.address,
+            source,
+        })
+    }
+}
+
+/// Listens on `address`.
 pub fn bind(port: Port, address: SocketAddr) -> Result<TcpListener, BindError> {
-    let bound = listen(address).or_else(|error| {
+    reserve(port, address)?.listen()
+}
+
+/// Binds `address` without listening. On a machine without IPv6, `::` means all IPv4 addresses.
+pub fn reserve(port: Port, address: SocketAddr) -> Result<ReservedPort, BindError> {
+    let bound = bound_socket(port, address).or_else(|error| {
         let no_ipv6 = matches!(
             error.kind(),
             io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported
         ) || error.raw_os_error() == Some(ADDRESS_FAMILY_NOT_SUPPORTED);
         if no_ipv6 && address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) {
-            listen(SocketAddr::new(
-                Ipv4Addr::UNSPECIFIED.into(),
-                address.port(),
-            ))
+            let any_ipv4 = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), address.port());
+            bound_socket(port, any_ipv4)
         } else {
             Err(error)
         }
@@ -110,7 +137,7 @@ pub fn bind(port: Port, address: SocketAddr) -> Result<TcpListener, BindError> {
 /// `EAFNOSUPPORT` on Linux.
 const ADDRESS_FAMILY_NOT_SUPPORTED: i32 = 97;
 
-fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+fn bound_socket(port: Port, address: SocketAddr) -> io::Result<ReservedPort> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -118,7 +145,12 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     // Otherwise a restart has to wait until the connections of the last run time out.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(BACKLOG)
+    let address = socket.local_addr()?;
+    Ok(ReservedPort {
+        port,
+        address,
+        socket,
+    })
 }
 
 #[cfg(test)]

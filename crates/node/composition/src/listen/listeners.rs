@@ -1,13 +1,16 @@
 //! Binds all ports and Unix sockets of the node at once, and works out their advertised addresses.
 //!
 //! Start at [`Listeners::bind`]. Binding comes before everything else, so that a taken port fails the start early.
+//!
+//! The port of the ingress refuses connections until the node serves. A node can wait minutes for its cluster. If it queued
+//! connections, a load balancer would send it calls that hang, instead of trying the next node.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use abide_config::{Config, ListenMode, TlsMode};
-use abide_node_status::ports::{self, BindError, BoundPort, Port};
+use abide_node_status::ports::{self, BindError, BoundPort, Port, ReservedPort};
 use abide_types::Role;
 use tokio::net::{TcpListener, UnixListener};
 
@@ -33,22 +36,36 @@ pub(crate) enum ListenError {
 /// The bound ports and sockets.
 pub(crate) struct Listeners {
     pub(crate) node: TcpListener,
-    pub(crate) ingress: ClientListeners,
+    pub(crate) ingress: ClientListeners<ReservedPort>,
     pub(crate) admin: ClientListeners,
     /// `None` unless a separate port for metrics is configured.
     pub(crate) metrics: Option<TcpListener>,
 }
 
 /// The listeners of the ingress or of the admin API. Both are `None` if the node lacks the role.
-#[derive(Default)]
-pub(crate) struct ClientListeners {
-    pub(crate) port: Option<TcpListener>,
+pub(crate) struct ClientListeners<P = TcpListener> {
+    pub(crate) port: Option<P>,
     pub(crate) socket: Option<UnixListener>,
 }
 
 impl ClientListeners {
     pub(crate) fn is_empty(&self) -> bool {
         self.port.is_none() && self.socket.is_none()
+    }
+}
+
+impl ClientListeners<ReservedPort> {
+    const NONE: Self = Self {
+        port: None,
+        socket: None,
+    };
+
+    /// Lets the port accept connections.
+    pub(crate) fn listen(self) -> Result<ClientListeners, BindError> {
+        Ok(ClientListeners {
+            port: self.port.map(ReservedPort::listen).transpose()?,
+            socket: self.socket,
+        })
     }
 
     fn bind(
@@ -57,9 +74,9 @@ impl ClientListeners {
         address: SocketAddr,
         socket: &Path,
     ) -> Result<Self, ListenError> {
-        let mut listeners = Self::default();
+        let mut listeners = Self::NONE;
         if mode.has_port() {
-            listeners.port = Some(ports::bind(port, address)?);
+            listeners.port = Some(ports::reserve(port, address)?);
         }
         if mode.has_socket() {
             match socket_at(socket) {
@@ -94,7 +111,7 @@ impl Listeners {
         let directory = config.node_dir();
         let clients = |role, mode, port, address, name| match config.roles.contains(&role) {
             true => ClientListeners::bind(mode, port, address, &directory.join(name)),
-            false => Ok(ClientListeners::default()),
+            false => Ok(ClientListeners::NONE),
         };
         Ok(Self {
             node: ports::bind(Port::Node, config.node_bind())?,
@@ -111,7 +128,8 @@ impl Listeners {
                 Port::Admin,
                 config.admin_bind(),
                 "admin.sock",
-            )?,
+            )?
+            .listen()?,
             metrics: (config.metrics.bind_address)
                 .map(|address| ports::bind(Port::Metrics, address))
                 .transpose()?,
@@ -122,24 +140,25 @@ impl Listeners {
     pub(crate) fn bound_ports(&self, config: &Config) -> Vec<BoundPort> {
         let host = advertised_host(config, &self.node);
         let advertised_node = config.advertised_host_port();
+        let local = |listener: Option<&TcpListener>| listener?.local_addr().ok();
         let listed = [
-            (Port::Node, Some(&self.node), &advertised_node),
+            (Port::Node, local(Some(&self.node)), &advertised_node),
             (
                 Port::Ingress,
-                self.ingress.port.as_ref(),
+                self.ingress.port.as_ref().map(ReservedPort::address),
                 &config.ingress.advertised_address,
             ),
             (
                 Port::Admin,
-                self.admin.port.as_ref(),
+                local(self.admin.port.as_ref()),
                 &config.admin.advertised_address,
             ),
-            (Port::Metrics, self.metrics.as_ref(), &None),
+            (Port::Metrics, local(self.metrics.as_ref()), &None),
         ];
         let bound = listed
             .into_iter()
-            .filter_map(|(port, listener, advertised)| {
-                let address = listener?.local_addr().ok()?;
+            .filter_map(|(port, address, advertised)| {
+                let address = address?;
                 let advertised = match advertised {
                     Some(url) if url.contains("://") => url.clone(),
                     Some(bare) => format!("http://{bare}"),
@@ -223,6 +242,16 @@ mod tests {
         assert_eq!(bound[0].advertised, "http://node1:7000");
         let port = bound[1].address.port();
         assert_eq!(bound[1].advertised, format!("http://node1:{port}"));
+    }
+
+    #[tokio::test]
+    async fn the_ingress_refuses_connections_until_the_node_serves() {
+        let ingress = Listeners::bind(&config()).unwrap().ingress;
+        let address = ingress.port.as_ref().unwrap().address();
+        let refused = tokio::net::TcpStream::connect(address).await.unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        let _listening = ingress.listen().unwrap();
+        tokio::net::TcpStream::connect(address).await.unwrap();
     }
 
     #[tokio::test]

@@ -89,6 +89,29 @@ struct Marker {
 
 const MARKER: &str = "node.json";
 
+/// Creates the directory if necessary, and shows other processes that it is in use until the result is dropped.
+///
+/// The lock is shared, so it keeps no process out. The databases do that with their own locks.
+pub(crate) fn hold(path: &Path) -> Result<fs::File, DataDirError> {
+    fs::create_dir_all(path).map_err(DataDirError::io("create", path))?;
+    let directory = fs::File::open(path).map_err(DataDirError::io("open", path))?;
+    if let Err(error) = directory.lock_shared() {
+        tracing::debug!(%error, "cannot lock the data directory");
+    }
+    Ok(directory)
+}
+
+/// Whether a process [holds](hold) the directory.
+pub(super) fn is_held(path: &Path) -> bool {
+    let directory = fs::File::open(path);
+    directory.is_ok_and(|it| matches!(it.try_lock(), Err(fs::TryLockError::WouldBlock)))
+}
+
+/// Whether a node has ever started with this directory.
+pub(super) fn is_prepared(path: &Path) -> bool {
+    path.join(MARKER).exists()
+}
+
 /// Creates the directory if necessary and checks that it belongs to `node` of `cluster`.
 pub(crate) fn prepare(path: &Path, cluster: &str, node: &str) -> Result<(), DataDirError> {
     fs::create_dir_all(path).map_err(DataDirError::io("create", path))?;

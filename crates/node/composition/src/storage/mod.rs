@@ -2,5 +2,6 @@
 
 pub(crate) mod compaction_thread;
 pub(crate) mod data_dir;
+pub(crate) mod node_name;
 pub(crate) mod outdated;
 pub(crate) mod partition_stores;

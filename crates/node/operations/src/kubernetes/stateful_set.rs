@@ -1,17 +1,12 @@
 //! Asks the API server of Kubernetes about the StatefulSet of this pod.
 
 use std::ops::Range;
-use std::path::Path;
-use std::time::Duration;
 
 use abide_config::Config;
-use abide_types::error_chain;
-use reqwest::{Certificate, Client, StatusCode};
 use serde::Deserialize;
 
-/// The credentials of the pod's service account.
-const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) use super::api::ApiError;
+use super::api::{self, read};
 
 /// The set to which this node belongs.
 #[derive(Debug, Clone)]
@@ -19,16 +14,6 @@ pub struct StatefulSet {
     name: String,
     /// What precedes and follows the ordinal in the name of this node.
     affixes: Option<(String, String)>,
-}
-
-/// Why the size of the set is unknown.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ApiError {
-    /// Asking again does not help.
-    #[error("{0}")]
-    Denied(String),
-    #[error("{0}")]
-    Unavailable(String),
 }
 
 impl StatefulSet {
@@ -90,56 +75,14 @@ impl StatefulSet {
         struct Ordinals {
             start: Option<u32>,
         }
-        let unavailable = |error: reqwest::Error| ApiError::Unavailable(error_chain(&error));
-        let request = self
-            .request()
-            .map_err(|error| ApiError::Denied(error_chain(&*error)))?;
-        let response = request.send().await.map_err(unavailable)?;
-        match response.status() {
-            StatusCode::NOT_FOUND => Ok(0..0),
-            status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => Err(ApiError::Denied(
-                format!("the API server answered {status}"),
-            )),
-            _ => {
-                let response = response.error_for_status().map_err(unavailable)?;
-                let set: Set = response.json().await.map_err(unavailable)?;
-                let start = set.spec.ordinals.and_then(|it| it.start).unwrap_or(0);
-                let replicas = (set.metadata.deletion_timestamp).map_or(set.spec.replicas, |_| 0);
-                Ok(start..start.saturating_add(replicas))
-            }
-        }
-    }
-
-    /// Reads the credentials each time, because Kubernetes replaces them.
-    fn request(&self) -> Result<reqwest::RequestBuilder, Box<dyn std::error::Error>> {
-        let variable = |name: &str| std::env::var(name).map_err(|_| format!("{name} is not set"));
-        let (host, port) = (
-            variable("KUBERNETES_SERVICE_HOST")?,
-            variable("KUBERNETES_SERVICE_PORT")?,
-        );
-        let host = if host.contains(':') {
-            format!("[{host}]")
-        } else {
-            host
+        let path = self.path().map_err(ApiError::Denied)?;
+        let Some(set) = api::get::<Set>(&format!("apis/apps/v1/{path}")).await? else {
+            return Ok(0..0);
         };
-        let path = self.path()?;
-        let authorities = Certificate::from_pem_bundle(read("ca.crt")?.as_bytes())?;
-        let client = Client::builder()
-            .tls_certs_only(authorities)
-            .no_proxy()
-            .timeout(TIMEOUT);
-        let request = client
-            .build()?
-            .get(format!("https://{host}:{port}/apis/apps/v1/{path}"));
-        Ok(request.bearer_auth(read("token")?.trim()))
+        let start = set.spec.ordinals.and_then(|it| it.start).unwrap_or(0);
+        let replicas = (set.metadata.deletion_timestamp).map_or(set.spec.replicas, |_| 0);
+        Ok(start..start.saturating_add(replicas))
     }
-}
-
-/// Reads a file of the service account.
-fn read(name: &str) -> Result<String, String> {
-    let path = Path::new(ACCOUNT).join(name);
-    std::fs::read_to_string(&path)
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
 #[cfg(test)]
