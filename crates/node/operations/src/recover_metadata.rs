@@ -3,10 +3,10 @@
 //! Start at [`survey`].
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use abide_metadata::{Holdings, LogPosition, NodeDescription};
+use abide_clock::timeout;
+use abide_metadata::{Channel, Holdings, LogPosition, NodeDescription};
 use abide_node_status::joining::{self, host_and_port};
 use abide_node_status::node_order::NodeOrder;
 use abide_node_status::state::NodeState;
@@ -14,9 +14,7 @@ use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{
     DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyMetadata,
 };
-use abide_tls::{Tls, connect_channel};
-use abide_types::{Role, error_chain};
-use tonic::transport::{Channel, Endpoint};
+use abide_types::Role;
 
 /// Time that a server has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,7 +41,7 @@ pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
     let asked = addresses(state)
         .into_iter()
         .filter(|address| *address != own_address)
-        .map(|address| async move { ask(&address, state.tls.clone()).await });
+        .map(|address| async move { ask(state, &address).await });
     let mut servers: Vec<MetadataHolding> = own.into_iter().collect();
     for answer in futures::future::join_all(asked).await {
         // A server may be known by several addresses. Nodes without a metadata server send an empty answer.
@@ -82,39 +80,30 @@ fn addresses(state: &NodeState) -> BTreeSet<String> {
     addresses
 }
 
-async fn ask(address: &str, tls: Option<Arc<Tls>>) -> MetadataHolding {
-    let unreachable = |reason: String| MetadataHolding {
+async fn ask(state: &NodeState, address: &str) -> MetadataHolding {
+    let asked = async {
+        let mut client = client(state, address).await?;
+        let survey = client.metadata(SurveyMetadata { local: true }).await;
+        let survey = survey.map_err(|status| status.message().to_owned())?;
+        let mut servers = survey.into_inner().servers.into_iter();
+        Ok(servers.next().unwrap_or_default())
+    };
+    let answer = timeout(ANSWER_TIMEOUT, asked).await;
+    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_TIMEOUT:?}")));
+    answer.unwrap_or_else(|reason| MetadataHolding {
         address: address.to_owned(),
         unreachable: reason,
         ..MetadataHolding::default()
-    };
-    let mut client = match client(address, tls).await {
-        Ok(client) => client,
-        Err(reason) => return unreachable(reason),
-    };
-    match client.metadata(SurveyMetadata { local: true }).await {
-        Ok(survey) => {
-            let mut servers = survey.into_inner().servers.into_iter();
-            servers.next().unwrap_or_default()
-        }
-        Err(status) => unreachable(status.message().to_owned()),
-    }
+    })
 }
 
 /// A connection to the recovery service of another node.
 pub(crate) async fn client(
+    state: &NodeState,
     address: &str,
-    tls: Option<Arc<Tls>>,
 ) -> Result<RecoveryClient<Channel>, String> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| format!("invalid address '{address}': {error}"))?
-        .connect_timeout(ANSWER_TIMEOUT)
-        .timeout(ANSWER_TIMEOUT);
-    let connecting = connect_channel(&endpoint, tls);
-    let connecting = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await;
-    let channel = connecting
-        .map_err(|_| format!("no connection within {ANSWER_TIMEOUT:?}"))?
-        .map_err(|error| error_chain(&error))?;
+    let connecting = timeout(ANSWER_TIMEOUT, state.connector.connect(address)).await;
+    let channel = connecting.map_err(|_| format!("no connection within {ANSWER_TIMEOUT:?}"))??;
     Ok(RecoveryClient::new(channel))
 }
 

@@ -26,9 +26,13 @@ pub async fn current(state: &NodeState, member: &Member, with_load: bool) -> Clu
         cluster.clone(),
         member.metadata.view().partition_rules.clone(),
     );
-    // Planning all moves of a large cluster takes too long for a thread that runs leaders.
-    let moves = tokio::task::spawn_blocking(move || moves::of(&status, &rules));
-    cluster.moves = moves.await.ok();
+    let plan_moves = move || moves::of(&status, &rules);
+    cluster.moves = match abide_clock::simulated::is_active() {
+        // The simulation has one thread.
+        true => Some(plan_moves()),
+        // Planning all moves of a large cluster takes too long for a thread that runs leaders.
+        false => tokio::task::spawn_blocking(plan_moves).await.ok(),
+    };
     cluster.problems = find::all(&cluster);
     cluster.judged = true;
     cluster

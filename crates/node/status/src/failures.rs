@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
-use std::time::Instant;
 
+use abide_clock::{Instant, now};
 use abide_rpc::proto::cluster::NodeFailure;
 use abide_types::NodeId;
 
@@ -15,7 +15,7 @@ impl Failures {
     /// Records that a node stops for this reason.
     pub fn record(&self, node: NodeId, reason: String) {
         let mut failures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        failures.insert(node, (reason, Instant::now()));
+        failures.insert(node, (reason, now()));
     }
 
     /// The last failure of a node, if it reported one to this node.
@@ -24,7 +24,7 @@ impl Failures {
         let (reason, at) = failures.get(&node)?;
         Some(NodeFailure {
             reason: reason.clone(),
-            age_ms: u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX),
+            age_ms: u64::try_from((now() - *at).as_millis()).unwrap_or(u64::MAX),
         })
     }
 }

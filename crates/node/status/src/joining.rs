@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use abide_config::Config;
-use abide_metadata::{Http2, MetadataOptions, NodeDescription, ProvisionSettings};
+use abide_metadata::{MetadataOptions, NodeDescription, ProvisionSettings};
 
 use crate::ports::Port;
 use crate::state::NodeState;
 
 /// The options of its metadata server and client.
 pub fn metadata_options(state: &NodeState) -> MetadataOptions {
-    let (config, tls) = (&*state.config, state.tls.clone());
+    let config = &*state.config;
     let client = &config.metadata_client;
     let server = &config.metadata_server;
     MetadataOptions {
         addresses: client.hosts_and_ports(),
-        connector: Arc::new(Http2 { tls }),
+        connector: Arc::clone(&state.connector),
         auto_provision: config.auto_provision.then(|| provision(config)),
         provision_defaults: provision(config),
         heartbeat_interval: server.heartbeat_interval,

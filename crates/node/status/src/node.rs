@@ -22,7 +22,7 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         generation: incarnation.map_or(0, |incarnation| incarnation.generation.0),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         commit: state.commit.to_owned(),
-        uptime_ms: u64::try_from(state.started.elapsed().as_millis()).unwrap_or(u64::MAX),
+        uptime_ms: replicas::millis(abide_clock::now() - state.started),
         state: state.phase().name().to_owned(),
         metadata_server: (state.server.get()).map(metadata_server),
         metadata_version: member.map_or(0, |member| member.metadata.view().version),

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use abide_clock::now;
 use abide_controller::ReplicaReport;
 use abide_log::LocalLog;
 pub use abide_processor::MAX_SETTLED_LAG_RECORDS;
 use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
 use abide_rpc::proto::cluster::{HotSpot, LogCopy, ReplicaStatus, SnapshotState, Throughput};
 use abide_types::{Lsn, PartitionId};
-use tokio::time::Instant;
 
 use crate::state::Member;
 
@@ -39,9 +39,9 @@ fn stalled(member: &Member, partition: PartitionId, status: &PartitionStatus) ->
         PartitionRole::Leader | PartitionRole::Follower if has_new_epoch => Duration::ZERO,
         PartitionRole::Rebuilding => {
             let fetched = member.processors.get().and_then(|it| it.since_last_fetch());
-            (status.advanced_at.elapsed()).min(fetched.unwrap_or(Duration::MAX))
+            (now() - status.advanced_at).min(fetched.unwrap_or(Duration::MAX))
         }
-        _ => status.advanced_at.elapsed(),
+        _ => now() - status.advanced_at,
     }
 }
 
@@ -102,7 +102,7 @@ fn replica(
         problem: status.stopped.unwrap_or_default(),
         restore_failure: status.restore_failure.unwrap_or_default(),
         rule_book_version: status.rule_book_version,
-        uncommitted_ms: (status.load.oldest_uncommitted).map_or(0, |since| millis(since.elapsed())),
+        uncommitted_ms: (status.load.oldest_uncommitted).map_or(0, |since| millis(now() - since)),
         expiry_lag_ms: millis(status.load.expiry_lag),
         log_copies: match status.role {
             PartitionRole::Leader => log_copies(&status.log_copies),
@@ -110,7 +110,7 @@ fn replica(
         },
         copied_bytes: status.copied_bytes,
         stalled_ms: None,
-        epoch_age_ms: Some(millis(status.epoch_since.elapsed())),
+        epoch_age_ms: Some(millis(now() - status.epoch_since)),
         throughput: (status.role == PartitionRole::Leader).then(|| throughput(status.throughput)),
     }
 }
@@ -129,7 +129,7 @@ fn throughput(measured: abide_processor::Throughput) -> Throughput {
 }
 
 fn log_copies(copies: &LogCopies) -> Vec<LogCopy> {
-    let copies = copies.iter(Instant::now());
+    let copies = copies.iter(now());
     let copies = copies.map(|(copy, behind)| LogCopy {
         node: copy.node.0,
         connected: copy.connected,
@@ -163,7 +163,7 @@ mod tests {
             epoch: Epoch(3),
             applied: Lsn(applied),
             tail: Lsn(tail),
-            ..PartitionStatus::new(Instant::now())
+            ..PartitionStatus::new(now())
         }
     }
 

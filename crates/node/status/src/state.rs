@@ -5,16 +5,16 @@
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Instant;
 
 use abide_admin::{MetricsText, Sql};
 use abide_audit::AuditLog;
+use abide_clock::Instant;
 use abide_config::Config;
 use abide_controller::Controller;
 use abide_invoker::Invoker;
 use abide_log::LogClient;
 use abide_log_server::LogServer;
-use abide_metadata::{Joined, Metadata, MetadataServer};
+use abide_metadata::{Connector, Http2, Joined, Metadata, MetadataServer};
 use abide_partition_store::PartitionStores;
 use abide_processor::PartitionManager;
 use abide_rpc::Fabric;
@@ -109,6 +109,8 @@ pub struct NodeState {
     pub started: Instant,
     /// `None` if the ports do not use TLS.
     pub tls: Option<Arc<Tls>>,
+    /// Opens gRPC connections to other nodes. The simulation replaces it.
+    pub connector: Arc<dyn Connector>,
     /// The ports that it listens on.
     pub ports: Vec<BoundPort>,
     /// Set if the node has the role `metadata-server`.
@@ -186,8 +188,9 @@ impl NodeState {
     ) -> Self {
         Self {
             config,
+            connector: Arc::new(Http2 { tls: tls.clone() }),
             tls,
-            started: Instant::now(),
+            started: abide_clock::now(),
             ports,
             server: OnceLock::new(),
             member: OnceLock::new(),

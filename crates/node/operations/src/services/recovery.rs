@@ -73,7 +73,7 @@ impl RecoveryService {
         tracing::warn!("an operator recovers the cluster from the metadata of this node");
         let restart = Arc::clone(&self.restart);
         tokio::spawn(async move {
-            tokio::time::sleep(REPLY_DELAY).await;
+            abide_clock::sleep(REPLY_DELAY).await;
             restart("the next start recovers the cluster from this node's metadata");
         });
         Ok(Response::new(MetadataRecovered { fingerprint }))
@@ -113,7 +113,7 @@ impl Recovery for RecoveryService {
             return self.recover_own_metadata(request, &survey, chosen).await;
         }
         let address = &chosen.address;
-        let client = recover_metadata::client(address, self.state.tls.clone()).await;
+        let client = recover_metadata::client(&self.state, address).await;
         let mut client =
             client.map_err(|reason| Status::unavailable(format!("{address}: {reason}")))?;
         client.go_on_with_metadata(request).await
