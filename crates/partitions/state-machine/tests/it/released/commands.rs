@@ -1,9 +1,9 @@
 //! Random commands of all kinds. Start at [`random`].
 
-use abide_service_protocol::RawEntry;
+use abide_service_protocol::{Await, NotificationId, RawEntry};
 use abide_state_machine::keys::{self, Table, TimerKind};
 use abide_state_machine::proto::{self as state, Operation, Status, command::Kind};
-use abide_state_machine::{OutboxPosition, schedule_id, state_version};
+use abide_state_machine::{OutboxPosition, entry_version, schedule_id, state_version};
 use abide_types::{InvocationId, QueueId};
 use bytes::Bytes;
 use prost::Message as _;
@@ -35,6 +35,7 @@ const COMMANDS: &[(Propose, u32, usize)] = &[
     (expire_state, 5, 2),
     (defer, 6, 8),
     (move_to, 6, 3),
+    (mutate_entry, 7, 4),
 ];
 
 pub fn random(leader: &Proposer) -> Option<Kind> {
@@ -52,6 +53,7 @@ pub fn announce(leader: &Proposer) -> Kind {
             start_ms: 500,
             keeper_ms: 900,
         }),
+        has_many_service_keys: leader.since(7) && leader.one_in(2),
         ..Default::default()
     })
 }
@@ -108,19 +110,23 @@ fn signal(leader: &Proposer) -> Option<Kind> {
     let value = state::Outcome {
         outcome: Some(state::outcome::Outcome::Success("yes".into())),
     };
+    let (id, row) = subject(leader)?;
     Some(Kind::Signal(state::Signal {
-        id: subject(leader)?.into(),
+        id: id.into(),
         signal: Some(leader.one_of([Index(1), Index(17), Index(18), Name("go".to_owned())])),
         outcome: leader.one_of([None, Some(value), Some(state::Outcome::failed(400, "no"))]),
         request_id: leader.request_id(),
+        // Some signals are meant for an earlier run of the id.
+        run: row.run ^ u32::from(leader.since(7) && leader.one_in(5)),
+        is_inherited: leader.since(7) && leader.one_in(3),
         ..Default::default()
     }))
 }
 
 /// An invocation in any status. Each status is equally likely.
-fn subject(leader: &Proposer) -> Option<InvocationId> {
+fn subject(leader: &Proposer) -> Option<(InvocationId, state::Invocation)> {
     let status = leader.below(6) as i32;
-    Some(leader.invocation(|row| row.status == status)?.0)
+    leader.invocation(|row| row.status == status)
 }
 
 fn operate(leader: &Proposer) -> Option<Kind> {
@@ -132,7 +138,7 @@ fn operate(leader: &Proposer) -> Option<Kind> {
     };
     let rare = leader.one_of([Purge, PurgeJournal, ending]);
     Some(Kind::Operate(state::Operate {
-        id: subject(leader)?.into(),
+        id: subject(leader)?.0.into(),
         operation: leader
             .one_of([Cancel, Cancel, Kill, Pause, Resume, Resume, rare])
             .into(),
@@ -140,6 +146,11 @@ fn operate(leader: &Proposer) -> Option<Kind> {
         last_failure: leader.one_in(5).then(|| failure(leader).into()),
         waits: leader.one_in(4),
         request_id: leader.request_id(),
+        is_bulk: leader.since(7) && leader.one_in(3),
+        awaiting: match leader.since(7) && leader.one_in(2) {
+            true => Await::any_of([NotificationId::CANCEL]).ok()?.into_bytes(),
+            false => Bytes::new(),
+        },
         ..Default::default()
     }))
 }
@@ -179,6 +190,10 @@ fn failure(leader: &Proposer) -> state::AttemptFailure {
             ..Default::default()
         }),
         documented_code: "RT0007".to_owned(),
+        deployment: match leader.since(7) {
+            true => leader.deployment().deployment,
+            false => Bytes::new(),
+        },
         ..Default::default()
     }
 }
@@ -212,9 +227,26 @@ fn report_failure(leader: &Proposer) -> Option<Kind> {
                 kind: Some(state::journal_event::Kind::TransientError(last)),
                 ..Default::default()
             }),
+            retry: (leader.since(7) && !leader.one_in(4)).then(|| {
+                Box::new(state::Retry {
+                    attempts: Some(past_attempts(leader)),
+                    delay_ms: leader.one_of([0, 200]),
+                    ..Default::default()
+                })
+            }),
             ..Default::default()
         }),
     })
+}
+
+fn past_attempts(leader: &Proposer) -> state::PastAttempts {
+    state::PastAttempts {
+        started: 3,
+        failures: 2,
+        not_started: 1,
+        last_failure: Some(failure(leader)),
+        ..Default::default()
+    }
 }
 
 fn purge(leader: &Proposer) -> Option<Kind> {
@@ -260,6 +292,23 @@ fn mutate_state(leader: &Proposer) -> Option<Kind> {
         expires: leader.one_in(2),
         ..Default::default()
     }))
+}
+
+fn mutate_entry(leader: &Proposer) -> Option<Kind> {
+    let (_, row) = leader.invocation(|_| true)?;
+    let (target, name) = (row.target?, leader.name());
+    let large = Bytes::from("large".repeat(2000));
+    Some(Kind::MutateEntry(Box::new(state::MutateEntry {
+        service: target.service,
+        key: target.key?,
+        service_kind: target.service_kind,
+        name: name.to_owned(),
+        value: leader.one_of([None, Some("set".into()), Some(large)]),
+        version: leader
+            .one_in(3)
+            .then(|| entry_version(name.as_bytes(), None)),
+        expires: leader.one_in(2),
+    })))
 }
 
 fn restart(leader: &Proposer) -> Option<Kind> {
@@ -376,6 +425,10 @@ fn expire_state(leader: &Proposer) -> Option<Kind> {
             used_before: leader.now - 300,
         }],
         rows_max: leader.one_of([1, 100]),
+        position: match leader.since(7) && leader.one_in(2) {
+            true => key.clone(),
+            false => Bytes::new(),
+        },
         ..Default::default()
     }))
 }
@@ -395,13 +448,7 @@ fn defer(leader: &Proposer) -> Option<Kind> {
             ..Default::default()
         }),
         due: leader.later(),
-        attempts: retries.then(|| state::PastAttempts {
-            started: 3,
-            failures: 2,
-            not_started: 1,
-            last_failure: Some(failure(leader)),
-            ..Default::default()
-        }),
+        attempts: retries.then(|| past_attempts(leader)),
         ..Default::default()
     })))
 }

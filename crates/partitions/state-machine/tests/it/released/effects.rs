@@ -33,6 +33,12 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
             _ => effects.extend(step(leader, completion)),
         }
     }
+    if leader.since(7) && leader.one_in(4) {
+        effects.push(AttemptEffect {
+            kind: Some(attempt_effect::Kind::AwaitsAwakeable(leader.pick(17..19)?)),
+            ..Default::default()
+        });
+    }
     let failure = wire::OutputCommand {
         result: Some(wire::output_command::Result::Failure(wire::Failure {
             code: 400,
@@ -63,6 +69,7 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
         start: row.starts.saturating_sub(leader.one_in(20).into()),
         effects,
         span: leader.below(2),
+        replayed: row.journal_length * u32::from(leader.since(7)),
         state_limits: leader.one_in(2).then(|| state::StateLimits {
             expires: true,
             size_max: leader.one_of([0, 10]),

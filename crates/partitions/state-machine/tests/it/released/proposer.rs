@@ -34,6 +34,11 @@ impl Proposer {
         self.below(times) == 0
     }
 
+    /// Whether leaders already set the fields that this version of the state machine has added.
+    pub fn since(&self, version: u32) -> bool {
+        version <= self.version
+    }
+
     pub fn pick<T>(&self, choices: impl IntoIterator<Item = T>) -> Option<T> {
         let choices: Vec<T> = choices.into_iter().collect();
         let index = self.below(choices.len().max(1) as u64);
