@@ -27,18 +27,21 @@ pub struct Config {
     /// every node.
     #[serde(with = "roles")]
     pub roles: Vec<Role>,
-    /// Name of this node. It must be unique in the cluster and cannot change later. [default: the
-    /// host name]
+    /// Name of this node. It must be unique in the cluster and cannot change later. Without
+    /// this option, a node continues with the only data in `base-dir`, unless a running node uses it.
+    /// [default: the host name]
     pub node_name: String,
     /// Name of the cluster to form or join. A node rejects data and peers of other clusters.
     pub cluster_name: String,
     /// Location of this node, as `region` or `region.zone`. Replicas of a partition are placed in
-    /// different locations. [default: unset]
+    /// different locations. Without this option, a pod of a StatefulSet uses its topology labels.
+    /// [default: unset]
     pub location: String,
     /// Directory for the data of this node, which is stored in `<base-dir>/<node-name>`.
     pub base_dir: PathBuf,
-    /// Forms a new cluster at startup if the node finds none. Enable it on one node at most. Two
-    /// nodes that cannot reach each other would form two clusters.
+    /// Forms a new cluster at the first start, when all nodes in `metadata-client.addresses` have
+    /// answered that they have none. Enable it on one node at most. Two nodes that do not list each
+    /// other would form two clusters.
     pub auto_provision: bool,
     /// Number of partitions of a new cluster. It cannot be changed later. Higher values spread the
     /// load over more cores and nodes. Lower values reduce the work of idle nodes.

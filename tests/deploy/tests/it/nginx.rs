@@ -55,6 +55,31 @@ async fn nginx_forwards_requests_and_skips_failed_nodes() {
     observe::responds(&health, 200).await;
 }
 
+/// What the comments in nodes.conf and docs/deployment.md say about a frozen node.
+#[tokio::test]
+async fn a_frozen_node_holds_the_call_that_reaches_it_and_gets_no_further_ones() {
+    let cluster = Cluster::start(3, Options::small()).await;
+    let front = Nginx::start(&nginx_program(), &cluster).await;
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let call = || tokio::spawn(client.get(format!("{}/restate/health", front.url)).send());
+
+    cluster.pause(2);
+    // Idle nodes take turns, so exactly one of three calls goes to the frozen node.
+    let mut calls = vec![call(), call(), call()];
+    observe::until("two calls are answered", async || {
+        calls.retain(|call| !call.is_finished());
+        calls.len() <= 1
+    })
+    .await;
+    for _ in 0..20 {
+        call().await.unwrap().unwrap();
+    }
+    let held = calls.pop().filter(|call| !call.is_finished());
+    let held = held.expect("the frozen node holds a call");
+    cluster.resume(2);
+    held.await.unwrap().unwrap();
+}
+
 struct Nginx {
     url: String,
     _process: Process,
