@@ -2,7 +2,9 @@
 //!
 //! Start at [`Server::admin`] and [`Server::query`]. [`route`] builds paths, [`quote`] values in SQL.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use abide_admin_types::error::ErrorDescriptionResponse;
@@ -37,6 +39,8 @@ pub(crate) struct Server {
     http: Client,
     admin: String,
     ingress: String,
+    /// The warnings that were shown. A command with many requests shows each one once.
+    warnings: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// The path to a resource. Parts can contain any characters.
@@ -97,6 +101,7 @@ impl Server {
             http,
             admin: base(&target.admin, 9070)?,
             ingress: base(&target.ingress, 8080)?,
+            warnings: Arc::default(),
         })
     }
 
@@ -220,7 +225,11 @@ impl Server {
         })?;
         for warning in response.headers().get_all(WARNING) {
             let warning = String::from_utf8_lossy(warning.as_bytes());
-            note!("warning: {}", warning.split('"').nth(1).unwrap_or(&warning));
+            let text = warning.split('"').nth(1).unwrap_or(&warning);
+            let mut shown = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+            if shown.insert(text.to_owned()) {
+                note!("warning: {text}");
+            }
         }
         match response.status().is_success() {
             true => Ok(response),

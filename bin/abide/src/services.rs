@@ -174,6 +174,9 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     if is_known {
         note!("the URL is registered already; use `--force` to discover its services again");
     }
+    for info in &registered.body.info {
+        note!("warning: {}", info.message);
+    }
     let RegisterDeploymentResponse { id, services, .. } = &registered.body;
     let former = |service: &ServiceMetadata| before.iter().find(|it| it.name == service.name);
     if is_known

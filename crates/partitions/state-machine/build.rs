@@ -20,6 +20,7 @@ fn main() -> io::Result<()> {
         "Invocation.deferred",
         "Invocation.retry",
         "Invocation.shared_outcome",
+        "Invocation.awakeable_owner",
         "AttemptEffect.sharing",
         "JournalEntry.shared",
         "RecordEvent.retry",

@@ -137,6 +137,9 @@ pub(crate) struct Restart {
     /// Repeat this step and the following ones: its number or name in `abide invocations show` [default: all steps]
     #[arg(long, value_name = "STEP", conflicts_with_all = CONDITIONS)]
     pub(crate) from: Option<String>,
+    /// Drop the answers to awakeables that the kept steps may have asked for, instead of refusing
+    #[arg(long, requires = "from")]
+    pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) deployment: Deployment,
 }

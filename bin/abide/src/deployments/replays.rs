@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use abide_admin_types::invocations::SummarizedInvocation;
 use abide_admin_types::replays::{ReplayResult, ReplayResults};
 use abide_terminal::{count, json_lines, note, piece};
+use abide_types::DeploymentId;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -36,6 +37,37 @@ struct Counts {
 #[derive(Default)]
 struct Causes(BTreeMap<[String; 3], (usize, String)>);
 
+/// The deployment whose invocations are checked or moved.
+struct Source {
+    id: String,
+    /// `None` if the deployment was deleted.
+    address: Option<String>,
+}
+
+impl Source {
+    /// Invocations can outlive their deployment. An unknown id is therefore an error only if no invocation has it.
+    async fn find(server: &Server, traffic: &Shares, name: &str) -> Result<Self, Failure> {
+        let unknown = match traffic.find(name) {
+            Ok(found) => {
+                let (id, address) = (found.id.clone(), Some(found.address.clone()));
+                return Ok(Self { id, address });
+            }
+            Err(failure) => failure,
+        };
+        let Ok(id) = name.trim().parse::<DeploymentId>().map(|id| id.to_string()) else {
+            return Err(unknown);
+        };
+        let filter = Filter {
+            on: Some(id.clone()),
+            ..Filter::default()
+        };
+        match Pages::count(server, filter).await?.count {
+            0 => Err(unknown),
+            _ => Ok(Self { id, address: None }),
+        }
+    }
+}
+
 pub(super) async fn check(
     server: &Server,
     traffic: &Shares,
@@ -52,11 +84,10 @@ pub(super) async fn check(
             .iter()
             .find(|(is_set, _)| *is_set)
             .map(|(_, it)| (*it).to_owned()),
-        on: options
-            .from
-            .as_ref()
-            .map(|from| traffic.find(from).map(|it| it.id.clone()))
-            .transpose()?,
+        on: match &options.from {
+            Some(from) => Some(Source::find(server, traffic, from).await?.id),
+            None => None,
+        },
         ..Filter::default()
     };
     let mut all = Vec::new();
@@ -103,7 +134,8 @@ pub(super) async fn move_all(
     options: &Move,
     cli: &Cli,
 ) -> Result<String, Failure> {
-    let (from, to) = (traffic.find(&options.from)?, traffic.find(&options.to)?);
+    let from = Source::find(server, traffic, &options.from).await?;
+    let to = traffic.find(&options.to)?;
     let filter = Filter {
         status: Some("unfinished".to_owned()),
         on: Some(from.id.clone()),
@@ -113,7 +145,7 @@ pub(super) async fn move_all(
     let invocations = count(pages.count as usize, "unfinished invocation");
     note!(
         "checking {invocations} of {} against {}",
-        from.address,
+        from.address.as_ref().unwrap_or(&from.id),
         to.address
     );
     let plan = "invocations that wait for an awakeable will move too, although the check cannot detect inserted awakeables";
@@ -140,10 +172,10 @@ pub(super) async fn move_all(
             message: format!(
                 "{summary}; {incompatible} incompatible, {others} with another reason"
             ),
-            hint: Some(format!(
-                "keep {} running until the others have moved or completed",
-                from.address
-            )),
+            hint: Some(match from.address {
+                Some(address) => format!("keep {address} running until the others have moved or completed"),
+                None => "their deployment is deleted: register its code again, and move the others there".to_owned(),
+            }),
         });
     }
     Ok(if cli.json {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use abide_admin_types::invocations::{BatchOperationResult, Succeeded};
 use abide_terminal::{count, inline, json_lines, note, report};
+use abide_types::InvocationId;
 use reqwest::{Method, StatusCode};
 use serde_json::json;
 
@@ -78,6 +79,15 @@ impl Action<'_> {
         }
     }
 
+    /// What the user has to know before many invocations change.
+    fn caveat(self) -> Option<&'static str> {
+        match self {
+            Self::Kill => Some("compensations, such as refunds, end too and are not repeated"),
+            Self::Restart(_) => Some("all steps run again; callers do not get the new results"),
+            Self::Cancel | Self::Pause | Self::Resume(_) | Self::Purge => None,
+        }
+    }
+
     fn advise(self, id: &str, failure: Failure) -> Failure {
         let failure = match self {
             Self::Purge => failure.advise(
@@ -122,7 +132,7 @@ pub(super) async fn change(
             ids.push(id);
         }
     }
-    change_each(server, ids, action, cli).await
+    change_each(server, ids, &selection.ids, action, cli).await
 }
 
 /// The most invocations in one request.
@@ -151,19 +161,14 @@ pub(super) async fn change_matches(
         "{matches} with the status {status} will be {}",
         action.done(true)
     )];
-    if let Action::Restart(_) = action {
-        plan.push("all steps run again, also for invocations that were restarted before; callers do not get the new results".to_owned());
-    }
+    plan.extend(action.caveat().map(str::to_owned));
     confirm(&plan, cli.yes)?;
-    let (mut progress, mut refused) = (Progress::of(pages.count), BTreeMap::new());
-    let path = route(&["internal", "invocations_batch_operations", action.name()]);
-    for ids in pages.callers_first(server).await?.chunks(BATCH) {
-        let mut body = json!({ "invocation_ids": ids });
-        if let Action::Resume(deployment) | Action::Restart(deployment) = action {
-            body["deployment"] = deployment.into();
-        }
-        let batch: BatchOperationResult =
-            decode(server.admin(Method::POST, &path, Some(&body)).await?).await?;
+    let selected = select(server, pages, action).await?;
+    let mut progress = Progress::of(selected.len() as u64);
+    let (mut refused, mut spared) = (BTreeMap::new(), Vec::new());
+    for ids in selected.chunks(BATCH) {
+        let batch = send_batch(server, ids, action).await?;
+        spared.extend(batch.spared);
         refused.extend(
             batch
                 .failed
@@ -180,13 +185,54 @@ pub(super) async fn change_matches(
         });
         progress.add(ids.len(), &json_lines(lines))?;
     }
-    let changed = progress.done as usize - refused.len();
+    let changed = progress.done as usize - refused.len() - spared.len();
+    if let Some(example) = spared.first() {
+        let spared = count(spared.len(), "invocation");
+        note!(
+            "skipped {spared} in compensations; {}",
+            how_to_interrupt(example)
+        );
+    }
     let failed = report_refusals(server, filter, refused).await?;
     let done = match cli.json {
         true => String::new(),
         false => format!("{} {}\n", count(changed, "invocation"), action.done(true)),
     };
     outcome(done, failed, changed + failed)
+}
+
+/// The ids of the matches. A restart leaves out those that were restarted before, so that a repeated command does not run
+/// their steps a third time.
+async fn select(server: &Server, pages: Pages, action: Action<'_>) -> Result<Vec<String>, Failure> {
+    let mut restarted = 0;
+    let ids = pages.callers_first(server, |found| {
+        let is_skipped = found.restarted && matches!(action, Action::Restart(_));
+        restarted += usize::from(is_skipped);
+        !is_skipped
+    });
+    let ids = ids.await?;
+    if 0 < restarted {
+        let restarted = count(restarted, "invocation");
+        note!("skipped {restarted} with an earlier restart; restart one by its id to run it again");
+    }
+    Ok(ids)
+}
+
+async fn send_batch(
+    server: &Server,
+    ids: &[String],
+    action: Action<'_>,
+) -> Result<BatchOperationResult, Failure> {
+    let path = route(&["internal", "invocations_batch_operations", action.name()]);
+    let mut body = json!({ "invocation_ids": ids });
+    if let Action::Resume(deployment) | Action::Restart(deployment) = action {
+        body["deployment"] = deployment.into();
+    }
+    decode(server.admin(Method::POST, &path, Some(&body)).await?).await
+}
+
+fn how_to_interrupt(id: &str) -> String {
+    format!("to interrupt a compensation, name its id, as in `abide invocations cancel {id}`")
 }
 
 /// Reports the errors of the invocations that still match, and returns their number. The others have recovered or ended
@@ -217,9 +263,11 @@ async fn report_refusals(
     Ok(failed)
 }
 
+/// `names` are the arguments for which `ids` stand.
 async fn change_each(
     server: &Server,
     mut ids: Vec<String>,
+    names: &[String],
     action: Action<'_>,
     cli: &Cli,
 ) -> Result<String, Failure> {
@@ -240,7 +288,13 @@ async fn change_each(
     let mut done = String::new();
     let mut failed = 0;
     for id in &ids {
-        match one(server, id, action).await {
+        let changed = match action {
+            Action::Cancel if !names.iter().any(|name| is_same_id(name, id)) => {
+                cancel_by_name(server, id).await
+            }
+            _ => one(server, id, action).await,
+        };
+        match changed {
             Ok(complete) => {
                 let line = match cli.json {
                     true => json!({ "id": id, "action": action.name(), "complete": complete })
@@ -270,6 +324,32 @@ fn outcome(done: String, failed: usize, total: usize) -> Result<String, Failure>
             total,
         }),
     }
+}
+
+fn is_same_id(name: &str, id: &str) -> bool {
+    (name.parse::<InvocationId>()).is_ok_and(|name| name.to_string() == id)
+}
+
+/// Cancels like a filter, because a repeated command can find the compensation that the first one has caused. Returns whether
+/// the invocation has ended.
+async fn cancel_by_name(server: &Server, id: &str) -> Result<bool, Failure> {
+    let batch = send_batch(server, &[id.to_owned()], Action::Cancel).await?;
+    if let Some(failed) = batch.failed.into_iter().next() {
+        return Err(Failure::Negative {
+            message: failed.error,
+            hint: Some(format!(
+                "run `abide invocations show {id}` to see its status"
+            )),
+        });
+    }
+    if !batch.spared.is_empty() {
+        return Err(Failure::Negative {
+            message: format!("cannot cancel {id} by a name: it is part of a compensation"),
+            hint: Some(how_to_interrupt(id)),
+        });
+    }
+    let found = Invocation::find(server, id).await?;
+    Ok(found.is_none_or(|it| it.status == "completed"))
 }
 
 /// Returns whether the action is complete.

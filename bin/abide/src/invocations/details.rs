@@ -32,7 +32,7 @@ const COLUMNS: &str = "id, target, status, created_at, completed_at, retry_count
 
 impl Invocation {
     /// Looks up an invocation. `None` if it does not exist, or is no longer stored.
-    async fn find(server: &Server, id: &str) -> Result<Option<Self>, Failure> {
+    pub(super) async fn find(server: &Server, id: &str) -> Result<Option<Self>, Failure> {
         let query = format!(
             "select {COLUMNS} from sys_invocation where id = {}",
             quote(id)

@@ -42,6 +42,7 @@ pub(super) async fn restart(
     let query = parameters(&[
         ("from", from.as_deref()),
         ("deployment", deployment.as_deref()),
+        ("force", options.force.then_some("true")),
     ]);
     let path = route(&["invocations", id, "restart-as-new"]) + &query;
     let response = server.admin(Method::PATCH, &path, None).await;

@@ -102,16 +102,20 @@ impl Pages {
         })
     }
 
-    /// All ids, with callers before their callees. A callee that is cancelled first makes its caller compensate, and the
-    /// caller's own cancellation would interrupt that.
-    pub(super) async fn callers_first(mut self, server: &Server) -> Result<Vec<String>, Failure> {
+    /// The ids of the wanted matches, with callers before their callees. A callee that is cancelled first makes its caller
+    /// compensate, and the caller would then be spared.
+    pub(super) async fn callers_first(
+        mut self,
+        server: &Server,
+        mut is_wanted: impl FnMut(&FoundInvocation) -> bool,
+    ) -> Result<Vec<String>, Failure> {
         let mut all = Vec::new();
         while let Some(page) = self.next(server).await? {
             for FoundInvocation {
                 invoked_by_id,
                 invocation,
                 ..
-            } in page
+            } in page.into_iter().filter(&mut is_wanted)
             {
                 all.push((invoked_by_id.map(|_| invocation.created_at), invocation.id));
             }

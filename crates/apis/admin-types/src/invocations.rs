@@ -86,6 +86,9 @@ pub struct FoundInvocation {
     /// The incident to which it belongs, if it is stuck or has failed.
     #[schema(required = true)]
     pub incident: Option<String>,
+    /// Whether another invocation restarts it. Absent if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restarted: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -99,6 +102,9 @@ pub struct BatchOperationResult {
     #[schema(inline)]
     pub succeeded: Vec<Succeeded>,
     pub failed: Vec<FailedInvocationOperation>,
+    /// For cancel: the ids of the invocations that continue, because they are part of a compensation. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spared: Vec<String>,
 }
 
 /// An id; for restart-as-new, the old and the new id.

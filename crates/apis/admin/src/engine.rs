@@ -11,7 +11,8 @@ use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
 use abide_partition_client::PartitionClient as Partitions;
 use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, MayRead, NewInvocation, OperateOutcome,
-    Operation, RestartOutcome, ResumeError, RouteError, ScheduleOutcome, StateChange,
+    Operation, RestartOptions, RestartOutcome, ResumeError, RouteError, ScheduleOutcome,
+    StateChange,
 };
 use abide_partition_client::rows::{JournalPayload, StateSummary};
 use abide_partition_client::scan::ScanError;
@@ -88,8 +89,7 @@ pub(crate) trait Engine: Send + Sync {
     async fn restart(
         &self,
         id: InvocationId,
-        from: u32,
-        deployment: DeploymentChoice,
+        options: RestartOptions,
     ) -> Result<(InvocationId, RestartOutcome), ResumeError>;
     async fn change_state(&self, change: StateChange) -> Result<(), RouteError>;
     /// `None` if the entry does not exist or does not have this payload.
@@ -215,10 +215,9 @@ impl Engine for ClusterEngine {
     async fn restart(
         &self,
         id: InvocationId,
-        from: u32,
-        deployment: DeploymentChoice,
+        options: RestartOptions,
     ) -> Result<(InvocationId, RestartOutcome), ResumeError> {
-        self.partitions.restart_as_new(id, from, deployment).await
+        self.partitions.restart_as_new(id, options).await
     }
 
     async fn change_state(&self, change: StateChange) -> Result<(), RouteError> {

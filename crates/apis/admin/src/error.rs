@@ -134,6 +134,10 @@ pub(crate) enum AdminError {
         "The prefix of the journal '{0}' up to 'from' (included) contains some Commands without respective Completions."
     )]
     IncompletePrefix(InvocationId),
+    #[error(
+        "cannot restart invocation {0} from this step: the awakeable {1} was answered later, and the journal does not show whether a copied step has asked for that answer. Restart from a step after the answer to keep it, or use `force` to wait for a new one"
+    )]
+    UnclearAnswer(InvocationId, AwakeableId),
     #[error("Cannot modify state for service type {0}")]
     NoState(&'static str),
     #[error(transparent)]
@@ -274,6 +278,7 @@ impl AdminError {
             | Self::NoDeploymentToRestart(_)
             | Self::ProtocolOutside { .. }
             | Self::IncompletePrefix(_)
+            | Self::UnclearAnswer(..)
             | Self::NoState(_)
             | Self::SubscriptionScheme { .. }
             | Self::InvalidLogFilter(_)

@@ -9,6 +9,7 @@ use abide_partition_client::scan::{ScanError, ScanRequest};
 use abide_partition_client::{PartitionClient, Stored};
 use abide_service_protocol::replay::Recording;
 use abide_service_protocol::{Await, ErrorCode, NotificationId, ProtocolVersion, RawEntry};
+use abide_state_machine::awakeable_owner;
 use abide_state_machine::keys::{self, TimerKey, TimerKind};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
 use abide_types::{AwakeableId, InvocationId, RunTag, Timestamp};
@@ -123,9 +124,11 @@ impl Inspected {
             .pinned
             .as_ref()
             .and_then(|pinned| pinned.protocol.try_into().ok());
+        let (awakeable_owner, run) = awakeable_owner(&info.id, row);
         Ok(Recording {
             id: info.id,
-            run: self.run(),
+            awakeable_owner,
+            run,
             service: info.target.service.clone(),
             key: info.target.key.clone(),
             handler: info.target.handler.clone(),
@@ -140,7 +143,7 @@ impl Inspected {
         })
     }
 
-    /// The tag in the ids of its awakeables.
+    /// The tag that distinguishes it from other runs with its id.
     pub fn run(&self) -> RunTag {
         RunTag(self.stored.row.run)
     }
@@ -156,10 +159,12 @@ impl Inspected {
         signals.map(|signal| self.awakeable(signal)).collect()
     }
 
-    fn awakeable(&self, signal: u32) -> AwakeableId {
+    /// The id that the handler has for its awakeable with this index.
+    pub fn awakeable(&self, signal: u32) -> AwakeableId {
+        let (invocation, run) = awakeable_owner(&self.stored.info.id, &self.stored.row);
         AwakeableId {
-            invocation: self.stored.info.id,
-            run: self.run(),
+            invocation,
+            run,
             signal,
         }
     }

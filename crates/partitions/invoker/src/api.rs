@@ -34,6 +34,8 @@ pub type Guard = Box<dyn std::any::Any + Send + Sync>;
 pub struct Attempt {
     /// The invocation.
     pub invocation: InvocationId,
+    /// The invocation for the ids of its awakeables. A restart that has copied steps has that of the original.
+    pub awakeable_owner: InvocationId,
     /// The tag for the ids of its awakeables.
     pub run: RunTag,
     /// This attempt's number.
@@ -284,7 +286,7 @@ pub enum Retry {
     /// The handler has not run, or other invocations had the memory for its message. Retry after the intervals of the
     /// policy, without counting the attempt.
     NotStarted,
-    /// Only the stream has failed: it was refused, or closed as idle. Retry at once, without counting or recording the attempt.
+    /// Only the stream has failed: it was refused, closed as idle, or had too much state. Retry at once, without counting or recording the attempt.
     Resend,
     /// Pause until an operator resumes the invocation.
     Pause,

@@ -19,6 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::api::{Attempt, AttemptHandle, Effect, Effects, Sent};
 use crate::attempt;
 use crate::attempt::idle_limits::IdleLimits;
+use crate::attempt::request_limits::RequestLimits;
 use crate::attempt::shared::Shared;
 use crate::attempt::slots::{MEMORY_UNIT, Slots, memory_units};
 use crate::attempt::unfinished::Unfinished;
@@ -78,6 +79,7 @@ impl Invoker {
             balancers: Balancers::new(options.clone(), metrics.clone(), sockets),
             unfinished: Unfinished::default(),
             idle_limits: IdleLimits::default(),
+            request_limits: RequestLimits::default(),
             outages: probes::outages(shared.clone()),
             _key_reloader: (options.identity.clone()).map(|identity| {
                 let reloads = identity.reload_on_change(RELOAD_INTERVAL);

@@ -147,7 +147,7 @@ pub struct StateChange {
 pub enum Operation {
     /// Ask the handler to stop. An invocation that has not started ends at once.
     Cancel,
-    /// Like `Cancel`, but a handler that was cancelled before is not interrupted again.
+    /// Like `Cancel`, but it interrupts neither a compensation nor an invocation that a compensation has called.
     CancelInBulk,
     /// End it and the invocations that it called at once.
     Kill,
@@ -159,6 +159,17 @@ pub enum Operation {
     Purge,
     /// Delete the journal of a completed invocation.
     PurgeJournal,
+}
+
+/// How to restart a completed invocation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RestartOptions {
+    /// The index of the last journal entry to copy. 0 copies only the input.
+    pub from: u32,
+    /// The deployment of the new invocation.
+    pub deployment: DeploymentChoice,
+    /// Leave out the answers that would otherwise cause [`RestartOutcome::UnclearAnswer`].
+    pub force: bool,
 }
 
 /// The status of an invocation.

@@ -24,8 +24,8 @@ use tokio::sync::{Mutex, watch};
 
 use crate::api::{
     Accepted, AttachOutcome, DeploymentChoice, Finished, IngestOutcome, InvocationInfo,
-    NewInvocation, OperateOutcome, Operation, Outcome, Produced, Producer, RestartOutcome,
-    ResumeError, RouteError, StateChange,
+    NewInvocation, OperateOutcome, Operation, Outcome, Produced, Producer, RestartOptions,
+    RestartOutcome, ResumeError, RouteError, StateChange,
 };
 use crate::codec::millis;
 use crate::concurrency::ConcurrencyState;
@@ -307,6 +307,7 @@ impl PartitionClient {
             outcome: Some(abide_state_machine::outcome_to_stored(outcome)),
             run: id.run.0,
             is_inherited: false,
+            bulk_sender: Bytes::new(),
             // Stays the same when the request is retried, so that the state machine ignores
             // duplicates.
             request_id: request_id(),
@@ -399,13 +400,12 @@ impl PartitionClient {
         }
     }
 
-    /// Restarts a completed invocation as a new one, with its input and its journal up to `from`.
+    /// Restarts a completed invocation as a new one, with its input and a part of its journal.
     /// Returns the id of the new invocation, which is in the same partition, and the outcome.
     pub async fn restart_as_new(
         &self,
         id: InvocationId,
-        from: u32,
-        deployment: DeploymentChoice,
+        options: RestartOptions,
     ) -> Result<(InvocationId, RestartOutcome), ResumeError> {
         let partition = self.partition_of(&id);
         let millis = Timestamp::from_system(time_of_day()).0;
@@ -414,8 +414,9 @@ impl PartitionClient {
         let request = Request::Restart(Restart {
             id,
             new_id,
-            from,
-            deployment,
+            from: options.from,
+            deployment: options.deployment,
+            force: options.force,
         });
         match self.ask(partition, request).await? {
             Response::RestartOutcome(restarted) => Ok((new_id, restarted)),

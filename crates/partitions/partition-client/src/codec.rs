@@ -50,6 +50,7 @@ impl Request {
                 id: restart.id.into(),
                 new_id: restart.new_id.into(),
                 from: restart.from,
+                force: restart.force,
                 deployment: Some(deployment_choice_to_wire(restart.deployment)),
             }),
             Self::ChangeInstance(change) => Kind::ChangeInstance(change),
@@ -109,6 +110,7 @@ impl Request {
                 id: id(restart.id)?,
                 new_id: id(restart.new_id)?,
                 from: restart.from,
+                force: restart.force,
                 deployment: deployment_choice_from_wire(restart.deployment)?,
             }),
             Kind::ChangeInstance(change) => Self::ChangeInstance(change),
@@ -174,6 +176,9 @@ impl Response {
             Self::Done => Kind::Done(empty),
             Self::Unsuitable(why) => Kind::Unsuitable(unsuitable_to_wire(why)),
             Self::OperateOutcome(operated) => Kind::OperateOutcome(index_of(&OPERATED, operated)),
+            Self::RestartOutcome(RestartOutcome::UnclearAnswer(awakeable)) => {
+                Kind::UnclearAnswer(awakeable.to_string())
+            }
             Self::RestartOutcome(restarted) => {
                 Kind::RestartOutcome(index_of(&RESTARTED, restarted))
             }
@@ -236,6 +241,10 @@ impl Response {
             Kind::RestartOutcome(restarted) => {
                 Self::RestartOutcome(at_index(&RESTARTED, restarted).ok_or(Malformed("answer"))?)
             }
+            Kind::UnclearAnswer(awakeable) => {
+                let awakeable = awakeable.parse().map_err(|_| Malformed("answer"))?;
+                Self::RestartOutcome(RestartOutcome::UnclearAnswer(awakeable))
+            }
             Kind::Unsuitable(why) => Self::Unsuitable(unsuitable_from_wire(&why)?),
             Kind::ScheduleOutcome(outcome) => {
                 Self::ScheduleOutcome(schedule::outcome_from_wire(&outcome)?)
@@ -271,7 +280,7 @@ fn status_from_wire(status: u32) -> Option<InvocationStatus> {
     InvocationStatus::ALL.get(status as usize).copied()
 }
 
-const OPERATED: [OperateOutcome; 7] = [
+const OPERATED: [OperateOutcome; 8] = [
     OperateOutcome::Done,
     OperateOutcome::Appended,
     OperateOutcome::NotFound,
@@ -279,6 +288,7 @@ const OPERATED: [OperateOutcome; 7] = [
     OperateOutcome::NotCompleted,
     OperateOutcome::WrongState,
     OperateOutcome::CannotMove,
+    OperateOutcome::Spared,
 ];
 
 const RESTARTED: [RestartOutcome; 7] = [

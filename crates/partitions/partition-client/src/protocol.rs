@@ -79,6 +79,8 @@ pub struct Restart {
     pub from: u32,
     /// The deployment of the new invocation.
     pub deployment: DeploymentChoice,
+    /// See [`crate::api::RestartOptions::force`].
+    pub force: bool,
 }
 
 /// A leader's response.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use abide_service_protocol::RawEntry;
 use abide_types::{
-    ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, QueueId, Timestamp,
+    AwakeableId, ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId,
+    QueueId, Timestamp,
 };
 use bytes::Bytes;
 
@@ -238,6 +239,8 @@ pub enum OperateOutcome {
     /// The invocation is running or not bound to a deployment yet, so it cannot move to another
     /// one.
     CannotMove,
+    /// A bulk cancellation has left the invocation alone, because it is part of a compensation.
+    Spared,
 }
 
 /// The result of a `RestartAsNew`.
@@ -257,6 +260,8 @@ pub enum RestartOutcome {
     Unsupported,
     /// The journal is shorter than the requested prefix, or commands in the prefix have no completion.
     Incomplete,
+    /// This awakeable was answered after the prefix, and the journal does not show whether the prefix has asked for that answer.
+    UnclearAnswer(AwakeableId),
 }
 
 /// The result of a `ChangeSchedule`.

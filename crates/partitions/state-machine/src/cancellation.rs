@@ -2,6 +2,10 @@
 //!
 //! A second cancellation signal interrupts the compensation of the first one. An invocation therefore gets it only if it is
 //! named for the second time. Start at [`Transaction::cancel`].
+//!
+//! A compensation can span several invocations, which have no cancellation of their own. For example, a cancelled booking
+//! calls a refund, or a trip calls a refund because its booking was cancelled. Their rows record this, and a bulk
+//! cancellation spares them, also if a caller passes it on. A kill ends them like all others.
 
 use abide_service_protocol::Notification;
 use abide_types::{Feature, InvocationId};
@@ -10,19 +14,56 @@ use bytes::Bytes;
 use crate::action::OperateOutcome;
 use crate::apply::Transaction;
 use crate::lifecycle::is_forgotten;
-use crate::proto::{self, Invocation, Operation, Status};
+use crate::proto::{self, Interruption, Invocation, Operation, Status};
 use crate::repeats::{has_request, remember_request};
 use crate::store::StoreError;
 
 /// How a cancellation has selected its invocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Origin {
-    /// An operator or a handler has named it.
-    Direct,
-    /// An operator has selected many.
+pub(crate) enum Origin<'a> {
+    /// An operator has named it.
+    Operator,
+    /// A handler has named it.
+    Handler,
+    /// An operator has selected many, or a schedule replaces its previous run.
     Bulk,
     /// A cancelled handler passes its cancellation on.
     Inherited,
+    /// The same, if that cancellation goes back to a bulk one. Contains the id of the sender.
+    InheritedFromBulk(&'a [u8]),
+}
+
+impl<'a> Origin<'a> {
+    /// The origin of a cancellation signal.
+    pub(crate) fn of(signal: &'a proto::Signal) -> Self {
+        match (signal.is_inherited, &signal.bulk_sender[..]) {
+            (false, _) => Self::Handler,
+            (true, []) => Self::Inherited,
+            (true, sender) => Self::InheritedFromBulk(sender),
+        }
+    }
+
+    /// Whether it leaves an invocation alone that has no cancellation yet.
+    fn spares(self, invocation: &Invocation) -> bool {
+        match self {
+            Self::Operator | Self::Handler | Self::Inherited => false,
+            Self::Bulk => is_compensation(invocation),
+            // A handler can make calls between the arrival of its cancellation and the moment when it notices that. They
+            // look like a compensation, and only the handler knows better: it cancels them.
+            Self::InheritedFromBulk(sender) if sender == &invocation.compensating_caller[..] => {
+                invocation.has_interrupted_callee
+            }
+            Self::InheritedFromBulk(_) => is_compensation(invocation),
+        }
+    }
+
+    fn interruption(self) -> Interruption {
+        match self {
+            Self::Operator => Interruption::ById,
+            Self::Handler | Self::Inherited => Interruption::NoOperator,
+            Self::Bulk | Self::InheritedFromBulk(_) => Interruption::InBulk,
+        }
+    }
 }
 
 impl Transaction<'_> {
@@ -31,7 +72,7 @@ impl Transaction<'_> {
     pub(crate) fn cancel(
         &mut self,
         id: &InvocationId,
-        origin: Origin,
+        origin: Origin<'_>,
         waits: bool,
         request: Bytes,
     ) -> Result<OperateOutcome, StoreError> {
@@ -55,16 +96,23 @@ impl Transaction<'_> {
         if is_completed {
             return Ok(OperateOutcome::AlreadyCompleted);
         }
+        if !was_cancelled && self.has(Feature::Compensations) && origin.spares(&invocation) {
+            return Ok(OperateOutcome::Spared);
+        }
         if self.has(Feature::Terms) {
             remember_request(&mut invocation, request);
+        }
+        let is_named = matches!(origin, Origin::Operator | Origin::Handler);
+        let is_delivered = !was_cancelled || is_named && invocation.cancelled_directly;
+        if is_delivered && self.has(Feature::Compensations) {
+            invocation.set_interruption(origin.interruption());
         }
         if self.has_not_started(&invocation, waits) {
             return self.end_unstarted(id, invocation);
         }
-        let is_named_again = origin == Origin::Direct && invocation.cancelled_directly;
         invocation.cancelled_directly |=
-            origin != Origin::Inherited && self.has(Feature::Safeguards);
-        if !was_cancelled || is_named_again {
+            (is_named || origin == Origin::Bulk) && self.has(Feature::Safeguards);
+        if is_delivered {
             invocation.cancelled = self.has(Feature::Rules);
             if let Some(retry) = &mut invocation.retry {
                 retry.delay_ms = 0;
@@ -136,9 +184,19 @@ impl Transaction<'_> {
             };
             self.send(&callee, proto::message::Kind::Operate(kill));
         }
+        if self.has(Feature::Compensations) {
+            invocation.set_interruption(Interruption::ById);
+        }
         self.complete(id, invocation, proto::Outcome::failed(409, "killed"))?;
         Ok(OperateOutcome::Done)
     }
+}
+
+/// Whether the invocation is part of a compensation, and therefore everything that it calls from now on.
+pub(crate) fn is_compensation(invocation: &Invocation) -> bool {
+    invocation.cancelled
+        || invocation.has_interrupted_callee
+        || !invocation.compensating_caller.is_empty()
 }
 
 /// Whether `caller` has created the invocation, or is among the first that wait for its result.

@@ -13,6 +13,7 @@ use abide_service_protocol::{Await, Command, MessageType, Notification, Notifica
 use abide_types::{InvocationId, Lsn, Timestamp};
 use bytes::Bytes;
 
+use crate::awakeables::restart_key;
 use crate::backlog::read_lanes;
 use crate::events::EVENTS_MAX;
 use crate::journal_commands::object;
@@ -21,7 +22,7 @@ use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::lifecycle::{decode_row, exclusive_object};
 use crate::mutations::Waiting;
 use crate::names::{NAMES_COMPLETE, lacks_name, names_of};
-use crate::proto::{Invocation, Promise, Schedule, Status, Timer};
+use crate::proto::{Interruption, Invocation, Promise, Schedule, Status, Timer};
 use crate::store::{Store, StoreError};
 
 /// Why the rows did not pass [`check_invariants`].
@@ -54,6 +55,8 @@ use ensure;
 /// - Each entry of an inbox waits for a holder, and each inboxed invocation has an entry.
 /// - Delayed invocations and schedules have one timer, for their time.
 /// - No handler waits for a completed promise.
+/// - Answers reach exactly the restarts that use the awakeables of an earlier run.
+/// - An unfinished invocation that an operator has interrupted has its cancellation.
 /// - Each invocation is listed as unfinished, or is counted in its tally and will expire.
 /// - Each reference to a shared value has all its pieces. Each piece counts its references, or is garbage.
 ///
@@ -75,6 +78,7 @@ pub fn check_invariants(store: &dyn Store) -> Result<usize, CheckError> {
     check.statuses()?;
     check.backlog()?;
     check.names()?;
+    check.restarts()?;
     check.numbered(Table::Journal, journal_rows)?;
     check.numbered(Table::Event, |row| {
         row.event_count.saturating_sub(EVENTS_MAX)..row.event_count
@@ -124,7 +128,24 @@ impl Check<'_> {
                 }
             };
             ensure!(is_consistent, "{id} contradicts its status: {row:?}");
+            ensure!(
+                row.interruption() == Interruption::NoOperator
+                    || row.cancelled
+                    || row.status() == Status::Completed,
+                "{id} was interrupted, but is neither cancelled nor completed"
+            );
         }
+        Ok(())
+    }
+
+    fn restarts(&mut self) -> Result<(), CheckError> {
+        let found: BTreeSet<Bytes> = self.rows(Table::Restart)?.into_keys().collect();
+        let expected = (self.invocations.iter()).filter_map(|(id, row)| restart_key(id, row));
+        let expected: BTreeSet<Bytes> = expected.collect();
+        ensure!(
+            found == expected,
+            "the restarts are {found:x?} instead of {expected:x?}"
+        );
         Ok(())
     }
 

@@ -173,13 +173,13 @@ impl Transaction<'_> {
 
     /// Appends a signal to an invocation. It is ignored if the invocation is unknown or completed,
     /// if it is for an awakeable of another run, or if the same request was already applied (clients
-    /// retry when a reply was lost in a failover).
+    /// retry when a reply was lost in a failover). See [`crate::awakeables`] for the answers that restarts need.
     pub(crate) fn signal(&mut self, signal: proto::Signal) -> Result<(), StoreError> {
         use proto::signal::Signal;
         let Some(id) = InvocationId::from_bytes(&signal.id) else {
             return Ok(());
         };
-        let name = match signal.signal {
+        let name = match signal.signal.clone() {
             Some(Signal::Index(index)) => NotificationId::Signal(index),
             Some(Signal::Name(name)) => NotificationId::NamedSignal(name),
             None => return Ok(()),
@@ -187,14 +187,15 @@ impl Transaction<'_> {
         if name == NotificationId::CANCEL {
             // Earlier versions ignored the id.
             let request = match self.has(Feature::Terms) {
-                true => signal.request_id,
+                true => signal.request_id.clone(),
                 false => Bytes::new(),
             };
-            let origin = match signal.is_inherited {
-                true => Origin::Inherited,
-                false => Origin::Direct,
-            };
-            return self.cancel(&id, origin, false, request).map(drop);
+            return self
+                .cancel(&id, Origin::of(&signal), false, request)
+                .map(drop);
+        }
+        if name.awakeable().is_some() && self.has(Feature::RestartedAwakeables) {
+            return self.answer_awakeable(&id, name, signal);
         }
         let Some(mut invocation) = self.load(&id)? else {
             return Ok(());
@@ -232,6 +233,8 @@ impl Transaction<'_> {
         if invocation.incarnation != sink.incarnation || invocation.status() == Status::Completed {
             return Ok(());
         }
+        invocation.has_interrupted_callee |=
+            response.is_interrupted && self.has(Feature::Compensations);
         let outcome = response.outcome.map(crate::convert::outcome_from_stored);
         let completion_id = sink.completion_id;
         let notification = match (sink.kind(), outcome) {

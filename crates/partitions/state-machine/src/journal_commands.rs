@@ -16,10 +16,11 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::action::Action;
 use crate::apply::Transaction;
+use crate::cancellation::is_compensation;
 use crate::convert::outcome_to_stored;
 use crate::keys::{self, TimerKey, TimerKind};
 use crate::lifecycle::read_outcome;
-use crate::proto::{self, Invocation, Sink, SinkKind, Status, attempt_effect};
+use crate::proto::{self, Interruption, Invocation, Sink, SinkKind, Status, attempt_effect};
 use crate::state_rows::StateValue;
 use crate::store::StoreError;
 use crate::term::Term;
@@ -231,7 +232,13 @@ impl Transaction<'_> {
                 signal,
                 result,
             } => {
-                self.send_signal(invocation, &target, RunTag::NONE, signal.into(), result);
+                self.send_signal(
+                    (id, invocation),
+                    &target,
+                    RunTag::NONE,
+                    signal.into(),
+                    result,
+                );
                 Ok(())
             }
             Command::AttachInvocation { target, completion } => {
@@ -247,7 +254,7 @@ impl Transaction<'_> {
                 outcome,
             } => {
                 self.send_signal(
-                    invocation,
+                    (id, invocation),
                     &awakeable.invocation,
                     awakeable.run,
                     NotificationId::Signal(awakeable.signal),
@@ -315,6 +322,7 @@ impl Transaction<'_> {
             invoked_by_target: invocation.target.clone().map(Box::new),
             flow,
             trace,
+            is_compensation: self.has(Feature::Compensations) && is_compensation(invocation),
             ..Default::default()
         };
         self.send(&callee_id, proto::message::Kind::Invoke(invoke));
@@ -323,7 +331,7 @@ impl Transaction<'_> {
 
     fn send_signal(
         &mut self,
-        sender: &Invocation,
+        (sender_id, sender): (&InvocationId, &Invocation),
         target: &InvocationId,
         run: RunTag,
         signal: NotificationId,
@@ -332,6 +340,10 @@ impl Transaction<'_> {
         use proto::signal::Signal;
         let is_inherited =
             signal == NotificationId::CANCEL && sender.cancelled && self.has(Feature::Safeguards);
+        let bulk_sender = match is_inherited && sender.interruption() == Interruption::InBulk {
+            true => Bytes::from(sender_id),
+            false => Bytes::new(),
+        };
         let signal = match signal {
             NotificationId::Signal(index) => Signal::Index(index),
             NotificationId::NamedSignal(name) => Signal::Name(name),
@@ -353,6 +365,7 @@ impl Transaction<'_> {
                 outcome,
                 run: run.0,
                 is_inherited,
+                bulk_sender,
                 ..Default::default()
             }),
         );

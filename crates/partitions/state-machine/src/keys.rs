@@ -4,7 +4,7 @@
 //! order. Strings inside a key are prefixed with their length (u32), so that no key is a prefix of
 //! an unrelated one.
 
-use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, Timestamp};
+use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, RunTag, Timestamp};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
 
@@ -83,6 +83,8 @@ pub enum Table {
     PieceUse = 28,
     /// `since(8) piece(24)` → empty: the pieces without references.
     Garbage = 29,
+    /// `owner(24) run(4) id(24)` → empty: the restarts that use the ids of awakeables of an earlier run. Since version 8.
+    Restart = 35,
 }
 
 /// The purpose of a timer.
@@ -320,6 +322,20 @@ pub(crate) fn piece_in_garbage(key: &[u8]) -> &[u8] {
 /// Key of [`Table::StateValue`] for a key of [`Table::State`].
 pub(crate) fn state_value(state: &[u8]) -> Bytes {
     [&[Table::StateValue as u8], &state[1..]].concat().into()
+}
+
+/// Prefix of the rows in [`Table::Restart`] for the awakeables of one run.
+pub(crate) fn restarts_of(owner: &InvocationId, run: RunTag) -> Bytes {
+    let mut key = with_id(Table::Restart, owner, 4);
+    key.put_u32(run.0);
+    key.freeze()
+}
+
+/// Key of [`Table::Restart`].
+pub(crate) fn restart(owner: &InvocationId, run: RunTag, id: &InvocationId) -> Bytes {
+    [&restarts_of(owner, run)[..], &id.to_bytes()]
+        .concat()
+        .into()
 }
 
 /// Prefix of the rows of a name in [`Table::Name`].

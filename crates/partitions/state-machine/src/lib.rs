@@ -13,6 +13,7 @@
 //! - `names`: the index by idempotency keys
 //! - `promises`: the promises of workflows
 //! - `operations`, `cancellation`, `restart`, `mutations`: the commands of operators
+//! - `awakeables`: how answers reach the restarts of an invocation
 //! - `object_state`: the state of objects and its limits
 //! - `state_rows`: how the entries of a state are stored
 //! - `values`, `sharing`: large values, which are stored once
@@ -34,6 +35,7 @@
 
 mod action;
 mod apply;
+mod awakeables;
 mod backlog;
 mod cancellation;
 mod cause;
@@ -84,6 +86,7 @@ pub use action::{
     Trouble, TroubleKind,
 };
 pub use apply::{Applied, ApplyError, Expired, StateMachine, Upkeep};
+pub use awakeables::awakeable_owner;
 pub use backlog::read_lanes;
 pub use cause::{CAUSE_CHARS_MAX, cause_of};
 pub use convert::{outcome_from_stored, outcome_to_stored};

@@ -11,7 +11,7 @@ use prost::Message as _;
 use crate::action::{Action, Finished, Invoked, Queue, Reply};
 use crate::apply::Transaction;
 use crate::keys::{self, Table, TimerKey, TimerKind};
-use crate::proto::{self, Invocation, Status};
+use crate::proto::{self, Interruption, Invocation, Status};
 use crate::store::{Store, StoreError};
 use crate::values::read_value;
 
@@ -112,6 +112,7 @@ impl Transaction<'_> {
         }
         let mut invocation = Invocation {
             target: Some(target.clone()),
+            compensating_caller: self.compensating_caller(&invoke).unwrap_or_default(),
             incarnation: self.incarnation(),
             created_at: self.at.0,
             execute_at: invoke.execute_at,
@@ -158,6 +159,12 @@ impl Transaction<'_> {
         }))
     }
 
+    /// The caller, if it is part of a compensation.
+    fn compensating_caller(&self, invoke: &proto::Invoke) -> Option<Bytes> {
+        (invoke.is_compensation && self.has(Feature::Compensations))
+            .then(|| invoke.invoked_by.clone())
+    }
+
     /// Delays the invocation until its start time.
     fn schedule(&mut self, id: &InvocationId, invocation: &mut Invocation) {
         self.set_status(id, invocation, Status::Scheduled);
@@ -199,6 +206,10 @@ impl Transaction<'_> {
             true => read_outcome(self.store, &existing)?,
             false => None,
         };
+        if let Some(caller) = self.compensating_caller(&invoke).filter(|_| !completed) {
+            existing.compensating_caller = caller;
+            self.save_unmodified(id, &existing);
+        }
         if let Some(sink) = invoke.sink {
             let is_run = invoke
                 .target
@@ -322,8 +333,11 @@ impl Transaction<'_> {
         mut invocation: Invocation,
         outcome: proto::Outcome,
     ) -> Result<(), StoreError> {
+        let is_interrupted = matches!(outcome.outcome, Some(proto::outcome::Outcome::Failure(_)))
+            && (invocation.interruption() != Interruption::NoOperator
+                || invocation.has_interrupted_callee);
         for sink in self.take_sinks(id, &mut invocation)? {
-            self.respond(sink, Some(outcome.clone()));
+            self.send_response(sink, Some(outcome.clone()), is_interrupted);
         }
         match invocation.status() {
             Status::Invoked => drop(self.unlist(id, &mut invocation)?),
@@ -454,6 +468,15 @@ impl Transaction<'_> {
 
     /// Sends the outcome to the partition of the waiting invocation.
     pub(crate) fn respond(&mut self, sink: proto::Sink, outcome: Option<proto::Outcome>) {
+        self.send_response(sink, outcome, false);
+    }
+
+    fn send_response(
+        &mut self,
+        sink: proto::Sink,
+        outcome: Option<proto::Outcome>,
+        is_interrupted: bool,
+    ) {
         let outcome = match sink.kind() {
             // A schedule only records whether its run succeeded.
             proto::SinkKind::Schedule => outcome.map(proto::Outcome::without_value),
@@ -465,6 +488,7 @@ impl Transaction<'_> {
                 proto::message::Kind::Response(proto::Response {
                     sink: Some(sink),
                     outcome,
+                    is_interrupted,
                 }),
             );
         }

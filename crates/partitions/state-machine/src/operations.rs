@@ -18,7 +18,7 @@ impl Transaction<'_> {
         };
         let origin = match operate.is_bulk {
             true => Origin::Bulk,
-            false => Origin::Direct,
+            false => Origin::Operator,
         };
         let operated = match operate.operation() {
             Operation::Cancel => self.cancel(&id, origin, operate.waits, operate.request_id)?,

@@ -2,7 +2,7 @@
 //! of its journal.
 //!
 //! The effects of copied commands are not repeated: their completions are copied too, and the
-//! handler replays them. State is not reset.
+//! handler replays them. State is not reset. [`crate::awakeables`] explains what happens to awakeables.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use crate::action::{Reply, RestartOutcome};
 use crate::apply::Transaction;
+use crate::awakeables::{Answers, answers_to_copy, awakeable_owner};
 use crate::convert::outcome_to_stored;
 use crate::journal::is_notification;
 use crate::journal_rows::read_journal;
@@ -53,9 +54,18 @@ impl Transaction<'_> {
             return Ok(refused);
         }
         let journal = read_journal(self.store, id, &old)?;
-        let Some(copied) = prefix(journal, restart.from) else {
+        let length = (restart.from as usize).saturating_add(1);
+        let owner = (0 < restart.from && self.has(Feature::RestartedAwakeables))
+            .then(|| awakeable_owner(id, &old));
+        let answers = owner.map_or_else(Answers::default, |owner| {
+            answers_to_copy(&journal, length, owner)
+        });
+        let Some(copied) = prefix(journal, length, &answers.copied) else {
             return Ok(RestartOutcome::Incomplete);
         };
+        if let Some(awakeable) = answers.unclear.filter(|_| !restart.force) {
+            return Ok(RestartOutcome::UnclearAnswer(awakeable));
+        }
         if self.has(Feature::Safeguards) && !old.is_restarted {
             // It leaves its incident, so that a second repair does not repeat it.
             self.uncount(id, &old)?;
@@ -64,14 +74,14 @@ impl Transaction<'_> {
             self.save_unmodified(id, &old);
         }
         let mut new = Invocation {
-            target: old.target,
+            target: old.target.clone(),
             incarnation: self.incarnation(),
             created_at: self.at.0,
             completion_retention_ms: old.completion_retention_ms,
             journal_retention_ms: old.journal_retention_ms,
             pinned: restart.deployment.clone(),
-            flow: old.flow,
-            client: old.client,
+            flow: old.flow.clone(),
+            client: old.client.clone(),
             restarted_from: Bytes::from(id),
             ..Default::default()
         };
@@ -81,8 +91,26 @@ impl Transaction<'_> {
             // The copied commands can contain values that were derived from the seed.
             new.random_seed = old.random_seed;
         }
+        if let Some(owner) = owner {
+            self.inherit_awakeables(&new_id, &mut new, owner);
+        }
+        if self.has(Feature::Compensations) {
+            continue_compensation(&old, &mut new, &copied);
+        }
+        self.copy_entries(&new_id, &mut new, copied)?;
+        self.start_or_queue(&new_id, &mut new)?;
+        self.save(&new_id, &mut new);
+        Ok(RestartOutcome::Done)
+    }
+
+    fn copy_entries(
+        &mut self,
+        id: &InvocationId,
+        new: &mut Invocation,
+        copied: Vec<RawEntry>,
+    ) -> Result<(), StoreError> {
         if let Some(input) = copied.first() {
-            self.add_names(&new_id, &mut new, &input.payload);
+            self.add_names(id, new, &input.payload);
         }
         for entry in copied {
             new.command_count += u32::from(entry.is_command());
@@ -91,11 +119,24 @@ impl Transaction<'_> {
             {
                 new.outcome = Some(outcome_to_stored(outcome));
             }
-            self.append(&new_id, &mut new, entry.ty, entry.payload)?;
+            self.append(id, new, entry.ty, entry.payload)?;
         }
-        self.start_or_queue(&new_id, &mut new)?;
-        self.save(&new_id, &mut new);
-        Ok(RestartOutcome::Done)
+        Ok(())
+    }
+}
+
+/// The restart of a failed refund is a refund too, and a handler that replays its cancellation compensates again.
+fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[RawEntry]) {
+    new.compensating_caller = old.compensating_caller.clone();
+    if !old.cancelled && !old.has_interrupted_callee {
+        return;
+    }
+    let notifications = copied.iter().filter(|entry| entry.is_notification());
+    for notification in notifications.flat_map(Notification::decode) {
+        if notification.id == NotificationId::CANCEL {
+            (new.cancelled, new.cancelled_directly) = (true, true);
+        }
+        new.has_interrupted_callee |= old.has_interrupted_callee && notification.is_failure();
     }
 }
 
@@ -115,18 +156,21 @@ fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOut
     }
 }
 
-/// Returns the entries up to `from` and all completions of the commands among them. Returns `None`
-/// if a completion is missing or the journal is shorter.
-fn prefix(journal: Vec<RawEntry>, from: u32) -> Option<Vec<RawEntry>> {
-    let length = usize::try_from(from).ok()?.checked_add(1)?;
+/// Returns the first `length` entries, all completions of the commands among them, and the entries at the positions
+/// `answers`. Returns `None` if a completion is missing or the journal is shorter.
+fn prefix(
+    journal: Vec<RawEntry>,
+    length: usize,
+    answers: &BTreeSet<usize>,
+) -> Option<Vec<RawEntry>> {
     if journal.len() < length {
         return None;
     }
     let mut missing: BTreeSet<u32> = journal[..length].iter().flat_map(completions).collect();
     let mut copied = Vec::with_capacity(length);
     for (index, entry) in journal.into_iter().enumerate() {
-        let answers = completion(&entry).is_some_and(|id| missing.remove(&id));
-        if index < length || answers {
+        let completes = completion(&entry).is_some_and(|id| missing.remove(&id));
+        if index < length || completes || answers.contains(&index) {
             copied.push(entry);
         }
     }

@@ -95,6 +95,7 @@ impl Transaction<'_> {
         self.report_status(id, &invocation, listed_status(&invocation), None);
         self.report_trouble(id, None);
         self.remove_names(id, &invocation);
+        self.release_awakeables(id, &invocation);
         self.uncount(id, &invocation)?;
         self.release_outcome(&mut invocation)?;
         self.store.delete(keys::invocation(id));

@@ -286,6 +286,8 @@ impl Transaction<'_> {
                 let cancel = proto::Operate {
                     id: Bytes::from(previous),
                     operation: Operation::Cancel as i32,
+                    // An operator may have cancelled the run already, and it must finish its compensation.
+                    is_bulk: self.has(Feature::Compensations),
                     ..Default::default()
                 };
                 self.send(&previous, proto::message::Kind::Operate(cancel));

@@ -9,7 +9,7 @@ use crate::store::{Store, StoreError};
 
 /// The version of the behaviour that this build implements. An announcement of a higher version
 /// stops the partition. The leader announces a version when all nodes support it.
-pub const VERSION: u32 = 7;
+pub const VERSION: u32 = 8;
 
 /// The LSNs of two terms can overlap by fewer than this power of two. A recovery would have to lose
 /// more records.

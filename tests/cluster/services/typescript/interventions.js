@@ -44,6 +44,15 @@ const Trip = restate.service({
       }
     },
     wait: (ctx) => ctx.sleep(HOUR),
+    // Its compensation is a call to the same service.
+    reserve: async (ctx) => {
+      try {
+        await ctx.sleep(HOUR);
+      } catch {
+        await ctx.serviceClient(Trip).wait();
+        return "refunded";
+      }
+    },
   },
 });
 
@@ -125,6 +134,16 @@ function endpoint(greeting) {
       }),
       refuse: async (ctx, message) => {
         if (greeting === "Hello") throw new restate.TerminalError(message);
+      },
+      // Passes the id of an awakeable on in a step and in its state, and fails unless it is the changed version.
+      lend: async (ctx) => {
+        const approval = ctx.awakeable();
+        await ctx.run("ask", () => note(ctx.key, approval.id));
+        ctx.set("approval", approval.id);
+        await ctx.run("reserve", () => {
+          if (greeting === "Hello") throw new restate.TerminalError("no money");
+        });
+        return await approval.promise;
       },
       fill: async (ctx, length) => ctx.set("history", "x".repeat(length)),
     },

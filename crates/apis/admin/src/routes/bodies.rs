@@ -173,8 +173,21 @@ pub(super) fn registered(schema: &Schema, deployment: &Deployment) -> RegisterDe
         min_protocol_version: deployment.min_protocol_version,
         max_protocol_version: deployment.max_protocol_version,
         sdk_version: deployment.sdk_version.clone(),
-        info: notes(deployment.notes()),
+        info: (notes(deployment.notes()).into_iter())
+            .chain(repeated_random_values(deployment))
+            .collect(),
     }
+}
+
+/// Protocol 6 has introduced the random seed. Earlier SDKs derive theirs from the id of the invocation.
+fn repeated_random_values(deployment: &Deployment) -> Option<SchemaInfo> {
+    let message = "The SDK of this deployment supports only service protocol 5, so `ctx.rand` can depend on the invocation ID. \
+        A workflow key or an idempotency key that is used again then repeats its random values, such as payment keys, \
+        and a restart from a step changes them. Upgrade the SDK.";
+    (deployment.max_protocol_version == 5).then(|| SchemaInfo {
+        code: None,
+        message: message.to_owned(),
+    })
 }
 
 /// A service revision, its deployment, and the defaults for settings that it does not have.

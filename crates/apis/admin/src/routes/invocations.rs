@@ -9,7 +9,7 @@ use abide_admin_types::invocations::{
 };
 use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome,
-    Operation, RestartOutcome, ResumeError, Unsuitable,
+    Operation, RestartOptions, RestartOutcome, ResumeError, Unsuitable,
 };
 use abide_types::{IdError, InvocationId};
 use axum::Extension;
@@ -33,7 +33,7 @@ use crate::openapi::responses::{
     BadRequest, Conflict, Gone, InvalidJson, NotFound, ServerError, ServiceUnavailable, TooEarly,
     UnprocessableEntity,
 };
-use crate::request::{Json, Query};
+use crate::request::{Json, Query, Warnings};
 
 /// Concurrent operations of one batch.
 const BATCH_CONCURRENCY: usize = 32;
@@ -41,6 +41,9 @@ const BATCH_CONCURRENCY: usize = 32;
 const LIST_MAX: usize = 10_000;
 /// Number of invocations in a list for which the client sets no limit.
 const LIST_DEFAULT: usize = 1_000;
+/// The warning for each operation that continues a journal with other code.
+pub(super) const RANDOM_VALUES_UNCHECKED: &str = "values of `ctx.rand` cannot be checked: if the new code draws one more or one less before a key, \
+    such as that of a payment, a repeated step uses another key";
 
 #[derive(OpenApi)]
 #[openapi(paths(
@@ -192,7 +195,7 @@ fn operation_status(
         (OperateOutcome::Appended, Operation::Cancel | Operation::Pause) => {
             Ok(StatusCode::ACCEPTED)
         }
-        (OperateOutcome::Appended, _) => Ok(StatusCode::OK),
+        (OperateOutcome::Appended | OperateOutcome::Spared, _) => Ok(StatusCode::OK),
         (OperateOutcome::CannotMove, _) => Err(AdminError::CannotMove(id)),
         (OperateOutcome::NotFound, _) => Err(AdminError::InvocationNotFound(id)),
         (OperateOutcome::AlreadyCompleted | OperateOutcome::WrongState, Operation::Pause) => {
@@ -340,11 +343,19 @@ struct ResumeQuery {
 async fn resume(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
+    Extension(warnings): Extension<Warnings>,
     Query(query): Query<ResumeQuery>,
 ) -> Result<StatusCode, AdminError> {
     let id = parse_id(&id)?;
     let deployment = in_query(query.deployment.as_deref(), DeploymentChoice::Keep)?;
+    warn_of_other_code(&warnings, deployment);
     resume_one(&context, id, deployment).await
+}
+
+fn warn_of_other_code(warnings: &Warnings, deployment: DeploymentChoice) {
+    if deployment != DeploymentChoice::Keep {
+        warnings.add(RANDOM_VALUES_UNCHECKED);
+    }
 }
 
 async fn resume_one(
@@ -367,6 +378,9 @@ struct RestartQuery {
     from: u32,
     /// Deployment that runs the new invocation: `keep`, `latest` or an id. The default is `latest`.
     deployment: Option<String>,
+    /// Restart although an awakeable was answered after `from` and may belong to the copied entries. It needs a new answer then.
+    #[serde(default)]
+    force: bool,
 }
 
 /// Restart a completed invocation as a new one
@@ -385,11 +399,21 @@ struct RestartQuery {
 async fn restart_as_new(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
+    Extension(warnings): Extension<Warnings>,
     Query(query): Query<RestartQuery>,
 ) -> Result<Response, AdminError> {
     let id = parse_id(&id)?;
     let deployment = in_query(query.deployment.as_deref(), DeploymentChoice::Latest)?;
-    let new = restart_one(&context, id, query.from, deployment).await?;
+    // Only a restart that copies steps keeps the random seed.
+    if 0 < query.from {
+        warn_of_other_code(&warnings, deployment);
+    }
+    let options = RestartOptions {
+        from: query.from,
+        deployment,
+        force: query.force,
+    };
+    let new = restart_one(&context, id, options).await?;
     let new_invocation_id = new.to_string();
     Ok(Json(RestartAsNewInvocationResponse { new_invocation_id }).into_response())
 }
@@ -397,10 +421,9 @@ async fn restart_as_new(
 async fn restart_one(
     context: &Context,
     id: InvocationId,
-    from: u32,
-    deployment: DeploymentChoice,
+    options: RestartOptions,
 ) -> Result<InvocationId, AdminError> {
-    let (new, restarted) = match context.engine.restart(id, from, deployment).await {
+    let (new, restarted) = match context.engine.restart(id, options).await {
         Ok(restarted) => restarted,
         Err(ResumeError::Unsuitable(Unsuitable::Unknown)) => {
             return Err(AdminError::NoDeploymentToRestart(id));
@@ -416,6 +439,7 @@ async fn restart_one(
         RestartOutcome::NoInput => Err(AdminError::NoInput(id)),
         RestartOutcome::Unsupported => Err(AdminError::CannotRestart(id)),
         RestartOutcome::Incomplete => Err(AdminError::IncompletePrefix(id)),
+        RestartOutcome::UnclearAnswer(awakeable) => Err(AdminError::UnclearAnswer(id, awakeable)),
     }
 }
 
@@ -565,6 +589,7 @@ async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(
 async fn batch(
     State(context): State<Arc<Context>>,
     Extension(sender): Extension<Sender>,
+    Extension(warnings): Extension<Warnings>,
     Path(name): Path<String>,
     Json(body): Json<BatchBody>,
 ) -> Result<Response, AdminError> {
@@ -582,22 +607,27 @@ async fn batch(
         "purge-journal" => Operation::PurgeJournal,
         "resume" => {
             let deployment = in_body(deployment, DeploymentChoice::Keep)?;
+            warn_of_other_code(&warnings, deployment);
             let resumed = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
                 resume_one(context, id, deployment).await?;
-                Ok(Succeeded::Id(id.to_string()))
+                Ok(Some(Succeeded::Id(id.to_string())))
             });
             return Ok(resumed.await);
         }
         "restart-as-new" => {
-            let deployment = in_body(deployment, DeploymentChoice::Latest)?;
+            let options = RestartOptions {
+                from: 0,
+                deployment: in_body(deployment, DeploymentChoice::Latest)?,
+                force: false,
+            };
             let restarted = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
-                let new = restart_one(context, id, 0, deployment).await?;
-                Ok(Succeeded::Restarted {
+                let new = restart_one(context, id, options).await?;
+                Ok(Some(Succeeded::Restarted {
                     old_invocation_id: id.to_string(),
                     new_invocation_id: new.to_string(),
-                })
+                }))
             });
             return Ok(restarted.await);
         }
@@ -609,16 +639,18 @@ async fn batch(
     };
     let operated = each(waves, |id| async move {
         check(context, sender, id).await?;
-        operate(context, id, operation).await?;
-        Ok(Succeeded::Id(id.to_string()))
+        let outcome = context.engine.operate(id, operation).await?;
+        operation_status(id, operation, outcome)?;
+        Ok((outcome != OperateOutcome::Spared).then(|| Succeeded::Id(id.to_string())))
     });
     Ok(operated.await)
 }
 
-/// Applies `operate` to each invocation, one wave after the other, and reports which succeeded.
+/// Applies `operate` to each invocation, one wave after the other, and reports which succeeded. `None` means that it has
+/// spared the invocation.
 async fn each<F>(waves: Vec<Vec<InvocationId>>, operate: impl Fn(InvocationId) -> F) -> Response
 where
-    F: Future<Output = Result<Succeeded, AdminError>>,
+    F: Future<Output = Result<Option<Succeeded>, AdminError>>,
 {
     let mut results = Vec::new();
     for ids in waves {
@@ -628,16 +660,16 @@ where
         });
         results.extend(wave.buffered(BATCH_CONCURRENCY).collect::<Vec<_>>().await);
     }
-    let mut succeeded = Vec::new();
-    let mut failed = Vec::new();
+    let mut all = BatchOperationResult::default();
     for (id, result) in results {
         match result {
-            Ok(done) => succeeded.push(done),
-            Err(error) => failed.push(FailedInvocationOperation {
+            Ok(Some(done)) => all.succeeded.push(done),
+            Ok(None) => all.spared.push(id.to_string()),
+            Err(error) => all.failed.push(FailedInvocationOperation {
                 invocation_id: id.to_string(),
                 error: error.in_batch(),
             }),
         }
     }
-    Json(BatchOperationResult { succeeded, failed }).into_response()
+    Json(all).into_response()
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use abide_inspection::inspect::{Detail, Inspected, inspect};
+use abide_partition_client::Stored;
 use abide_partition_client::api::{InvocationStatus, Outcome};
 use abide_service_protocol::{Failure, NotificationId};
 use abide_types::{AwakeableId, InvocationId};
@@ -100,30 +101,46 @@ async fn complete(
     outcome: Outcome,
 ) -> Result<StatusCode, AdminError> {
     let id = parse_id(&id)?;
-    // The grant covers only the invocation of the path, and other signals include its cancellation.
-    let is_own = |it: &AwakeableId| {
-        it.invocation == id && NotificationId::Signal(it.signal).awakeable().is_some()
+    let invalid = |reason| AdminError::Field {
+        field: "awakeable_id",
+        reason,
     };
+    let foreign = || {
+        invalid(format!(
+            "use the id of an awakeable of {id}, which starts with sign_"
+        ))
+    };
+    // Other signals include the cancellation.
+    let is_awakeable = |it: &AwakeableId| NotificationId::Signal(it.signal).awakeable().is_some();
     let awakeable = awakeable
         .parse()
         .ok()
-        .filter(is_own)
-        .ok_or_else(|| AdminError::Field {
-            field: "awakeable_id",
-            reason: format!("use the id of an awakeable of {id}, which starts with sign_"),
-        })?;
-    let inspected = unfinished(context, id).await?;
-    if awakeable.run != inspected.run() {
-        return Err(AdminError::Field {
-            field: "awakeable_id",
-            reason: format!("it belongs to an earlier run of {id}"),
+        .filter(is_awakeable)
+        .ok_or_else(foreign)?;
+    let inspected = inspect(context.engine.partitions(), id, Detail::Waits).await?;
+    let inspected = inspected.ok_or(AdminError::InvocationNotFound(id))?;
+    let own = AwakeableId {
+        invocation: id,
+        run: inspected.run(),
+        signal: awakeable.signal,
+    };
+    // The grant covers only the invocation of the path. A restart has the awakeables of its original.
+    if awakeable != own && awakeable != inspected.awakeable(awakeable.signal) {
+        return Err(match awakeable.invocation == id {
+            true => invalid(format!("it belongs to an earlier run of {id}")),
+            false => foreign(),
         });
+    }
+    // The restarts of a completed invocation receive its answers.
+    let Stored { info, row, .. } = &inspected.stored;
+    if info.status == InvocationStatus::Completed && !row.is_restarted {
+        return Err(AdminError::AlreadyCompleted(id));
     }
     if inspected.has_result(&NotificationId::Signal(awakeable.signal)) {
         return Err(ReleaseError::AwakeableCompleted(awakeable).into());
     }
     let partitions = context.engine.partitions();
-    partitions.complete_awakeable(awakeable, outcome).await?;
+    partitions.complete_awakeable(own, outcome).await?;
     Ok(StatusCode::OK)
 }
 

@@ -16,7 +16,7 @@ use abide_service_protocol::replay::{
     Difference, Recording, TESTED_SDKS, Verdict, failed, is_tested,
 };
 use abide_types::{DeploymentId, Feature, InvocationId};
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -26,14 +26,14 @@ use tokio::time::{Instant, timeout};
 use utoipa::{OpenApi, ToSchema};
 
 use super::bodies::id_in_path;
-use super::invocations::parse_id;
+use super::invocations::{RANDOM_VALUES_UNCHECKED, parse_id};
 use super::table::RouteTable;
 use crate::context::{Context, REPLAYS_MAX};
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{
     BadRequest, Conflict, Gone, InvalidJson, NotFound, NotImplemented, ServerError,
 };
-use crate::request::Json;
+use crate::request::{Json, Warnings};
 
 /// The invocations of one request.
 const IDS_MAX: usize = 100;
@@ -104,7 +104,8 @@ async fn replay(
 
 /// Move invocations to a deployment
 ///
-/// Checks each invocation, and moves it if it is compatible, no attempt runs, and its journal is still the same.
+/// Checks each invocation, and moves it if it is compatible, no attempt runs, and its journal is still the same. The
+/// response has a warning, because a check cannot see the values of `ctx.rand` that steps have used.
 #[utoipa::path(
     post, path = "/api/v1/deployments/{deployment}/moves", operation_id = "move_invocations", tag = "deployment",
     params(("deployment" = String, Path, description = "Id of the deployment to move to.", example = "dp_14HdPHJ9j3xaxarRuSGMyxr")),
@@ -117,18 +118,18 @@ async fn replay(
 async fn move_to(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
+    Extension(warnings): Extension<Warnings>,
     Json(body): Json<MoveBody>,
 ) -> Result<Json<ReplayResults>, AdminError> {
     if !context.engine.has(Feature::Moves) {
         return Err(ReleaseError::Unsupported.into());
     }
-    run(
-        &context,
-        id_in_path("deployment", id)?,
-        &body.invocation_ids,
-        Some(&body),
-    )
-    .await
+    let id = id_in_path("deployment", id)?;
+    let moves = run(&context, id, &body.invocation_ids, Some(&body)).await?;
+    if moves.0.results.iter().any(|it| it.moved == Some(true)) {
+        warnings.add(RANDOM_VALUES_UNCHECKED);
+    }
+    Ok(moves)
 }
 
 /// Export an invocation

@@ -161,6 +161,7 @@ fn found(stored: Stored) -> FoundInvocation {
         invoked_by_id: stored.info.invoked_by.map(|id| id.to_string()),
         journal_size: stored.info.journal_length,
         incident: incident_of(&stored).map(|id| id.to_string()),
+        restarted: stored.row.is_restarted,
         invocation: summarized(stored.info),
     }
 }

@@ -13,8 +13,8 @@ use abide_invoker::{
 use abide_metadata::keys;
 use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, MayRead, NewInvocation,
-    OperateOutcome, Operation, Outcome, RestartOutcome, ResumeError, RouteError, ScheduleOutcome,
-    StateChange, Unsuitable,
+    OperateOutcome, Operation, Outcome, RestartOptions, RestartOutcome, ResumeError, RouteError,
+    ScheduleOutcome, StateChange, Unsuitable,
 };
 use abide_partition_client::fake::FakePartitions;
 use abide_partition_client::rows::{JournalPayload, StateSummary};
@@ -94,8 +94,13 @@ impl Engine for FakeEngine {
                 reason,
             });
         }
+        let protocol = if request.uri.contains("old-sdk") {
+            5
+        } else {
+            7
+        };
         let body = json!({
-            "protocolMode": "BIDI_STREAM", "minProtocolVersion": 5, "maxProtocolVersion": 7,
+            "protocolMode": "BIDI_STREAM", "minProtocolVersion": 5, "maxProtocolVersion": protocol,
             "services": *self.services.lock().unwrap(),
         });
         let manifest = manifest::read(manifest::Response {
@@ -175,13 +180,14 @@ impl Engine for FakeEngine {
     async fn restart(
         &self,
         id: InvocationId,
-        from: u32,
-        deployment: DeploymentChoice,
+        options: RestartOptions,
     ) -> Result<(InvocationId, RestartOutcome), ResumeError> {
+        let (from, deployment) = (options.from, options.deployment);
+        let force = if options.force { " with force" } else { "" };
         self.asked
             .lock()
             .unwrap()
-            .push(format!("from {from} {deployment:?}"));
+            .push(format!("from {from} {deployment:?}{force}"));
         let new = InvocationId::new(id.partition_key(), [9; 16]);
         Ok((new, (*self.restarted.lock().unwrap())?))
     }

@@ -8,21 +8,21 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use abide_clock::{Instant, Sleep, now, time_of_day};
-use abide_service_protocol::{
-    ErrorCode, Frame, FrameDecoder, FrameError, MessageType, ProtocolVersion, RawEntry, proto,
-};
-use http::Response;
+use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
+use http::{Response, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{Attempt, Demand, Effect, Effects, Guard, Sent, ToAttempt};
 use crate::attempt::head;
 use crate::attempt::idle_limits::IDLE_MIN;
-use crate::attempt::plan::Plan;
+use crate::attempt::plan::{Plan, start_message};
+use crate::attempt::request_limits::reducible_bytes;
 use crate::attempt::session::{Limits, Session, frame_error};
 use crate::attempt::shared::Shared;
 use crate::attempt::slots::{LongRunningAttempt, MEMORY_UNIT, QUIET_AFTER, memory_units};
 use crate::attempt::trace::Recorder;
+use crate::attempt::unavailable::{self, Unavailable};
 use crate::connection::error::ExchangeError;
 use crate::failure::AttemptError;
 use crate::outages::{Cause, SUSPECT_AFTER};
@@ -146,31 +146,10 @@ pub(super) struct Driver<'a> {
     suspect_at: Option<Instant>,
     /// Set while the deployment is or may be unreachable.
     demand: Option<Demand>,
-}
-
-/// The first message of the request.
-fn start_message(attempt: Attempt, known_entries: usize, version: ProtocolVersion) -> proto::Start {
-    proto::Start {
-        id: attempt.invocation.with_run(attempt.run),
-        debug_id: attempt.invocation.to_string(),
-        known_entries: u32::try_from(known_entries).unwrap_or(u32::MAX),
-        state_map: attempt
-            .state
-            .into_iter()
-            .map(|(key, value)| proto::start::StateEntry { key, value })
-            .collect(),
-        partial_state: attempt.partial_state,
-        key: attempt.target.key.unwrap_or_default(),
-        retry_count_since_last_stored_entry: attempt.retry_count,
-        duration_since_last_stored_entry: u64::try_from(attempt.since_last_entry.as_millis())
-            .unwrap_or(u64::MAX),
-        random_seed: attempt.random_seed,
-        scope: attempt.scope.filter(|_| version >= ProtocolVersion::V7),
-        limit_key: attempt.limit_key.filter(|_| version >= ProtocolVersion::V7),
-        idempotency_key: attempt
-            .idempotency_key
-            .filter(|_| version >= ProtocolVersion::V7),
-    }
+    /// The size of the request, if less state would make it smaller.
+    reducible_bytes: Option<usize>,
+    /// Set if only a probe can tell how the attempt has failed. It ends without a terminal effect then.
+    pub(super) unavailable: Option<Box<Unavailable>>,
 }
 
 impl<'a> Driver<'a> {
@@ -199,7 +178,7 @@ impl<'a> Driver<'a> {
             shared.options.secret_headers.clone(),
         );
         let mut outgoing = Outgoing::default();
-        let sent = Sent::starting(&attempt);
+        let (sent, reducible_bytes) = (Sent::starting(&attempt), reducible_bytes(&attempt));
         let journal = std::mem::take(&mut attempt.journal);
         // Without a bidirectional stream, the response begins when the handler ends.
         let unanswered = attempt.unanswered.take().filter(|_| !plan.request_response);
@@ -213,6 +192,8 @@ impl<'a> Driver<'a> {
             inactivity_left: Duration::ZERO,
             suspect_at: (!is_function).then(|| now() + SUSPECT_AFTER),
             demand: None,
+            reducible_bytes,
+            unavailable: None,
             shared,
             reporter,
             messages,
@@ -291,6 +272,9 @@ impl<'a> Driver<'a> {
             if self.effects.is_empty() {
                 self.poll_read(cx);
             }
+            if self.unavailable.is_some() {
+                return Poll::Ready(self.after_last_effect);
+            }
             let phase = self.phase;
             if let Some(attempt) = &self.long_running
                 && attempt.poll_asked(cx)
@@ -351,7 +335,14 @@ impl<'a> Driver<'a> {
             let Poll::Ready(response) = self.exchange.poll_head(cx) else {
                 return Ok(());
             };
-            self.on_head(response)?;
+            let needs_probe = unavailable::needs_probe(&response);
+            match self.on_head(response) {
+                Err(error) if needs_probe => {
+                    self.await_probe(error);
+                    return Ok(());
+                }
+                checked => checked?,
+            }
         }
         loop {
             while let Some(frame) = self
@@ -438,10 +429,28 @@ impl<'a> Driver<'a> {
         if !head::blames_request(status) {
             self.blame_instance();
         }
-        Err(match head::is_timeout(status) {
-            true => self.cut(error),
-            false => error,
+        Err(match (status, self.reducible_bytes) {
+            (StatusCode::PAYLOAD_TOO_LARGE, Some(bytes)) => {
+                (self.shared.request_limits).on_rejected(deployment, bytes, now());
+                error.resending()
+            }
+            _ if head::is_timeout(status) => self.cut(error),
+            _ => error,
         })
+    }
+
+    fn await_probe(&mut self, error: AttemptError) {
+        (self.effects).extend(self.demand.take().map(Effect::Unreachable));
+        self.end();
+        self.unavailable = Some(Box::new(Unavailable {
+            error,
+            effects: self.take_effects(),
+            leader: self.reporter.sender.clone(),
+            remote: self.remote.clone(),
+            deployment: self.plan.deployment,
+            http_version: self.plan.http_version,
+            recorder: self.recorder.take(),
+        }));
     }
 
     /// Notes since when the handler only waits, in case that others need its slot.

@@ -9,11 +9,13 @@ pub(crate) mod head;
 pub(crate) mod idle_limits;
 mod plan;
 mod replay;
+pub(crate) mod request_limits;
 mod run;
 mod session;
 pub(crate) mod shared;
 pub(crate) mod slots;
 mod trace;
+pub(crate) mod unavailable;
 pub(crate) mod unfinished;
 
 pub(crate) use replay::replay;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use abide_schema::{Deployment, HttpVersion, ProtocolType, Schema};
-use abide_service_protocol::{ErrorCode, ProtocolVersion};
+use abide_service_protocol::{ErrorCode, ProtocolVersion, proto};
 use abide_types::{DeploymentId, TraceContext};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, header};
@@ -167,6 +167,35 @@ pub(crate) fn request(
         identity.sign(&path, target.key.as_deref(), headers);
     }
     request
+}
+
+/// The first message of the request.
+pub(crate) fn start_message(
+    attempt: Attempt,
+    known_entries: usize,
+    version: ProtocolVersion,
+) -> proto::Start {
+    proto::Start {
+        id: attempt.awakeable_owner.with_run(attempt.run),
+        debug_id: attempt.invocation.to_string(),
+        known_entries: u32::try_from(known_entries).unwrap_or(u32::MAX),
+        state_map: attempt
+            .state
+            .into_iter()
+            .map(|(key, value)| proto::start::StateEntry { key, value })
+            .collect(),
+        partial_state: attempt.partial_state,
+        key: attempt.target.key.unwrap_or_default(),
+        retry_count_since_last_stored_entry: attempt.retry_count,
+        duration_since_last_stored_entry: u64::try_from(attempt.since_last_entry.as_millis())
+            .unwrap_or(u64::MAX),
+        random_seed: attempt.random_seed,
+        scope: attempt.scope.filter(|_| version >= ProtocolVersion::V7),
+        limit_key: attempt.limit_key.filter(|_| version >= ProtocolVersion::V7),
+        idempotency_key: attempt
+            .idempotency_key
+            .filter(|_| version >= ProtocolVersion::V7),
+    }
 }
 
 /// Adds the trace headers. `tracestate` is always present, even if it is empty.

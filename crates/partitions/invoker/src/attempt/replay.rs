@@ -57,6 +57,7 @@ fn attempt_of(
     }
     Ok(Attempt {
         invocation: recording.id,
+        awakeable_owner: recording.awakeable_owner,
         run: recording.run,
         attempt: AttemptId(0),
         target: handler.target(recording.key.clone()),

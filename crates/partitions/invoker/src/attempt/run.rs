@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::task::Poll;
 
 use abide_clock::{now, sleep_until, timeout};
+use abide_schema::FunctionArn;
 use abide_service_protocol::ErrorCode;
 use abide_types::InvocationId;
 use futures::future::OptionFuture;
@@ -84,7 +85,13 @@ pub(crate) async fn run(
     })
     .await;
     drop(slot);
+    let unavailable = driver.unavailable.take();
+    // Before the probe, which may need the connection of this attempt.
     close(shared, invocation, driver, ended).await;
+    if let Some(unavailable) = unavailable {
+        // Boxed, so that it does not enlarge the tasks of all other attempts.
+        (token.run_until_cancelled(Box::pin(unavailable.settle(shared)))).await;
+    }
 }
 
 /// Closes the stream of an attempt that has ended.
@@ -125,6 +132,10 @@ async fn start_exchange(
 ) -> Result<Started, StartError> {
     let schema = shared.schema.borrow().clone();
     let (plan, deployment) = plan(&schema, attempt)?;
+    if !attempt.state.is_empty() {
+        let is_function = FunctionArn::is_arn(&deployment.uri);
+        (shared.request_limits).fit_state(attempt, plan.deployment, is_function, now());
+    }
     check_state(&shared.options, attempt).map_err(|error| (error, Some(plan.deployment)))?;
     let mut instances_left = INSTANCES_MAX;
     let since = now();

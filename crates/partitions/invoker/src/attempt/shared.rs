@@ -9,6 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{Effect, Retry};
 use crate::attempt::idle_limits::IdleLimits;
+use crate::attempt::request_limits::RequestLimits;
 use crate::attempt::slots::Slots;
 use crate::attempt::unfinished::Unfinished;
 use crate::failure::AttemptError;
@@ -30,6 +31,7 @@ pub(crate) struct Shared {
     pub(crate) slots: Slots,
     pub(crate) unfinished: Unfinished,
     pub(crate) idle_limits: IdleLimits,
+    pub(crate) request_limits: RequestLimits,
     pub(crate) outages: Outages,
     /// Reloads the signing key when its file changes.
     pub(crate) _key_reloader: Option<AbortOnDropHandle<()>>,

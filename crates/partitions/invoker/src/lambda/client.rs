@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use abide_schema::FunctionArn;
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, Request, Response, StatusCode};
 use object_store::ClientOptions;
 use object_store::aws::AwsAuthorizer;
@@ -93,6 +93,9 @@ impl Lambda {
             }
             StatusCode::OK => event::decode(&body),
             StatusCode::TOO_MANY_REQUESTS | StatusCode::PAYLOAD_TOO_LARGE => {
+                Ok(Response::from_parts(head, Bytes::new()))
+            }
+            StatusCode::SERVICE_UNAVAILABLE if head.headers.contains_key(RETRY_AFTER) => {
                 Ok(Response::from_parts(head, Bytes::new()))
             }
             status => {

@@ -13,8 +13,8 @@ use crate::connection::error::ExchangeError;
 use crate::lambda::{Function, Lambda, LambdaError};
 use crate::transport::outgoing::{Outgoing, PIECE_MAX};
 
-/// Maximum size of a request. AWS rejects larger ones with the same status.
-const REQUEST_BYTES_MAX: usize = 6 * 1024 * 1024;
+/// Maximum size of an event. AWS rejects larger ones with the status 413.
+pub(crate) const EVENT_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 type Responding = Pin<Box<dyn Future<Output = Result<Response<Bytes>, LambdaError>> + Send>>;
 
@@ -35,7 +35,7 @@ impl FunctionExchange {
         let response = async move {
             // Fails only if the exchange was dropped, together with this future.
             let body: Bytes = body.await.unwrap_or_default();
-            if body.len() > REQUEST_BYTES_MAX {
+            if body.len() > EVENT_BYTES_MAX {
                 let mut response = Response::new(Bytes::new());
                 *response.status_mut() = StatusCode::PAYLOAD_TOO_LARGE;
                 return Ok(response);
@@ -79,7 +79,7 @@ impl FunctionExchange {
     ) -> Poll<Result<(), ExchangeError>> {
         while let Some(piece) = outgoing.take(PIECE_MAX) {
             // The rest of a body that is too large is not needed.
-            if self.call.is_some() && self.body.len() <= REQUEST_BYTES_MAX {
+            if self.call.is_some() && self.body.len() <= EVENT_BYTES_MAX {
                 self.body.extend_from_slice(&piece);
             }
         }

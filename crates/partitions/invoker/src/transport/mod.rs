@@ -1,7 +1,7 @@
 //! Exchanges with endpoints over pooled connections. Start at [`exchange::Exchange`].
 
 pub(crate) mod exchange;
-mod function;
+pub(crate) mod function;
 pub(crate) mod health;
 pub(crate) mod http1;
 mod http1_pool;

@@ -45,6 +45,8 @@ pub(crate) struct Remote {
     pub(crate) sockets: Arc<Sockets>,
     /// Set if the address is that of a registered instance.
     pub(crate) health: Option<Arc<Health>>,
+    /// When the last probe after a 503 began, and whether it succeeded. Locked while a probe runs.
+    pub(crate) last_probe: tokio::sync::Mutex<Option<(Instant, bool)>>,
     http2: Mutex<Http2Pool>,
     pub(crate) idle_http1: IdleConnections,
     /// One permit per exchange that needs a connection of its own, as each over HTTP/1.1 does.
@@ -146,6 +148,7 @@ impl Remote {
             metrics: Arc::clone(metrics),
             sockets: Arc::clone(sockets),
             health,
+            last_probe: tokio::sync::Mutex::default(),
             http2: Mutex::default(),
             idle_http1: IdleConnections::default(),
             own_connections: Arc::new(Semaphore::new(exchanges_max)),

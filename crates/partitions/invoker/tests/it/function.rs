@@ -33,6 +33,8 @@ struct Aws {
     /// The status and body that the next calls get instead of a result.
     refusals: Mutex<Vec<(u16, &'static str)>>,
     assumed: AtomicUsize,
+    /// The size of the last event.
+    event_bytes: AtomicUsize,
 }
 
 impl Aws {
@@ -79,7 +81,9 @@ impl Aws {
                 check_signature(&head, &body, "ROLE", "other");
             }
         }
-        let refusal = self.refusals.lock().unwrap().pop();
+        self.event_bytes.store(body.len(), Ordering::Relaxed);
+        let is_too_large = (6 << 20) < body.len();
+        let refusal = (self.refusals.lock().unwrap().pop()).or(is_too_large.then_some((413, "")));
         if let Some((status, text)) = refusal {
             let mut response = Response::builder().status(status);
             if status == 200 {
@@ -100,6 +104,7 @@ fn result(event: &Value) -> Value {
             let content_type = json!("application/vnd.restate.endpointmanifest.v4+json");
             (content_type, manifest.into())
         }
+        "/health" => (json!("text/plain"), Bytes::new()),
         path => {
             assert_eq!(path, "/invoke/Object/h");
             let request = STANDARD.decode(event["body"].as_str().unwrap()).unwrap();
@@ -219,6 +224,39 @@ async fn failures_of_aws_and_of_the_function_are_reported() {
     let _handle = leader.start(attempt).await;
     let transcript = leader.transcript().await;
     assert!(transcript.contains("RT0019"), "{transcript}");
+}
+
+#[tokio::test]
+async fn a_function_gets_as_much_state_as_fits_beside_the_journal() {
+    let aws = Arc::new(Aws::default());
+    let mut leader = leader(&aws.start().await);
+    for input_bytes in [0, 3 << 20] {
+        let mut attempt = leader.attempt("Object", "h");
+        let input = [&vec![0; input_bytes][..], b"in"].concat();
+        attempt.journal = vec![RawEntry::input(Vec::new(), input.into())];
+        let entry = |number: u8| (Bytes::from(vec![number]), Bytes::from(vec![0; 100_000]));
+        attempt.state = (0..60).map(entry).collect();
+        let _handle = leader.start(attempt).await;
+        let transcript = leader.transcript().await;
+        assert!(transcript.ends_with("end\n"), "{transcript}");
+        assert!(6_000_000 < aws.event_bytes.load(Ordering::Relaxed));
+    }
+}
+
+#[tokio::test]
+async fn a_503_of_aws_counts_if_the_function_answers_its_probe() {
+    let aws = Arc::new(Aws::default());
+    let mut leader = leader(&aws.start().await);
+    for (refusals, is_counted) in [(1, true), (2, false)] {
+        *aws.refusals.lock().unwrap() = vec![(503, ""); refusals];
+        let transcript = leader.run("Object", "h").await;
+        assert!(transcript.contains("503"), "{transcript}");
+        assert_eq!(
+            !transcript.contains("NotStarted"),
+            is_counted,
+            "{transcript}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ mod hostile;
 mod http1;
 mod identity;
 mod outages;
+mod platforms;
 mod sdk;
 mod secrets;
 mod support;

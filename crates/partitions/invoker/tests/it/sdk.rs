@@ -57,6 +57,7 @@ fn next_attempt(
 ) -> Attempt {
     Attempt {
         invocation: first.invocation,
+        awakeable_owner: first.invocation,
         attempt: first.attempt,
         target: first.target.clone(),
         idempotency_key: None,

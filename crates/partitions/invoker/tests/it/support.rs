@@ -366,8 +366,10 @@ impl Leader {
         let key = handler.service_kind.is_keyed().then(|| "k/1".to_owned());
         let target = handler.target(key);
         self.attempts += 1;
+        let invocation = target.invocation_id(None, u128::from(self.attempts));
         Attempt {
-            invocation: target.invocation_id(None, u128::from(self.attempts)),
+            invocation,
+            awakeable_owner: invocation,
             attempt: AttemptId(self.attempts),
             target,
             idempotency_key: Some("ik".into()),

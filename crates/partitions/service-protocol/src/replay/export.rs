@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::recording::Recording;
 use crate::{MessageType, ProtocolVersion, RawEntry};
 
-/// Format 2 adds `run`. An export without it has format 1, which older programs read.
-const FORMAT: u32 = 2;
+/// Format 2 adds `run`, and format 3 `awakeable_owner`. An export has the lowest possible format, so that older programs read it.
+const FORMAT: u32 = 3;
 
 /// Why a file is not an export.
 #[derive(Debug, thiserror::Error)]
@@ -31,6 +31,8 @@ struct Export {
     id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     run: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    awakeable_owner: Option<String>,
     service: String,
     key: Option<String>,
     handler: String,
@@ -72,9 +74,15 @@ impl Recording {
             payload: STANDARD.encode(&entry.payload),
         });
         let run = (self.run != RunTag::NONE).then_some(self.run.0);
+        let awakeable_owner = Some(self.awakeable_owner).filter(|owner| *owner != self.id);
         let mut export = Export {
-            format: run.map_or(1, |_| FORMAT),
+            format: match (run, awakeable_owner) {
+                (None, None) => 1,
+                (Some(_), None) => 2,
+                (_, Some(_)) => FORMAT,
+            },
             run,
+            awakeable_owner: awakeable_owner.map(|owner| owner.to_string()),
             id: self.id.to_string(),
             service: self.service.clone(),
             key: self.key.clone(),
@@ -114,8 +122,10 @@ impl Recording {
                 .first()
                 .is_some_and(|it| it.ty == MessageType::Input.code())
         };
+        let parse = |id: &str| id.parse().map_err(|_| ExportError::Damaged("id"));
         Ok(Self {
-            id: export.id.parse().map_err(|_| ExportError::Damaged("id"))?,
+            id: parse(&export.id)?,
+            awakeable_owner: parse(export.awakeable_owner.as_ref().unwrap_or(&export.id))?,
             protocol: ProtocolVersion::from_number(export.protocol)
                 .ok_or(ExportError::Damaged("protocol"))?,
             random_seed: (export.random_seed.parse()).map_err(|_| ExportError::Damaged("seed"))?,

@@ -9,6 +9,8 @@ use crate::{ProtocolVersion, RawEntry, proto};
 pub struct Recording {
     /// Its id.
     pub id: InvocationId,
+    /// The invocation in the ids of its awakeables. A restart that has copied steps has that of the original.
+    pub awakeable_owner: InvocationId,
     /// The tag in the ids of its awakeables.
     pub run: RunTag,
     /// Its service.
@@ -39,7 +41,7 @@ impl Recording {
                 .filter(|_| ProtocolVersion::V7 <= self.protocol)
         };
         proto::Start {
-            id: self.id.with_run(self.run),
+            id: self.awakeable_owner.with_run(self.run),
             debug_id: self.id.to_string(),
             known_entries: u32::try_from(entries).unwrap_or(u32::MAX),
             partial_state: true,

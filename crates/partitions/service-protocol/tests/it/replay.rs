@@ -20,6 +20,7 @@ fn recording() -> Recording {
     let result = Notification::run(1, Outcome::Value("1".into())).into_entry();
     Recording {
         id: InvocationId::new(PartitionKey(1), [2; 16]),
+        awakeable_owner: InvocationId::new(PartitionKey(1), [2; 16]),
         run: RunTag(7),
         service: "Order".to_owned(),
         key: Some("A-1042".to_owned()),
@@ -99,6 +100,20 @@ fn a_response_that_proves_nothing_is_never_compatible() {
     ] {
         assert!(matches!(found, Some(Verdict::Incompatible(_))), "{found:?}");
     }
+}
+
+#[test]
+fn the_export_of_a_restart_keeps_the_ids_of_its_awakeables() {
+    let restart = Recording {
+        awakeable_owner: InvocationId::new(PartitionKey(1), [3; 16]),
+        ..recording()
+    };
+    assert!(recording().to_export().starts_with(r#"{"format":2,"#));
+    assert!(restart.to_export().starts_with(r#"{"format":3,"#));
+    assert_eq!(
+        Recording::from_export(&restart.to_export()).unwrap(),
+        restart
+    );
 }
 
 #[test]

@@ -9,7 +9,9 @@ use std::fmt::Write as _;
 
 use abide_service_protocol::{MessageType, Notification, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_state_machine::{Action, Reply, Sharer, StateMachine, Store, Trouble, VERSION, keys};
+use abide_state_machine::{
+    Action, Reply, RestartOutcome, Sharer, StateMachine, Store, Trouble, VERSION, keys,
+};
 use abide_types::{
     ConcurrencyScope, HandlerKind, InvocationId, InvocationTarget, Lsn, PartitionId, ServiceKind,
     partition_of,
@@ -546,6 +548,28 @@ impl World {
         let beside = InvocationId::new(id.partition_key(), [number; 16]);
         self.name(&beside);
         beside
+    }
+
+    /// Restarts an invocation as `new` on the same deployment, with its entries up to `from`.
+    pub fn restart(
+        &mut self,
+        id: &InvocationId,
+        new: &InvocationId,
+        from: u32,
+        force: bool,
+    ) -> RestartOutcome {
+        let restart = state::RestartAsNew {
+            id: id.into(),
+            new_id: new.into(),
+            from,
+            deployment: self.invocation(id).and_then(|row| row.pinned),
+            waits: false,
+            force,
+        };
+        match self.command(id, Kind::RestartAsNew(restart)) {
+            Reply::RestartOutcome(restarted) => restarted,
+            other => panic!("{other:?}"),
+        }
     }
 
     pub fn operate(&mut self, id: &InvocationId, operation: state::Operation) -> Reply {

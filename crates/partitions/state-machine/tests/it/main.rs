@@ -10,7 +10,9 @@
 )]
 
 mod apply;
+mod awakeables;
 mod backlog;
+mod compensations;
 mod costs;
 mod events;
 mod expiry;

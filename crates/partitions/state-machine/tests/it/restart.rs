@@ -9,17 +9,7 @@ use bytes::Bytes;
 
 fn restart(world: &mut World, id: &InvocationId, number: u8, from: u32) -> RestartOutcome {
     let new = world.id_beside(id, number);
-    let restart = state::RestartAsNew {
-        id: Bytes::copy_from_slice(&id.to_bytes()),
-        new_id: Bytes::copy_from_slice(&new.to_bytes()),
-        from,
-        deployment: world.invocation(id).and_then(|row| row.pinned),
-        waits: false,
-    };
-    match world.command(id, Kind::RestartAsNew(restart)) {
-        Reply::RestartOutcome(restarted) => restarted,
-        other => panic!("{other:?}"),
-    }
+    world.restart(id, &new, from, false)
 }
 
 fn resume_at(world: &mut World, id: &InvocationId, deployment: Bytes) -> Reply {

@@ -175,6 +175,23 @@ fn the_policy_decides_about_overlapping_runs() {
 }
 
 #[test]
+fn the_next_run_does_not_interrupt_the_compensation_of_a_cancelled_one() {
+    for (version, signals) in [(7, 2), (8, 1)] {
+        let mut world = World::at_version(1, version);
+        put(&mut world, definition(Overlap::CancelPrevious));
+        let proposed = run_at(&world, 1_000);
+        step(&mut world, proposed);
+        let first = world.started[0];
+        world.operate(&first, state::Operation::Cancel);
+        world.now = 2_000;
+        let proposed = run_at(&world, 2_000);
+        step(&mut world, proposed);
+        assert_eq!(world.started.len(), 2);
+        assert_eq!(world.journal(&first).len(), 1 + signals, "{version}");
+    }
+}
+
+#[test]
 fn a_schedule_ends_after_its_last_run() {
     let mut world = World::new(1);
     let mut twice = definition(Overlap::Allow);

@@ -2,6 +2,7 @@
 
 mod incidents;
 mod once;
+mod repairs;
 mod waits;
 
 use abide_test_cluster::observe::{self, eventually, require};

@@ -66,6 +66,18 @@ async fn registering_again_changes_nothing_unless_forced() {
 }
 
 #[tokio::test]
+async fn the_registration_of_an_sdk_without_random_seeds_warns() {
+    let api = api();
+    for (uri, warns) in [
+        ("http://old-sdk:9080", true),
+        ("http://endpoint:9080", false),
+    ] {
+        let (status, body) = api.ask("POST", "/deployments", json!({ "uri": uri })).await;
+        assert_eq!((status, body.contains("ctx.rand")), (201, warns), "{body}");
+    }
+}
+
+#[tokio::test]
 async fn a_dry_run_stores_nothing() {
     let api = api();
     let (status, _) = api

@@ -93,6 +93,21 @@ async fn invocations_are_listed_and_shown() {
 }
 
 #[tokio::test]
+async fn a_batch_lists_spared_invocations_separately() {
+    let api = api();
+    let path = "/internal/invocations_batch_operations/cancel";
+    let id = known_id().to_string();
+    *api.operated.lock().unwrap() = Ok(OperateOutcome::Spared);
+    assert_eq!(
+        api.ask("POST", path, json!({"invocation_ids": [id]})).await,
+        (
+            200,
+            format!(r#"{{"succeeded":[],"failed":[],"spared":["{id}"]}}"#)
+        )
+    );
+}
+
+#[tokio::test]
 async fn a_batch_lists_successes_and_failures() {
     let api = api();
     let path = "/internal/invocations_batch_operations/kill";

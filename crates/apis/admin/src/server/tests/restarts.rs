@@ -1,6 +1,6 @@
 //! Restarting invocations, and resuming them on another deployment.
 
-use abide_types::DeploymentId;
+use abide_types::{AwakeableId, DeploymentId, RunTag};
 
 use super::*;
 
@@ -56,6 +56,34 @@ async fn a_restart_returns_the_new_id_and_accepts_an_index_and_a_deployment() {
         let message = format!("The query parameter 'deployment' is invalid. Reason: {reason}");
         check_error(refused, 400, &message);
     }
+}
+
+#[tokio::test]
+async fn a_restart_that_is_refused_for_an_answer_names_the_awakeable() {
+    let api = api();
+    let awakeable = AwakeableId {
+        invocation: known_id(),
+        run: RunTag::NONE,
+        signal: 17,
+    };
+    *api.restarted.lock().unwrap() = Ok(RestartOutcome::UnclearAnswer(awakeable));
+    let (status, body) = api
+        .ask("PATCH", &path("restart-as-new?from=2"), Value::Null)
+        .await;
+    assert!(
+        status == 400 && body.contains(&format!("awakeable {awakeable}")),
+        "{body}"
+    );
+    api.ask(
+        "PATCH",
+        &path("restart-as-new?from=2&force=true"),
+        Value::Null,
+    )
+    .await;
+    assert_eq!(
+        *api.asked.lock().unwrap(),
+        ["from 2 Latest", "from 2 Latest with force"]
+    );
 }
 
 #[tokio::test]

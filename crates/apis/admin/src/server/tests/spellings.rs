@@ -183,3 +183,19 @@ async fn a_schedule_is_stored_in_the_clean_form() {
         assert_eq!(put(json!({"cron": wrong})).await.0, 400);
     }
 }
+
+#[tokio::test]
+async fn continuing_a_journal_on_another_deployment_warns_about_random_values() {
+    let api = api();
+    for (operation, warns) in [
+        ("resume", false),
+        ("resume?deployment=latest", true),
+        ("restart-as-new", false),
+        ("restart-as-new?from=2", true),
+        ("restart-as-new?from=2&deployment=keep", false),
+    ] {
+        let path = format!("/invocations/{}/{operation}", known_id());
+        let all = warnings(&api, "PATCH", &path, Value::Null).await;
+        assert_eq!(all.concat().contains("ctx.rand"), warns, "{operation}");
+    }
+}

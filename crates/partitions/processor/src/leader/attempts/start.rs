@@ -9,8 +9,8 @@ use abide_partition_client::deployment_of;
 use abide_probe::{self as probe, Probe};
 use abide_schema::{RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
-use abide_state_machine::{StoreError, has_expired_state, keys, read_journal};
-use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget, RunTag, Timestamp};
+use abide_state_machine::{StoreError, awakeable_owner, has_expired_state, keys, read_journal};
+use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget, Timestamp};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -141,9 +141,11 @@ fn start(
     running.replayed = row.journal_length;
     running.state_limits = state_limits;
     running.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
+    let (awakeable_owner, run) = awakeable_owner(&id, &row);
     let attempt = Attempt {
         invocation: id,
-        run: RunTag(row.run),
+        awakeable_owner,
+        run,
         attempt: number,
         target,
         idempotency_key: row.idempotency_key,

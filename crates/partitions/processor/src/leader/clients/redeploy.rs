@@ -109,6 +109,7 @@ pub(crate) fn restart(
         id: Bytes::from(restart.id),
         new_id: Bytes::from(restart.new_id),
         from: restart.from,
+        force: restart.force,
         deployment,
         waits: attempts.waits_in_scope(partition, &restart.id),
     };

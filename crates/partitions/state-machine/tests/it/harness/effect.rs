@@ -1,6 +1,6 @@
 //! The effects that an attempt can have.
 
-use abide_service_protocol::{MessageType, Notification, proto as wire};
+use abide_service_protocol::{Failure, MessageType, Notification, Outcome, proto as wire};
 use abide_state_machine::proto::{self as state, attempt_effect};
 use abide_types::InvocationId;
 use bytes::Bytes;
@@ -187,8 +187,27 @@ pub fn complete_promise(name: &str, text: &str, completion: u32) -> state::Attem
     command(MessageType::CompletePromise, &message)
 }
 
+/// Cancels another invocation, as the SDK of a cancelled handler does with its callees.
+pub fn cancel(id: &InvocationId) -> state::AttemptEffect {
+    let message = wire::SendSignalCommand {
+        target_invocation_id: id.to_string(),
+        signal_id: Some(wire::send_signal_command::SignalId::Idx(1)),
+        result: Some(wire::send_signal_command::Result::Void(wire::Void {})),
+        ..Default::default()
+    };
+    command(MessageType::SendSignal, &message)
+}
+
 pub fn ran(completion: u32, text: &str) -> state::AttemptEffect {
-    let outcome = abide_service_protocol::Outcome::Value(Bytes::copy_from_slice(text.as_bytes()));
+    let value = Bytes::copy_from_slice(text.as_bytes());
+    proposal(completion, Outcome::Value(value))
+}
+
+pub fn run_failed(completion: u32) -> state::AttemptEffect {
+    proposal(completion, Failure::new(500, "failed").into())
+}
+
+fn proposal(completion: u32, outcome: Outcome) -> state::AttemptEffect {
     let entry = Notification::run(completion, outcome).into_entry();
     state::AttemptEffect {
         kind: Some(attempt_effect::Kind::RunProposal(state::Entry {
@@ -204,6 +223,20 @@ pub fn output(text: &str) -> state::AttemptEffect {
         result: Some(wire::output_command::Result::Value(
             value(text).unwrap_or_default(),
         )),
+        ..Default::default()
+    };
+    command(MessageType::Output, &message)
+}
+
+/// The output of a handler that throws a terminal error.
+pub fn failure() -> state::AttemptEffect {
+    let failure = wire::Failure {
+        code: 409,
+        message: "failed".to_owned(),
+        ..Default::default()
+    };
+    let message = wire::OutputCommand {
+        result: Some(wire::output_command::Result::Failure(failure)),
         ..Default::default()
     };
     command(MessageType::Output, &message)

@@ -1,0 +1,90 @@
+//! Keeps requests within the size that the platform of a deployment accepts. Start at [`RequestLimits::fit_state`].
+//!
+//! A handler needs its whole journal, but it can ask for the state that did not come with the start. The state therefore
+//! gets only the room that the journal leaves. The limit of AWS Lambda is known. Other platforms and proxies show theirs by
+//! answering 413, and further requests then have at most half the size of the rejected one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_types::DeploymentId;
+use parking_lot::RwLock;
+
+use crate::api::Attempt;
+use crate::transport::function::EVENT_BYTES_MAX;
+
+/// An event contains the body in Base64, and also the headers.
+const FUNCTION_BYTES_MAX: usize = EVENT_BYTES_MAX / 4 * 3 - 64 * 1024;
+/// The most bytes that the encoding adds to an entry of the journal or of the state.
+const ENTRY_OVERHEAD: usize = 18;
+/// Less state is not the reason for a rejection.
+const STATE_BYTES_MIN: usize = 4096;
+/// A limit is forgotten after this time, because an operator may have raised it.
+const REMEMBERED: Duration = Duration::from_secs(600);
+
+/// The deployments that have recently rejected a request as too large.
+#[derive(Default)]
+pub(crate) struct RequestLimits(RwLock<BTreeMap<DeploymentId, Limit>>);
+
+struct Limit {
+    bytes: usize,
+    until: Instant,
+}
+
+impl RequestLimits {
+    /// Removes the entries of the state for which the request has no room.
+    pub(crate) fn fit_state(
+        &self,
+        attempt: &mut Attempt,
+        deployment: DeploymentId,
+        is_function: bool,
+        now: Instant,
+    ) {
+        let learned = (self.0.read().get(&deployment))
+            .and_then(|limit| (now < limit.until).then_some(limit.bytes));
+        let known = is_function.then_some(FUNCTION_BYTES_MAX);
+        let Some(limit) = learned.into_iter().chain(known).min() else {
+            return;
+        };
+        let (mut room, entries) = (
+            limit.saturating_sub(required_bytes(attempt)),
+            attempt.state.len(),
+        );
+        attempt.state.retain(|(name, value)| {
+            let left = room.checked_sub(entry_bytes(name, value));
+            room = left.unwrap_or(room);
+            left.is_some()
+        });
+        attempt.partial_state |= attempt.state.len() < entries;
+    }
+
+    /// Notes that a request with this size was too large.
+    pub(crate) fn on_rejected(&self, deployment: DeploymentId, bytes: usize, now: Instant) {
+        let mut all = self.0.write();
+        all.retain(|_, limit| now < limit.until);
+        let limit = all.entry(deployment).or_insert(Limit {
+            bytes,
+            until: now + REMEMBERED,
+        });
+        limit.bytes = limit.bytes.min(bytes / 2);
+    }
+}
+
+/// The size of the request, if it has enough state that a smaller one is worth trying.
+pub(crate) fn reducible_bytes(attempt: &Attempt) -> Option<usize> {
+    let entries = attempt.state.iter();
+    let state: usize = entries.map(|(name, value)| entry_bytes(name, value)).sum();
+    (STATE_BYTES_MIN <= state).then(|| state + required_bytes(attempt))
+}
+
+/// The size of the request without any state.
+fn required_bytes(attempt: &Attempt) -> usize {
+    let keys = [&attempt.target.key, &attempt.idempotency_key];
+    let keys: usize = keys.into_iter().flatten().map(String::len).sum();
+    keys + attempt.journal_bytes() as usize + attempt.journal.len() * ENTRY_OVERHEAD
+}
+
+fn entry_bytes(name: &[u8], value: &[u8]) -> usize {
+    name.len() + value.len() + ENTRY_OVERHEAD
+}
