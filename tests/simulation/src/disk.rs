@@ -19,6 +19,9 @@ use crate::database::{self, Tables};
 use crate::process::Process;
 use crate::random::Random;
 
+/// A log server rejects records when its disk has less free space.
+pub(crate) const FREE_BYTES_MIN: u64 = 256 << 10;
+
 /// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
 

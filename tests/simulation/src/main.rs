@@ -17,9 +17,11 @@ use clap::Parser;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The percentage of a search's time that each scenario gets.
-const SHARES: [(Scenario, u32); 3] = [
-    (Scenario::Partitions, 80),
-    (Scenario::Log, 15),
+const SHARES: [(Scenario, u32); 5] = [
+    (Scenario::Partitions, 55),
+    (Scenario::Operations, 25),
+    (Scenario::Backups, 5),
+    (Scenario::Log, 10),
     (Scenario::Control, 5),
 ];
 
@@ -45,7 +47,7 @@ struct Arguments {
     /// The first seed.
     #[arg(long, default_value_t = 0, conflicts_with = "seed")]
     from: u64,
-    /// Run new seeds of partitions, log and control for some minutes, and fail if they miss a rare path [default: 30].
+    /// Run new seeds of all scenarios but scale for some minutes, and fail if they miss a rare path [default: 30].
     #[arg(long, value_name = "MINUTES", num_args = 0..=1, default_missing_value = "30")]
     #[arg(conflicts_with_all = ["scenario", "seed", "seeds", "from"])]
     search: Option<u64>,
@@ -61,7 +63,7 @@ struct Arguments {
     /// Append failed seeds to this file.
     #[arg(long)]
     keep: Option<PathBuf>,
-    /// Messages in the trace, as in the variable RUST_LOG.
+    /// Messages in the trace, as in the variable RUST_LOG. Those of openraft appear only if the filter names them.
     #[arg(long, default_value = "debug")]
     filter: String,
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom as _};
 use rand::{Rng, RngCore, SeedableRng};
 
 /// A stream of random numbers. Each part of the simulation has its own, so that an additional choice
@@ -49,6 +49,13 @@ impl Random {
     /// One of some values.
     pub fn one_of<T: Copy, const N: usize>(&self, values: [T; N]) -> T {
         values[self.index(N)]
+    }
+
+    /// `count` different ones of `items` in a random order, or all if there are fewer.
+    pub fn sample<T>(&self, mut items: Vec<T>, count: usize) -> Vec<T> {
+        items.shuffle(&mut *self.0.lock());
+        items.truncate(count);
+        items
     }
 
     /// One of `items`; `None` if there are none.

@@ -19,6 +19,10 @@ pub enum Scenario {
     Control,
     /// Whole nodes with partitions, and clients that call handlers.
     Partitions,
+    /// Whole nodes with a random operator, who tests what status and the commands promise.
+    Operations,
+    /// A backup during a failover, and its restore.
+    Backups,
     /// Whole nodes in three zones, which grow, restart and fail under load.
     Scale,
 }
@@ -44,6 +48,8 @@ impl Scenario {
             Self::Log => world::run(seed, log::scenario::run),
             Self::Control => control::scenario::run(seed),
             Self::Partitions => partitions::scenario::run(seed),
+            Self::Operations => partitions::promises::scenario::run(seed),
+            Self::Backups => partitions::operators::backups::run(seed),
             Self::Scale => scale::run(seed, Size::SMALL, &|_| {}),
         }
     }
@@ -54,6 +60,8 @@ impl Scenario {
             Self::Log => "log",
             Self::Control => "control",
             Self::Partitions => "partitions",
+            Self::Operations => "operations",
+            Self::Backups => "backups",
             Self::Scale => "scale",
         }
     }

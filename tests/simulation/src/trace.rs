@@ -29,9 +29,16 @@ pub(crate) fn begin() {
 
 /// Runs `run` and returns its trace. `filter` selects messages, as in the variable `RUST_LOG`.
 ///
+/// The messages of openraft are left out unless the filter names them, as `debug,openraft=debug` does. They would be most
+/// of the trace, and they contain the real time of day.
+///
 /// # Errors
 /// The filter is invalid.
 pub fn record<T>(filter: &str, run: impl FnOnce() -> T) -> Result<(T, String), String> {
+    let filter = match filter.contains("openraft") {
+        true => filter.to_owned(),
+        false => format!("openraft=off,{filter}"),
+    };
     let filter = EnvFilter::try_new(filter).map_err(|error| error.to_string())?;
     let lines = Lines::default();
     let subscriber = tracing_subscriber::fmt()

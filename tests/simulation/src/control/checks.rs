@@ -29,6 +29,7 @@ struct State {
     newest: u64,
     /// A digest of the versions of all documents, for each version of the metadata.
     documents: BTreeMap<u64, u64>,
+    newest_view: Arc<View>,
     rule: Option<Rule>,
     granted: BTreeMap<(PartitionId, Epoch), NodeIncarnation>,
     /// The last version of the partition table that was checked.
@@ -109,7 +110,7 @@ impl Checks {
     }
 
     /// A node has received a version of the metadata.
-    pub fn seen(&self, view: &View) {
+    pub fn seen(&self, view: &Arc<View>) {
         let table: &PartitionTable = &view.partition_table;
         let mut state = self.0.lock();
         let version = |key: &str| view.raw(key).map_or(0, |stored| stored.version);
@@ -123,6 +124,9 @@ impl Checks {
             state.fail(format!(
                 "version {version} of the metadata contains {documents:?} only on some nodes"
             ));
+        }
+        if is_newest {
+            state.newest_view = Arc::clone(view);
         }
         if is_newest && let Some(Err(violation)) = state.rule.as_mut().map(|rule| rule(view)) {
             state.fail(violation);
@@ -151,6 +155,11 @@ impl Checks {
                 *state.moves.entry(*partition).or_default() += 1;
             }
         }
+    }
+
+    /// The newest metadata that a node has received, also if that node is down now.
+    pub fn newest_view(&self) -> Arc<View> {
+        Arc::clone(&self.0.lock().newest_view)
     }
 
     /// How often the leader of each partition has changed since the last call.

@@ -12,6 +12,7 @@ use abide_clock::simulated::Simulated;
 use abide_clock::{Instant, now, sleep, sleep_until};
 use abide_controller::{Connectivity, Health};
 use abide_metadata::{Metadata, MetadataServer, View};
+use abide_node_status::state::Member;
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
 use abide_rpc::proto::metadata::provision_reply::Outcome;
 use abide_rpc::proto::metadata::{ProvisionRequest, ProvisionSpec};
@@ -20,11 +21,12 @@ use futures::FutureExt as _;
 use tokio::task::JoinHandle;
 
 use super::checks::Checks;
+use super::ctl::Ctl;
 use super::disk::{MetadataCopy, MetadataDisk};
 use super::grpc::Grpc;
 use super::hosts::{HostId, Hosts};
 use super::links::Links;
-use super::node::{DataPlane, Directory, Member, Program, Running, are_equal, differences};
+use super::node::{DataPlane, Directory, Program, are_equal, differences};
 use super::streams::Streams;
 use super::takeover::has_taken_over;
 use super::traffic::Traffic;
@@ -39,8 +41,8 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// After this time, the nodes have read the clocks of each other.
 const CLOCKS_COMPARED_AFTER: Duration = Duration::from_millis(1100);
-/// Longer than a freeze and a stall of the disk.
-const ORDER_MAX: Duration = Duration::from_secs(15);
+/// Longer than a freeze, a stall of the disk, and all requests of one command.
+const COMMAND_MAX: Duration = Duration::from_secs(90);
 
 /// A cluster whose time advances only in the methods of this type.
 pub struct ControlPlane {
@@ -55,6 +57,8 @@ pub struct ControlPlane {
     count: usize,
     /// Commands of operators that were not waited for.
     commands: Vec<JoinHandle<()>>,
+    /// The same for those that run outside of the cluster.
+    requests: Vec<JoinHandle<()>>,
 }
 
 /// Runs a scenario with nodes that have not started.
@@ -96,7 +100,7 @@ impl ControlPlane {
         let program = |host| Program {
             host,
             addresses: addresses.clone(),
-            founders: nodes,
+            listed: nodes,
             location: String::new(),
             partitions,
             disk: MetadataDisk::new(seed, host),
@@ -117,6 +121,7 @@ impl ControlPlane {
             hosts: Hosts::new(seed, nodes + 1),
             outside: nodes,
             commands: Vec::new(),
+            requests: Vec::new(),
             links,
             checks,
         }
@@ -136,7 +141,7 @@ impl ControlPlane {
     pub fn begin_with(&mut self, founders: usize) {
         self.count = founders;
         for node in &mut self.nodes {
-            node.founders = founders;
+            node.listed = founders;
         }
     }
 
@@ -144,6 +149,13 @@ impl ControlPlane {
     pub fn add_node(&mut self) {
         self.count += 1;
         self.start(self.count - 1);
+    }
+
+    /// Lists the addresses of all hosts in each configuration, from the next start on, so that any node can be replaced.
+    pub fn list_all_addresses(&mut self) {
+        for node in &mut self.nodes {
+            (node.listed, node.auto_provision) = (node.addresses.len(), false);
+        }
     }
 
     /// Sets the `region.zone` of a node, from its next start on.
@@ -321,42 +333,87 @@ impl ControlPlane {
         self.nodes[host].disk.wipe();
     }
 
-    /// Orders the recovery of the metadata from one node, as an operator does, and restarts it.
-    ///
-    /// # Errors
-    /// The node is not ready.
-    pub fn recover_from(&mut self, host: HostId) -> Result<(), Violation> {
-        self.wait("the server did not start", ORDER_MAX, |cluster| {
-            cluster.server(host).is_some()
-        })?;
-        while !self.order_recovery(host)? {}
-        self.checks.recovered();
-        self.kill(host);
-        self.start(host);
-        Ok(())
+    /// Lets the machine of a stopped node answer that no process listens, instead of dropping packets.
+    pub fn restore_power(&mut self, host: HostId) {
+        self.links.set_on(host, true);
     }
 
-    /// Returns false if the order is void, because an entry that the lost servers had stored was committed meanwhile.
-    fn order_recovery(&mut self, host: HostId) -> Result<bool, Violation> {
-        let refused = |error: String| Violation(format!("cannot recover the metadata: {error}"));
-        let server = self.server(host);
-        let server = server.ok_or_else(|| refused("the server does not run".to_owned()))?;
-        let holdings = server.holdings();
-        let last = holdings.map_err(|error| refused(error.to_string()))?.last;
-        let ordering = server.clone();
-        let order = async move { ordering.order_recovery(last).await };
-        let order = self.hosts.spawn(host, order);
-        let order = order.ok_or_else(|| refused("the node does not run".to_owned()))?;
-        self.wait("the recovery was not ordered", ORDER_MAX, |_| {
-            order.is_finished()
+    /// The connection of an operator to a node.
+    pub fn ctl(&self, host: HostId) -> Ctl {
+        Ctl {
+            connector: self.nodes[host].grpc.connector(self.outside),
+            address: self.nodes[host].addresses[host].clone(),
+        }
+    }
+
+    /// Starts a task of an operator outside of the cluster.
+    ///
+    /// # Panics
+    /// [`Self::start_outside`] was not called.
+    pub fn begin<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        let task = self.hosts.spawn(self.outside, task);
+        task.expect("the host of the operators runs")
+    }
+
+    /// Advances the time until a task has ended, and returns its result.
+    ///
+    /// # Errors
+    /// It takes too long, or a rule did not hold.
+    pub fn finish<T>(&mut self, task: JoinHandle<T>) -> Result<T, Violation> {
+        let deadline = now() + COMMAND_MAX;
+        // Each wait is short, so that the scenario continues soon after the task.
+        while !task.is_finished() && now() < deadline {
+            self.run_until(now() + Duration::from_secs(1), |_| task.is_finished())?;
+        }
+        let result = task.now_or_never().and_then(Result::ok);
+        result.ok_or_else(|| Violation(format!("a command did not end: {}", self.describe())))
+    }
+
+    /// Runs a task of an operator, such as a request of [`Ctl`], and returns its result.
+    ///
+    /// # Errors
+    /// It takes too long, or a rule did not hold.
+    pub fn ask<T: Send + 'static>(
+        &mut self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Violation> {
+        self.finish(self.begin(task))
+    }
+
+    /// Runs `abidectl recover metadata` through the only node that has metadata, and waits for its restart.
+    ///
+    /// # Errors
+    /// The node keeps refusing, or a rule did not hold.
+    pub fn recover_from(&mut self, host: HostId) -> Result<(), Violation> {
+        let (deadline, ctl) = (now() + COMMAND_MAX, self.ctl(host));
+        loop {
+            // The order is void if an entry that the lost servers had stored is committed meanwhile.
+            let problem = match self.ask(ctl.recover_metadata())? {
+                Ok(fingerprint) if self.restarts_as(host, fingerprint)? => return Ok(()),
+                Ok(_) => "the node has skipped the recovery".to_owned(),
+                Err(refusal) => refusal.message().to_owned(),
+            };
+            if deadline < now() {
+                return Err(Violation(format!("cannot recover the metadata: {problem}")));
+            }
+            self.run_for(CHECK_INTERVAL)?;
+        }
+    }
+
+    /// Waits for the restart that a recovery causes. Returns whether the cluster has the new fingerprint then.
+    fn restarts_as(&mut self, host: HostId, fingerprint: u64) -> Result<bool, Violation> {
+        self.checks.recovered();
+        let started = |cluster: &Self| Some(cluster.nodes[host].running.lock().as_ref()?.started);
+        let former = started(self);
+        self.wait("the node did not restart", COMMAND_MAX, |cluster| {
+            started(cluster) > former
         })?;
-        if last.index < server.status().applied {
-            return Ok(false);
-        }
-        match order.now_or_never() {
-            Some(Ok(Err(error))) => Err(refused(error.to_string())),
-            _ => Ok(true),
-        }
+        self.checks.recovered();
+        let holdings = self.server(host).and_then(|server| server.holdings().ok());
+        Ok(holdings.is_some_and(|holdings| holdings.fingerprint == fingerprint))
     }
 
     /// Replaces the machines of all nodes, whose disks are empty, with new ones that wait for [`Self::provision`].
@@ -401,7 +458,7 @@ impl ControlPlane {
         }
     }
 
-    /// Runs a command of an operator on a node.
+    /// Changes the metadata through a node, in place of the admin API.
     ///
     /// # Errors
     /// The node is not ready, or the command takes too long.
@@ -410,9 +467,9 @@ impl ControlPlane {
         host: HostId,
         command: impl FnOnce(Metadata) -> F,
     ) -> Result<(), Violation> {
-        let member = self.member(host);
-        let member = member.ok_or_else(|| Violation("the node is not ready".to_owned()))?;
-        let command = self.hosts.spawn(host, command(member.metadata));
+        let metadata = self.metadata(host);
+        let metadata = metadata.ok_or_else(|| Violation("the node is not ready".to_owned()))?;
+        let command = self.hosts.spawn(host, command(metadata));
         let at_most = Duration::from_secs(10);
         self.wait("a command did not end", at_most, |_| {
             command.as_ref().is_some_and(JoinHandle::is_finished)
@@ -427,10 +484,24 @@ impl ControlPlane {
         host: HostId,
         command: impl FnOnce(Metadata) -> F,
     ) {
-        if let Some(member) = self.member(host) {
-            let command = self.hosts.spawn(host, command(member.metadata));
+        if let Some(metadata) = self.metadata(host) {
+            let command = self.hosts.spawn(host, command(metadata));
             self.commands.extend(command);
         }
+    }
+
+    /// Sends a request of an operator, and does not wait for its answer.
+    pub fn send_command<T: 'static>(&mut self, command: impl Future<Output = T> + Send + 'static) {
+        self.requests.push(self.begin(command.map(drop)));
+    }
+
+    /// Waits for the answers to all requests of [`Self::send_command`].
+    ///
+    /// # Errors
+    /// A request takes too long, or a rule did not hold.
+    pub fn finish_commands(&mut self) -> Result<(), Violation> {
+        let requests = std::mem::take(&mut self.requests);
+        requests.into_iter().try_for_each(|it| self.finish(it))
     }
 
     /// Interrupts the commands that still run. Their last request can still take effect.
@@ -438,21 +509,23 @@ impl ControlPlane {
         self.commands.drain(..).for_each(|command| command.abort());
     }
 
-    fn running(&self, host: HostId) -> Option<Running> {
-        self.nodes[host].running.lock().clone()
-    }
-
     fn server(&self, host: HostId) -> Option<MetadataServer> {
-        Some(self.running(host)?.server)
+        let state = self.nodes[host].running.lock().clone()?;
+        state.server.get().cloned()
     }
 
-    fn member(&self, host: HostId) -> Option<Member> {
-        self.running(host)?.member
+    fn member<T>(&self, host: HostId, read: impl FnOnce(&Member) -> T) -> Option<T> {
+        let state = self.nodes[host].running.lock().clone()?;
+        state.member.get().map(read)
+    }
+
+    fn metadata(&self, host: HostId) -> Option<Metadata> {
+        self.member(host, |member| member.metadata.clone())
     }
 
     /// The metadata that a node knows.
     pub fn view(&self, host: HostId) -> Option<Arc<View>> {
-        Some(self.member(host)?.metadata.view())
+        self.member(host, |member| member.metadata.view())
     }
 
     /// The newest metadata that any node knows.
@@ -463,12 +536,12 @@ impl ControlPlane {
 
     /// The ID of the node on a host.
     pub fn node(&self, host: HostId) -> Option<NodeId> {
-        Some(self.member(host)?.own.node)
+        self.member(host, |member| member.joined.node)
     }
 
     /// What a node knows about the network.
     pub fn connectivity(&self, host: HostId) -> Option<Connectivity> {
-        Some(self.member(host)?.controller.connectivity())
+        self.member(host, |member| member.controller.connectivity())
     }
 
     /// Whether a node has joined and does not find itself cut off.
@@ -482,10 +555,17 @@ impl ControlPlane {
         leader.map_or(0, |server| server.status().voters.len())
     }
 
+    /// The voters according to the metadata server with the longest log.
+    pub fn voter_ids(&self) -> Vec<NodeId> {
+        let servers = (0..self.count()).filter_map(|host| Some(self.server(host)?.status()));
+        let latest = servers.max_by_key(|status| (status.term, status.last_log));
+        latest.map(|status| status.voters).unwrap_or_default()
+    }
+
     /// The health of a node according to another one.
     pub fn health(&self, of: HostId, according_to: HostId) -> Option<Health> {
-        let node = self.member(of)?.own.node;
-        let health = self.member(according_to)?.controller.health();
+        let node = self.node(of)?;
+        let health = self.member(according_to, |member| member.controller.health())?;
         health.borrow().get(&node).copied()
     }
 
@@ -521,7 +601,7 @@ impl ControlPlane {
     }
 
     fn host_of(&self, node: NodeIncarnation) -> Option<HostId> {
-        let runs = |host: &HostId| self.member(*host).is_some_and(|member| member.own == node);
+        let runs = |host: &HostId| self.member(*host, Member::incarnation) == Some(node);
         (0..self.count()).find(runs)
     }
 

@@ -1,36 +1,45 @@
 //! The program of a node: a metadata server with its client, connections to the other nodes, a
 //! controller, and replicas that take over when they are selected. Start at [`Program::run`].
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-use std::sync::{Arc, OnceLock, Weak};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use abide_clock::sleep;
 use abide_controller::{Controller, ControllerOptions, ControllerParts, ReplicaReport};
+use abide_log::{LocalLog, LogClient};
+use abide_log_server::LogServer;
 use abide_metadata::{
-    Joined, Metadata, MetadataOptions, MetadataServer, NodeDescription, NodeEntry,
-    ProvisionSettings, ServerFailure, Txn, View,
+    Joined, Metadata, MetadataOptions, MetadataServer, NodeEntry, NodeState as Membership,
+    ServerFailure, Txn, View,
 };
-use abide_rpc::proto::cluster::{Behind, Notice, notice};
-use abide_rpc::{Fabric, FabricOptions, Handler, Identity, PREFACE, Peer, Reply, Service};
-use abide_types::{Generation, NodeId, NodeIncarnation, PartitionId, Role};
-use bytes::Bytes;
+use abide_node_operations::services::grpc;
+use abide_node_operations::services::peer::PeerService;
+use abide_node_status::state::{Member, NodeState, Phase};
+use abide_node_status::{joining, peer_calls};
+use abide_partition_store::PartitionStores;
+use abide_processor::{ArchiveOptions, SnapshotRepository};
+use abide_rpc::{Fabric, FabricOptions, Identity, PREFACE, Peer, Service};
+use abide_types::Role;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use prost::Message as _;
 use tokio::io::AsyncReadExt as _;
+use tokio::sync::Notify;
+use tonic::service::Routes;
 
 use super::checks::Checks;
 use super::disk::MetadataDisk;
 use super::grpc::Grpc;
 use super::hosts::HostId;
 use super::links::Links;
+use super::state;
 use super::streams::Streams;
 use super::takeover::{Takeover, open_replicas};
+use super::transport::WeakTransport;
 
-/// The default of a server.
-const FAILURE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Pause before a node that cannot join starts again.
+const RESTART_AFTER: Duration = Duration::from_millis(100);
 /// How often a node reports its replicas.
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// How often each node changes the register.
@@ -41,14 +50,11 @@ pub(super) const REGISTER: &str = "register";
 
 /// The part of a node that serves requests. Without one, replicas only pretend to take over.
 pub trait DataPlane: Send + Sync {
+    /// Where the node stores snapshots.
+    fn archive(&self) -> ArchiveOptions;
+
     /// Works as a member of the cluster. Returns only a reason to restart.
-    fn run(
-        &self,
-        program: Program,
-        server: MetadataServer,
-        metadata: Metadata,
-        joined: Joined,
-    ) -> BoxFuture<'static, String>;
+    fn run(&self, process: JoinedProcess) -> BoxFuture<'static, String>;
 
     /// The process was killed.
     fn on_killed(&self);
@@ -67,8 +73,8 @@ pub struct Program {
     pub host: HostId,
     /// The addresses of all nodes, by host.
     pub addresses: Vec<String>,
-    /// The number of nodes that create the cluster. The configuration of each node lists them.
-    pub founders: usize,
+    /// The number of nodes whose addresses the configuration lists. A new cluster waits for them.
+    pub listed: usize,
     /// `region.zone`, or empty.
     pub location: String,
     /// The number of partitions.
@@ -84,7 +90,7 @@ pub struct Program {
     /// Checks what the node does.
     pub checks: Checks,
     /// The running node, for the scenario.
-    pub running: Arc<Mutex<Option<Running>>>,
+    pub running: Arc<Mutex<Option<Arc<NodeState>>>>,
     /// Whether the replicas ignore that they were selected as leaders.
     pub is_idle: bool,
     /// Whether the first node creates a cluster if there is none.
@@ -109,37 +115,82 @@ pub enum Directory {
     Replaces(u64),
 }
 
-/// A node that has started.
-#[derive(Clone)]
-pub struct Running {
-    /// Its metadata server.
-    pub server: MetadataServer,
-    /// Its other parts, after it has joined the cluster.
-    pub member: Option<Member>,
+/// A process that has joined the cluster, and has not started its other parts yet.
+pub struct JoinedProcess {
+    pub(crate) program: Program,
+    pub(crate) state: Arc<NodeState>,
+    pub(crate) snapshots: Arc<SnapshotRepository>,
+    pub(crate) metadata: Metadata,
+    pub(crate) joined: Joined,
 }
 
-/// The parts of a node that has joined the cluster.
-#[derive(Clone)]
-pub struct Member {
-    /// The identity of the process.
-    pub own: NodeIncarnation,
-    /// The metadata client.
-    pub metadata: Metadata,
-    /// The controller.
-    pub controller: Arc<Controller>,
+impl JoinedProcess {
+    /// Creates the connections and the controller of the process, and lets it answer other nodes.
+    pub(crate) fn start_member(
+        &self,
+        storage: Option<(&Arc<LogServer>, &Arc<PartitionStores>)>,
+    ) -> &Member {
+        let (state, joined) = (&self.state, self.joined);
+        let identity = Identity {
+            fingerprint: joined.fingerprint,
+            node: joined.node,
+            generation: joined.generation,
+        };
+        let options = FabricOptions {
+            dialer: self.program.streams.dialer(self.program.host),
+            ..FabricOptions::default()
+        };
+        let fabric = Fabric::new(identity, options);
+        fabric.register(Service::Cluster, PeerService::new(state));
+        let parts = ControllerParts {
+            metadata: self.metadata.clone(),
+            server: state.server.get().cloned(),
+            peers: fabric.clone(),
+        };
+        let failure_timeout = state.config.networking.failure_timeout;
+        let options = ControllerOptions::new(failure_timeout, self.program.listed);
+        let log_server = storage.map(|(server, _)| Arc::clone(server));
+        let local = log_server.clone().map(|it| it as Arc<dyn LocalLog>);
+        state.member.get_or_init(|| Member {
+            joined,
+            metadata: self.metadata.clone(),
+            controller: Controller::start(parts, options),
+            log: LogClient::new(joined.node, WeakTransport::of(&fabric), local),
+            fabric,
+            log_server,
+            stores: storage.map(|(_, stores)| Arc::downgrade(stores)),
+            processors: OnceLock::new(),
+            invoker: OnceLock::new(),
+            kafka: OnceLock::new(),
+            sql: OnceLock::new(),
+        })
+    }
 }
 
 impl Program {
     /// Runs until the node fails and must be restarted.
     pub async fn run(self) {
-        let reason = match self.start_server().await {
-            Ok(server) => self.serve(&server).await,
+        let state = Arc::new(self.state());
+        let reason = match self.start_server(&state).await {
+            Ok(server) => self.serve(&state, &server).await,
             Err(reason) => reason,
         };
         tracing::info!(host = self.host, reason, "the node ends");
     }
 
-    async fn start_server(&self) -> Result<MetadataServer, String> {
+    fn state(&self) -> NodeState {
+        let mut config = state::config();
+        config.node_name = node_name(self.host);
+        config.location.clone_from(&self.location);
+        config.auto_provision = self.auto_provision && self.host == 0;
+        config.default_num_partitions = self.partitions;
+        let listed = self.addresses[..self.listed].iter();
+        config.metadata_client.addresses = listed.map(|it| format!("http://{it}")).collect();
+        let connector = self.grpc.connector(self.host);
+        state::node_state(config, &self.addresses[self.host], connector)
+    }
+
+    async fn start_server(&self, state: &NodeState) -> Result<MetadataServer, String> {
         let directory = *self.directory.lock();
         let former_directory = match directory {
             Directory::Outdated(former) => {
@@ -151,43 +202,41 @@ impl Program {
             Directory::Replaces(former) => Some(former),
             Directory::Complete | Directory::Restored => None,
         };
-        let description = NodeDescription {
-            cluster_name: "simulation".to_owned(),
-            name: node_name(self.host),
-            address: self.addresses[self.host].clone(),
-            ingress_address: None,
-            admin_address: None,
-            roles: vec![Role::MetadataServer, Role::LogServer, Role::Worker],
-            location: self.location.clone(),
-        };
         let options = MetadataOptions {
-            addresses: self.addresses[..self.founders].to_vec(),
-            auto_provision: (self.auto_provision && self.host == 0).then_some(ProvisionSettings {
-                partitions: self.partitions,
-                ..ProvisionSettings::default()
-            }),
             former_directory,
-            connector: self.grpc.connector(self.host),
             disk: Arc::new(self.disk.clone()),
-            ..MetadataOptions::default()
+            ..joining::metadata_options(state)
         };
+        let description = joining::description(state);
         let server = MetadataServer::start(Path::new("metadata"), description, options).await;
-        server.map_err(|error| error.to_string())
+        let server = server.map_err(|error| error.to_string())?;
+        Ok(state.server.get_or_init(|| server).clone())
     }
 
     /// Returns why the node must restart.
-    async fn serve(&self, server: &MetadataServer) -> String {
-        *self.running.lock() = Some(Running {
-            server: server.clone(),
-            member: None,
-        });
-        let address = self.addresses[self.host].clone();
+    async fn serve(&self, state: &Arc<NodeState>, server: &MetadataServer) -> String {
+        *self.running.lock() = Some(Arc::clone(state));
+        let archive = match &self.data_plane {
+            Some(data_plane) => data_plane.archive(),
+            // The default folder belongs to other programs on this machine.
+            None => ArchiveOptions {
+                staging: PathBuf::new(),
+                ..ArchiveOptions::default()
+            },
+        };
+        let snapshots = SnapshotRepository::open(archive);
+        let snapshots = snapshots.expect("the destination is a directory");
+        let restart = Arc::new(Notify::new());
+        let ordered = Arc::clone(&restart);
+        let router = grpc::router(state, &snapshots, Arc::new(move |_| ordered.notify_one()));
+        let (address, routes) = (self.addresses[self.host].clone(), Routes::from(router));
         let mut failure = server.failure();
         tokio::select! {
             biased;
             failure = failure.wait_for(Option::is_some) => self.on_failure(failure.ok().and_then(|it| it.clone())),
-            reason = self.work(server) => reason,
-            () = self.grpc.clone().serve(self.host, address, server.routes()) => "no calls".to_owned(),
+            () = restart.notified() => "an operator has ordered a recovery".to_owned(),
+            reason = self.work(state, server, snapshots) => reason,
+            () = self.grpc.clone().serve(self.host, address, routes.prepare()) => "no calls".to_owned(),
         }
     }
 
@@ -209,78 +258,50 @@ impl Program {
     }
 
     /// Joins the cluster and works. Returns only a reason to restart.
-    async fn work(&self, server: &MetadataServer) -> String {
+    async fn work(
+        &self,
+        state: &Arc<NodeState>,
+        server: &MetadataServer,
+        snapshots: Arc<SnapshotRepository>,
+    ) -> String {
         let (metadata, joined) = match server.join().await {
             Ok(joined) => joined,
-            Err(error) => return error.to_string(),
+            Err(error) => {
+                sleep(RESTART_AFTER).await;
+                return error.to_string();
+            }
         };
         if std::mem::take(&mut *self.directory.lock()) == Directory::Restored {
             self.checks
                 .fail(format!("host {} has joined with older disks", self.host));
         }
+        let process = JoinedProcess {
+            program: self.clone(),
+            state: Arc::clone(state),
+            snapshots,
+            metadata,
+            joined,
+        };
         if let Some(data_plane) = &self.data_plane {
-            return (data_plane.run(self.clone(), server.clone(), metadata, joined)).await;
+            return data_plane.run(process).await;
         }
-        let fabric = self.fabric(&joined);
-        let member = self.start_controller(&fabric, server, &metadata);
+        let member = process.start_member(None);
+        state.enter(Phase::Alive);
         let work = async {
             tokio::join!(
-                        biased;
-                        self.accept(&fabric),
-                        self.lead(&member),
-                        report_replicas(&member, &fabric),
-                        use_register(&metadata, &self.checks),
+                biased;
+                self.accept(&member.fabric),
+                self.lead(member),
+                report_replicas(member),
+                use_register(&member.metadata, &self.checks),
             )
         };
         tokio::select! {
             biased;
-            () = self.connect(&fabric, &metadata) => {}
+            () = self.connect(member) => {}
             _ = work => {}
         }
         "the process was replaced, or its metadata client has ended".to_owned()
-    }
-
-    /// Creates the connections of a process.
-    pub(crate) fn fabric(&self, joined: &Joined) -> Arc<Fabric> {
-        let identity = Identity {
-            fingerprint: joined.fingerprint,
-            node: joined.node,
-            generation: joined.generation,
-        };
-        let options = FabricOptions {
-            dialer: self.streams.dialer(self.host),
-            ..FabricOptions::default()
-        };
-        Fabric::new(identity, options)
-    }
-
-    /// Starts the controller, and shows the member to the scenario.
-    pub(crate) fn start_controller(
-        &self,
-        fabric: &Arc<Fabric>,
-        server: &MetadataServer,
-        metadata: &Metadata,
-    ) -> Member {
-        let notices = Arc::new(Notices::default());
-        fabric.register(Service::Cluster, notices.clone());
-        let parts = ControllerParts {
-            metadata: metadata.clone(),
-            server: Some(server.clone()),
-            peers: fabric.clone(),
-        };
-        let options = ControllerOptions::new(FAILURE_TIMEOUT, self.founders);
-        let controller = Arc::new(Controller::start(parts, options));
-        notices.0.get_or_init(|| Arc::downgrade(&controller));
-        let member = Member {
-            own: incarnation(fabric),
-            metadata: metadata.clone(),
-            controller,
-        };
-        *self.running.lock() = Some(Running {
-            server: server.clone(),
-            member: Some(member.clone()),
-        });
-        member
     }
 
     /// Accepts the connections of other nodes.
@@ -301,14 +322,17 @@ impl Program {
         }
     }
 
-    /// Connects to the nodes in the metadata. Returns if another start of this node was registered after this one.
-    pub(crate) async fn connect(&self, fabric: &Fabric, metadata: &Metadata) {
-        let (own, mut views) = (incarnation(fabric), metadata.watch());
+    /// Connects to the nodes in the metadata. Returns if this node was removed, or if a later start of it was registered.
+    pub(crate) async fn connect(&self, member: &Member) {
+        let (own, fabric) = (member.incarnation(), &member.fabric);
+        let mut views = member.metadata.watch();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             self.checks.seen(&view);
-            let registered = view.nodes.get(own.node);
-            if registered.is_some_and(|it| own.generation < it.generation) {
+            let registered = view.nodes.nodes.get(&own.node);
+            if registered
+                .is_some_and(|it| own.generation < it.generation || it.state == Membership::Removed)
+            {
                 return;
             }
             let peer = |entry: &NodeEntry| Peer {
@@ -331,12 +355,12 @@ impl Program {
             let view = Arc::clone(&views.borrow_and_update());
             for (partition, entry) in &view.partition_table.partitions {
                 let is_new = led.get(partition) != Some(&entry.epoch);
-                if entry.leader == Some(member.own) && is_new && !self.is_idle {
+                if entry.leader == Some(member.incarnation()) && is_new && !self.is_idle {
                     led.insert(*partition, entry.epoch);
                     let takeover = Takeover {
                         partition: *partition,
                         entry: entry.clone(),
-                        own: member.own,
+                        own: member.incarnation(),
                         metadata: member.metadata.clone(),
                         checks: self.checks.clone(),
                     };
@@ -355,74 +379,17 @@ pub(crate) fn node_name(host: HostId) -> String {
     format!("n{}", host + 1)
 }
 
-/// Passes the notices of other nodes to the controller. The references are weak, because the controller
-/// has the connections.
-#[derive(Default)]
-struct Notices(OnceLock<Weak<Controller>>);
-
-impl Handler for Notices {
-    fn on_message(&self, from: NodeId, payload: Bytes) {
-        if let Some(controller) = self.0.get().and_then(Weak::upgrade) {
-            pass_notice(&controller, from, payload);
-        }
-    }
-
-    fn on_call(&self, _: NodeId, _: Bytes, reply: Reply) {
-        reply.refuse("not simulated");
-    }
-}
-
-/// Passes a notice of another node to the controller.
-fn pass_notice(controller: &Controller, from: NodeId, notice: Bytes) {
-    let Ok(notice) = Notice::decode(notice) else {
-        return;
-    };
-    let node = NodeIncarnation {
-        node: from,
-        generation: Generation(notice.generation),
-    };
-    match notice.body {
-        Some(notice::Body::Leaving(_) | notice::Body::Failed(_)) => controller.leaving(node),
-        Some(notice::Body::Behind(report)) => {
-            let report = ReplicaReport {
-                behind: partitions(report.partitions),
-                caught_up: partitions(report.caught_up),
-            };
-            controller.replicas(node, report);
-        }
-        Some(notice::Body::Heard(heard)) => {
-            controller.heard(node, heard);
-        }
-        None => {}
-    }
-}
-
-fn partitions(ids: Vec<u32>) -> BTreeSet<PartitionId> {
-    let ids = ids.into_iter().filter_map(|id| u16::try_from(id).ok());
-    ids.map(PartitionId).collect()
-}
-
 /// Reports to the controllers that all replicas of open segments have caught up.
-async fn report_replicas(member: &Member, fabric: &Fabric) {
+async fn report_replicas(member: &Member) {
     loop {
         let view = member.metadata.view();
-        let caught_up = open_replicas(&view, member.own.node);
-        let body = notice::Body::Behind(Behind {
-            partitions: Vec::new(),
-            caught_up: caught_up
-                .iter()
-                .map(|partition| partition.0.into())
-                .collect(),
-        });
-        let notice = Notice {
-            generation: member.own.generation.0,
-            body: Some(body),
+        let report = ReplicaReport {
+            caught_up: open_replicas(&view, member.joined.node),
+            ..ReplicaReport::default()
         };
-        let notice = Bytes::from(notice.encode_to_vec());
-        pass_notice(&member.controller, member.own.node, notice.clone());
-        for (node, _) in view.nodes.with_role(Role::MetadataServer) {
-            let _ = fabric.send(node, Service::Cluster, notice.clone());
-        }
+        let servers = view.nodes.with_role(Role::MetadataServer);
+        let notice = peer_calls::replicas_notice(&report);
+        peer_calls::send_notice(&member.fabric, servers.map(|(node, _)| node), notice);
         sleep(REPORT_INTERVAL).await;
     }
 }
@@ -457,12 +424,4 @@ pub(super) fn differences<'a>(left: &'a View, right: &'a View) -> impl Iterator<
     let keys = left.keys().chain(added);
     let version = |view: &View, key: &str| view.raw(key).map(|stored| stored.version);
     keys.filter(move |key| *key != REGISTER && version(left, key) != version(right, key))
-}
-
-fn incarnation(fabric: &Fabric) -> NodeIncarnation {
-    let identity = fabric.identity();
-    NodeIncarnation {
-        node: identity.node,
-        generation: identity.generation,
-    }
 }

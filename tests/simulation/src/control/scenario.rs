@@ -63,6 +63,10 @@ pub fn recover_soon(cluster: &mut ControlPlane, survivor: HostId) -> Result<(), 
     for host in (0..cluster.count()).filter(|host| *host != survivor) {
         cluster.cut_power(host);
         cluster.wipe(host);
+        // The command waits for seconds if a machine is silent.
+        if cluster.random().chance(0.8) {
+            cluster.restore_power(host);
+        }
     }
     cluster.start(survivor);
     let pause = cluster.random().one_of([0, 20, 300, 2000]);
@@ -84,6 +88,7 @@ pub fn run_settled(
         None
     };
     cluster::run(seed, NODES, PARTITIONS, control_only, |cluster| {
+        cluster.start_outside(std::future::pending());
         cluster.start_all();
         cluster.settle(RECOVERY_MAX)?;
         // Nodes are stable after a few seconds. Until then, they receive no further leaders.

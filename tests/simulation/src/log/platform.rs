@@ -8,7 +8,7 @@ use abide_clock::sleep;
 use abide_log::{BoxFuture, ReadReply};
 use abide_log_server::{Join, LogServer, LogServerOptions, Platform, Threads};
 
-use crate::disk::{Disk, OnCrash};
+use crate::disk::{Disk, FREE_BYTES_MIN, OnCrash};
 use crate::process::Process;
 use crate::random::Random;
 
@@ -37,7 +37,7 @@ pub(crate) fn options(
         batch_bytes_max: 32 << 10,
         queue_bytes_max: 256 << 10,
         journal_file_bytes: 64 << 10,
-        free_bytes_min: 256 << 10,
+        free_bytes_min: FREE_BYTES_MIN,
         fatal: Arc::new(move |error| {
             tracing::warn!(%error, "fatal error of a log server");
             crash();

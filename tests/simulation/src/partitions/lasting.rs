@@ -257,9 +257,7 @@ fn check_service(
     let (count, mut requests) = (cluster.partitions(), Vec::new());
     for (host, engine) in parts.engines.iter().enumerate() {
         for partition in (0..count).map(PartitionId) {
-            let mut keys = (0..64).map(|step| PartitionKey(step << 58));
-            let key = keys.rfind(|key| partition_of(*key, count) == partition);
-            let id = InvocationId::new(key.expect("there are few partitions"), [7; 16]);
+            let id = unknown_invocation(partition, count);
             let request = engine.router().and_then(|client| {
                 cluster.spawn(host, async move { client.output(id).await.is_ok() })
             });
@@ -292,6 +290,13 @@ fn check_service(
         }
     }
     Ok(())
+}
+
+/// The ID of an invocation that does not exist, in one of `count` partitions.
+pub(super) fn unknown_invocation(partition: PartitionId, count: u16) -> InvocationId {
+    let mut keys = (0..64).map(|step| PartitionKey(step << 58));
+    let key = keys.rfind(|key| partition_of(*key, count) == partition);
+    InvocationId::new(key.expect("there are few partitions"), [7; 16])
 }
 
 fn check_status(cluster: &mut ControlPlane, expected: &Expected) -> Result<(), Violation> {

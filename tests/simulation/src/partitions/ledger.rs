@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{Instant, now};
+use abide_types::InvocationId;
 use parking_lot::Mutex;
 
 use super::program::{Item, Program, Token};
@@ -45,6 +46,8 @@ struct State {
     executions: BTreeMap<Token, u32>,
     /// What a handler or client has left for another one.
     notes: BTreeMap<Token, String>,
+    /// The results that must outlast the run.
+    retained: BTreeMap<InvocationId, Token>,
     /// The items that must be in the lists, with the one that must precede each.
     expected: BTreeMap<Item, Option<Token>>,
     /// The items that may be in the lists.
@@ -79,6 +82,7 @@ impl Ledger {
         let mut state = self.state.lock();
         state.era += 1;
         state.results.clear();
+        state.retained.clear();
     }
 
     /// Reports that a rule does not hold.
@@ -158,6 +162,15 @@ impl Ledger {
 
     pub(super) fn note(&self, token: Token) -> Option<String> {
         self.state.lock().notes.get(&token).cloned()
+    }
+
+    /// The result of an invocation must be this token until the run ends.
+    pub(super) fn retain(&self, id: InvocationId, token: Token) {
+        self.state.lock().retained.insert(id, token);
+    }
+
+    pub(super) fn retained(&self) -> BTreeMap<InvocationId, Token> {
+        self.state.lock().retained.clone()
     }
 
     /// The lists must contain these items in the end, in this order.

@@ -5,7 +5,7 @@
 //! `node` composes a node, `services` are the handlers, `workload`
 //! are the clients, and [`operators`] run commands. Handlers and clients note what they see in the `ledger` and in `visits`.
 //! `replicas` examines the stores, and `durability` the disks and the `repository`. Start at [`scenario::run`].
-//! [`scale`] runs the same nodes in a large cluster.
+//! [`scale`] runs the same nodes in a large cluster, and [`promises`] tests what status and commands say.
 
 mod durability;
 pub mod faults;
@@ -15,6 +15,7 @@ mod node;
 pub mod operators;
 mod parts;
 mod program;
+pub mod promises;
 pub mod punctuality;
 mod replicas;
 mod repository;

@@ -173,6 +173,7 @@ fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     wait_for(cluster, "rows did not expire", RECOVERY_MAX, |view| {
         replicas.unfinished(view, true)
     })?;
+    (cluster.ask(clients.clone().check_retained())?).map_err(Violation)?;
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| {
         replicas.unequal(view)

@@ -13,7 +13,7 @@ use abide_types::{Feature, PartitionId};
 use crate::random::Random;
 
 /// The earlier versions of the state machine. Released ones are twice as likely.
-const OLD_VERSIONS: [u32; 8] = [2, 2, 3, 4, 5, 5, 6, 6];
+const OLD_VERSIONS: [u32; 10] = [2, 2, 3, 4, 5, 5, 6, 6, 7, 7];
 
 /// The size of a cluster and the options of its nodes and services.
 #[derive(Debug, Clone)]
@@ -106,6 +106,34 @@ impl Settings {
             has_operators: true,
             ..Self::new(seed)
         }
+    }
+
+    /// A cluster of `founders` nodes that can grow to six, in half of the seeds in zones. Its queues have their usual
+    /// sizes, so that an overload does not look like an outage.
+    pub(super) fn operated(seed: u64, founders: usize) -> Self {
+        let random = Random::new(seed, "locations");
+        let mut settings = Self::sized(seed, 6, random.one_of([1, 2, 3, 4]));
+        settings.founders = Some(founders);
+        settings.locations = match random.index(4) {
+            0 => vec!["eu.a", "eu.b", "eu.c", "eu.a", "eu.b", "eu.c"],
+            1 => Vec::from_iter((0..6).map(|_| random.one_of(["eu.a", "eu.b", "eu.c"]))),
+            _ => Vec::new(),
+        };
+        settings.with_usual_queues()
+    }
+
+    /// Gives the queues and windows of leaders their default sizes.
+    pub(super) fn with_usual_queues(self) -> Self {
+        let processor = ProcessorOptions {
+            progress_interval: self.processor.progress_interval,
+            cleanup_interval: self.processor.cleanup_interval,
+            snapshot_retry_after: self.processor.snapshot_retry_after,
+            outbox_resend_after: self.processor.outbox_resend_after,
+            copies_max: self.processor.copies_max,
+            copy_bytes_per_second: self.processor.copy_bytes_per_second,
+            ..ProcessorOptions::default()
+        };
+        Self { processor, ..self }
     }
 
     /// The default options of a server, and services without faults. The cluster begins with the first three `locations`.

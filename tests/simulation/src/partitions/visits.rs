@@ -16,7 +16,7 @@ pub(crate) const ATTEMPTS_MAX: u32 = 3;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Visit {
     pub(crate) at: Instant,
-    /// False if the endpoint has answered 503.
+    /// False if the endpoint has answered 429.
     pub(crate) has_run: bool,
 }
 

@@ -167,8 +167,7 @@ fn deleting_expired_rows_leaves_room_for_requests() {
 
 #[test]
 fn a_seed_always_has_the_same_trace() {
-    // Openraft prints the time of the machine.
-    let run = || trace::record("debug,openraft=off", || Scenario::Partitions.run(0)).unwrap();
+    let run = || trace::record("debug", || Scenario::Partitions.run(0)).unwrap();
     let (first, second) = (run(), run());
     assert!(!first.1.is_empty());
     let mut lines = first.1.lines().zip(second.1.lines());

@@ -2,6 +2,7 @@
 //!
 //! - A leader retries no sooner and no more often than the policy says, and gives up only after the last attempt.
 //!   [`Visits`] counts the attempts of all leaders together.
+//! - The count of retries that a handler receives begins again when the handler has stored a step, also after a failover.
 //! - A leader runs no more attempts at once than a rule allows, and all leaders together keep its rate.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,9 +19,14 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::control::checks::Checks;
-use crate::partitions::services::catalogue::{BACK_OFF, CONCURRENCY, RATE, always_fails};
+use crate::partitions::services::catalogue::{
+    BACK_OFF, CONCURRENCY, NESTED_CONCURRENCY, RATE, always_fails, limit_key,
+};
 use crate::partitions::settings::Settings;
 use crate::partitions::visits::{ATTEMPTS_MAX, Visits};
+
+/// The journal of `Climber` has this many entries when its step is stored: the input, the step and its result.
+const CLIMBED_ENTRIES: usize = 3;
 
 /// What the leaders of all nodes have started. Clones share it.
 #[derive(Clone)]
@@ -38,6 +44,8 @@ struct State {
     leaders: Vec<mpsc::WeakSender<Effects>>,
     /// The number of failed attempts, and when the last one failed.
     failures: BTreeMap<(InvocationId, LeaderId), (u32, Instant)>,
+    /// The attempts of `Climber` that began after its step was stored.
+    climbed: BTreeMap<InvocationId, u32>,
     /// The leader of the last attempt.
     last_leaders: BTreeMap<InvocationId, LeaderId>,
     /// Invocations that a client may have resumed, which resets the count.
@@ -97,7 +105,17 @@ impl Attempts {
         {
             self.visits.excuse(id, self.lost_max);
         }
-        if let Some((count, at)) = state.failures.get(&(id, leader))
+        if service == "Climber" && CLIMBED_ENTRIES <= attempt.journal.len() {
+            let attempts = state.climbed.entry(id).or_default();
+            // The attempt that has stored the step can have failed too.
+            *attempts += 1;
+            if *attempts < attempt.retry_count {
+                let count = attempt.retry_count;
+                return Err(format!(
+                    "{id} has {count} retries in {attempts} attempts since its step"
+                ));
+            }
+        } else if let Some((count, at)) = state.failures.get(&(id, leader))
             && !state.released.contains(&id)
         {
             let waited = now() - *at;
@@ -105,11 +123,13 @@ impl Attempts {
                 return Err(format!("{id} is retried {waited:?} after failure {count}"));
             }
         }
-        let running = state.running.entry((leader, service.clone())).or_default();
-        running.retain(|handle| 0 < handle.strong_count());
-        let running = running.len() as u32 + 1;
-        if matches!(&**service, "Scoped" | "Limited") && CONCURRENCY < running {
-            return Err(format!("a leader runs {running} attempts of {service}"));
+        for (subject, limit) in limits(attempt) {
+            let running = state.running.entry((leader, subject.clone())).or_default();
+            running.retain(|handle| 0 < handle.strong_count());
+            let running = running.len() as u32 + 1;
+            if limit < running {
+                return Err(format!("a leader runs {running} attempts of {subject}"));
+            }
         }
         if service == "Limited" {
             let starts = &mut state.starts;
@@ -132,6 +152,9 @@ impl Attempts {
         {
             let (count, at) = state.failures.entry((id, leader)).or_insert((0, now()));
             (*count, *at) = (*count + 1, now());
+        } else if service == "Climber" && matches!(last, Some(Effect::Failed(_))) {
+            // The connection can break while the handler works, which then fails unnoticed.
+            self.visits.excuse(id, 1);
         }
     }
 
@@ -179,7 +202,8 @@ impl RunAttempts for Watched {
                 .invoker
                 .start(slot, attempt, delayed(effects, self.lag));
         }
-        if !matches!(&*service, "Scoped" | "Limited") && !always_fails(&service) {
+        let limits = limits(&attempt);
+        if limits.is_empty() && !always_fails(&service) {
             return self.invoker.start(slot, attempt, effects);
         }
         let attempts = self.attempts.clone();
@@ -187,7 +211,6 @@ impl RunAttempts for Watched {
         if let Err(violation) = attempts.started(leader, &attempt) {
             attempts.checks.fail(violation);
         }
-        let key = (leader, service.clone());
         let (sender, mut reported) = mpsc::channel::<Effects>(1);
         tokio::spawn(async move {
             while let Some(batch) = reported.recv().await {
@@ -202,11 +225,28 @@ impl RunAttempts for Watched {
         });
         let handle = self.invoker.start(slot, attempt, sender);
         let running = &mut self.attempts.state.lock().running;
-        running
-            .entry(key)
-            .or_default()
-            .push(handle.sender.downgrade());
+        for (subject, _) in limits {
+            let of_subject = running.entry((leader, subject)).or_default();
+            of_subject.push(handle.sender.downgrade());
+        }
         handle
+    }
+}
+
+/// The rules on concurrency that apply to an attempt: what each one counts, and its limit.
+fn limits(attempt: &Attempt) -> Vec<(String, u32)> {
+    match &*attempt.target.service {
+        service @ ("Scoped" | "Limited") => vec![(service.to_owned(), CONCURRENCY)],
+        "Nested" => {
+            let token = attempt
+                .idempotency_key
+                .as_ref()
+                .and_then(|it| it.parse().ok());
+            let [team, user] = limit_key(token.expect("the key is the token"));
+            let subjects = ["Nested".to_owned(), team.clone(), format!("{team}/{user}")];
+            subjects.into_iter().zip(NESTED_CONCURRENCY).collect()
+        }
+        _ => Vec::new(),
     }
 }
 

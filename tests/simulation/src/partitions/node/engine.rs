@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use abide_log::{BoxFuture, LogChain};
 use abide_log_server::LogServer;
-use abide_metadata::{Joined, Metadata, MetadataServer, keys};
+use abide_metadata::keys;
 use abide_partition_client::PartitionClient;
 use abide_partition_store::{PartitionReader, PartitionStores};
-use abide_processor::{PartitionManager, PartitionStatus, STATE_MACHINE_VERSION};
+use abide_processor::{ArchiveOptions, PartitionManager, PartitionStatus, STATE_MACHINE_VERSION};
 use abide_types::{Lsn, PartitionId};
 use parking_lot::Mutex;
 
 use super::machine::Machine;
 pub(crate) use super::machine::Surroundings;
-use super::member::Member;
+use super::member::Composition;
 use crate::control::hosts::HostId;
-use crate::control::node::{DataPlane, Program, node_name};
+use crate::control::node::{DataPlane, JoinedProcess, node_name};
 use crate::disk::Disk;
 use crate::random::Random;
 
@@ -128,22 +128,20 @@ impl Engine {
 }
 
 impl DataPlane for Engine {
-    fn run(
-        &self,
-        program: Program,
-        server: MetadataServer,
-        metadata: Metadata,
-        joined: Joined,
-    ) -> BoxFuture<'static, String> {
-        self.0.running.lock().metadata = Some(metadata.clone());
-        let member = Member {
-            machine: Arc::clone(&self.0),
-            program,
-            server,
-            metadata,
-            joined,
-        };
-        Box::pin(member.run())
+    fn archive(&self) -> ArchiveOptions {
+        let surroundings = &self.0.surroundings;
+        let settings = &surroundings.settings;
+        ArchiveOptions {
+            staging: self.0.directory().join("staging"),
+            destination: (settings.has_snapshots).then(|| surroundings.url("snapshots")),
+            ..settings.archive.clone()
+        }
+    }
+
+    fn run(&self, node: JoinedProcess) -> BoxFuture<'static, String> {
+        self.0.running.lock().metadata = Some(node.metadata.clone());
+        let machine = Arc::clone(&self.0);
+        Box::pin(Composition { machine, node }.run())
     }
 
     fn close_connections(&self) {

@@ -1,28 +1,29 @@
-//! Composes one process of a node that has joined the cluster, as `abide-node` does. Start at [`Member::run`].
+//! Composes one process of a node that has joined the cluster, as `abide-node` does. Start at [`Composition::run`].
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{sleep, timeout};
 use abide_invoker::{Instance, InstanceSource, Invoker, InvokerOptions};
-use abide_log::{BoxFuture, LocalLog, LogClient, LogTransport};
 use abide_log_server::{LogServer, LogService};
-use abide_metadata::{Joined, Metadata, MetadataServer, keys};
+use abide_metadata::{MetadataServer, keys};
+use abide_node_status::state::{Member, Phase};
 use abide_partition_client::instance_directory::InstanceDirectory;
-use abide_processor::{ArchiveOptions, Dependencies, PartitionManager, SnapshotRepository};
-use abide_rpc::{CallError, Fabric, SendError, Service};
+use abide_partition_store::PartitionStores;
+use abide_processor::{Dependencies, PartitionManager};
+use abide_rpc::Service;
 use abide_schema::Schema;
-use abide_types::{NodeId, NodeIncarnation, error_chain};
-use bytes::Bytes;
+use abide_types::error_chain;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use tokio::sync::{Notify, watch};
 
 use super::machine::Machine;
-use super::reports::Reports;
-use crate::control::node::Program;
+use super::reports;
+use crate::control::node::JoinedProcess;
+use crate::control::transport::WeakTransport;
 use crate::disk::OnCrash;
 use crate::log::platform;
 use crate::process::Process;
@@ -33,19 +34,16 @@ const RESTART_AFTER: Duration = Duration::from_millis(100);
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node that has joined the cluster.
-pub(super) struct Member {
+pub(super) struct Composition {
     pub(super) machine: Arc<Machine>,
-    pub(super) program: Program,
-    pub(super) server: MetadataServer,
-    pub(super) metadata: Metadata,
-    pub(super) joined: Joined,
+    pub(super) node: JoinedProcess,
 }
 
-impl Member {
+impl Composition {
     /// Returns why the node must restart.
     pub(super) async fn run(self) -> String {
         let machine = &self.machine;
-        let process = Process::new(self.joined.node);
+        let process = Process::new(self.node.joined.node);
         machine.running.lock().process = Some(process.clone());
         let failed = Arc::new(Notify::new());
         let fail: OnCrash = {
@@ -72,104 +70,83 @@ impl Member {
         }
     }
 
-    fn own(&self) -> NodeIncarnation {
-        NodeIncarnation {
-            node: self.joined.node,
-            generation: self.joined.generation,
-        }
-    }
-
     /// Returns when the process has to end.
     async fn serve(&self, log_server: Arc<LogServer>, fail: OnCrash) {
         let (host, surroundings) = (self.machine.host, &self.machine.surroundings);
-        let fabric = self.program.fabric(&self.joined);
-        let log = self.serve_log(&fabric, &log_server);
-        (self.program).start_controller(&fabric, &self.server, &self.metadata);
-        let view = Arc::clone(&self.metadata.watch().borrow());
-        let schema = watch::Sender::new(surroundings.schema_in(&view));
-        let partitions =
-            self.start_partitions(&fabric, log, log_server.clone(), schema.subscribe(), fail);
+        let (program, state) = (&self.node.program, &self.node.state);
+        let stores = self.machine.open_stores();
+        let member = self.node.start_member(Some((&log_server, &stores)));
+        self.serve_log(member, &log_server);
+        let schema = watch::Sender::new(surroundings.schema_in(&member.metadata.view()));
+        let partitions = self.start_partitions(member, stores, schema.subscribe(), fail);
+        member.processors.get_or_init(|| partitions.clone());
         self.machine.running.lock().partitions = Some(partitions.clone());
-        let reports = Reports {
-            own: self.own(),
-            metadata: &self.metadata,
-            fabric: &fabric,
-        };
+        state.enter(Phase::Alive);
         let version = *self.machine.version.lock();
         let stop = Arc::clone(&self.machine.running.lock().stop);
         let stopped = async {
             stop.notified().await;
-            reports.leave().await;
+            state.enter(Phase::Stopping);
+            reports::leave(member).await;
             // The process ends in any case.
             let _ = timeout(STOP_TIMEOUT, partitions.stop()).await;
         };
         let work = async {
             tokio::join!(
                 biased;
-                self.program.accept(&fabric),
+                program.accept(&member.fabric),
                 self.follow_releases(&schema, &partitions),
-                reports.support(version),
-                reports.replicas(&partitions, &self.machine),
+                reports::support(member, version),
+                reports::replicas(member, &self.machine),
                 surroundings.ingress.serve(host, partitions.router()),
             )
         };
         tokio::select! {
             biased;
-            () = self.program.connect(&fabric, &self.metadata) => {}
+            () = program.connect(member) => {}
             _ = work => {}
             () = stopped => {}
         }
     }
 
     /// Connects the log server to the other nodes.
-    fn serve_log(&self, fabric: &Arc<Fabric>, server: &Arc<LogServer>) -> Arc<LogClient> {
-        let transport: Arc<dyn LogTransport> = Arc::new(WeakTransport(Arc::downgrade(fabric)));
-        let local: Arc<dyn LocalLog> = server.clone();
-        let log = LogClient::new(self.joined.node, transport.clone(), Some(local));
-        let service = LogService::new(log.clone(), Some(server.clone()), transport);
-        let views = self.metadata.watch();
+    fn serve_log(&self, member: &Member, server: &Arc<LogServer>) {
+        let transport = WeakTransport::of(&member.fabric);
+        let service = LogService::new(member.log.clone(), Some(server.clone()), transport);
+        let views = member.metadata.watch();
         service.check_epochs(Arc::new(move |partition| {
             let view = views.borrow();
             let entry = view.partition_table.partitions.get(&partition);
             entry.map_or_else(Default::default, |entry| entry.epoch)
         }));
-        fabric.register(Service::Log, service);
+        member.fabric.register(Service::Log, service);
         platform::use_formats(server, &self.machine.random);
-        log
     }
 
     fn start_partitions(
         &self,
-        fabric: &Arc<Fabric>,
-        log: Arc<LogClient>,
-        log_server: Arc<LogServer>,
+        member: &Member,
+        stores: Arc<PartitionStores>,
         schema: watch::Receiver<Arc<Schema>>,
         fail: OnCrash,
     ) -> Arc<PartitionManager> {
         let surroundings = &self.machine.surroundings;
-        let settings = &surroundings.settings;
-        let archive = ArchiveOptions {
-            staging: self.machine.directory().join("staging"),
-            destination: settings
-                .has_snapshots
-                .then(|| surroundings.url("snapshots")),
-            ..settings.archive.clone()
-        };
+        let (settings, log_server) = (&surroundings.settings, member.log_server.clone());
         let options = InvokerOptions {
             dialer: Some(surroundings.streams.dialer(self.machine.host)),
             ..settings.invoker.clone()
         };
         let invoker = Invoker::new(options, schema.clone());
         let dependencies = Dependencies {
-            node: self.own(),
+            node: member.incarnation(),
             partitions: settings.partitions,
-            fabric: fabric.clone(),
-            metadata: self.metadata.clone(),
-            log,
+            fabric: member.fabric.clone(),
+            metadata: member.metadata.clone(),
+            log: member.log.clone(),
             schema,
             options: settings.processor.clone(),
-            archive: SnapshotRepository::open(archive).expect("the destination is a directory"),
-            disk_full: Arc::new(move || log_server.status().is_full),
+            archive: Arc::clone(&self.node.snapshots),
+            disk_full: Arc::new(move || log_server.as_ref().is_some_and(|it| it.status().is_full)),
             fatal: Arc::new(move |reason| {
                 tracing::warn!(reason, "fatal error of a partition store");
                 fail();
@@ -178,7 +155,6 @@ impl Member {
         let attempts = surroundings
             .attempts
             .watch(invoker.clone(), settings.effects_lag);
-        let stores = self.machine.open_stores();
         let partitions = PartitionManager::start(dependencies, Some((stores, attempts)));
         let directory = InstanceDirectory::new(partitions.router());
         invoker.follow_instances(Arc::new(Instances(directory)));
@@ -192,7 +168,7 @@ impl Member {
         partitions: &PartitionManager,
     ) {
         let publish = async {
-            let (mut views, mut known) = (self.metadata.watch(), None);
+            let (mut views, mut known) = (self.node.metadata.watch(), None);
             loop {
                 let view = Arc::clone(&views.borrow_and_update());
                 let version = view.raw(keys::SCHEMA).map(|stored| stored.version);
@@ -205,13 +181,14 @@ impl Member {
             }
         };
         let parts = abide_ramps::Parts {
-            metadata: self.metadata.clone(),
+            metadata: self.node.metadata.clone(),
             client: partitions.router(),
             figures: Arc::clone(partitions.figures()),
             // The simulated endpoint has no discovery.
             contact: Box::new(|_| Box::pin(async { Ok(()) })),
         };
-        let ramps = abide_ramps::follow(parts, schema.subscribe(), || self.server.is_leader());
+        let leads = || (self.node.state.server.get()).is_some_and(MetadataServer::is_leader);
+        let ramps = abide_ramps::follow(parts, schema.subscribe(), leads);
         tokio::join!(biased; publish, ramps);
     }
 }
@@ -234,31 +211,5 @@ impl InstanceSource for Instances {
             Some((instances.collect(), subscription))
         });
         lists.boxed()
-    }
-}
-
-/// Carries the messages of the log. The reference is weak, because the connections have the log service.
-struct WeakTransport(Weak<Fabric>);
-
-impl LogTransport for WeakTransport {
-    fn send(&self, to: NodeId, payload: Bytes) -> Result<(), SendError> {
-        let fabric = self.0.upgrade().ok_or(SendError::Unreachable)?;
-        fabric.send(to, Service::Log, payload)
-    }
-
-    fn call(
-        &self,
-        to: NodeId,
-        payload: Bytes,
-        deadline: Duration,
-    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
-        Box::pin(async move {
-            let fabric = self.0.upgrade().ok_or(CallError::Unreachable)?;
-            fabric.call(to, Service::Log, payload, deadline).await
-        })
-    }
-
-    fn connection(&self, to: NodeId) -> Option<u64> {
-        self.0.upgrade()?.connection(to)
     }
 }

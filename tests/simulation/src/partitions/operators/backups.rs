@@ -1,29 +1,45 @@
 //! The commands `abidectl backup create` and `abidectl backup restore`, between which all machines are lost.
 //!
-//! The new cluster must know everything that clients were told before the backup. Start at [`restore_backup`].
+//! The new cluster must know everything that clients were told before the backup, and each call between handlers must
+//! take effect once. Start at [`restore_backup`].
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use abide_log::BoxFuture;
-use abide_processor::backup::{Order, back_up, plan_restore};
+use abide_metadata::{Metadata, PartitionTable};
+use abide_node_operations::commit;
 use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
-use abide_snapshots::{BackupManifest, Destination, StoreSettings, new_id};
-use abide_types::error_chain;
-use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use abide_rpc::proto::snapshots::backup_progress::Step;
+use abide_rpc::proto::snapshots::snapshots_client::SnapshotsClient;
+use abide_rpc::proto::snapshots::{CreateBackupRequest, PlanRestoreRequest};
+use futures::FutureExt as _;
+use tonic::Status;
 
 use super::waits::{MOVED_MAX, wait_until_complete};
 use crate::control::cluster::ControlPlane;
+use crate::control::ctl::Ctl;
+use crate::control::hosts::HostId;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
+use crate::partitions::scenario::run_settled;
+use crate::partitions::settings::Settings;
 use crate::world::Violation;
 
-/// A backup starts again at most four times.
-const CREATED_MAX: Duration = Duration::from_secs(60);
+/// How many milliseconds packets are delayed. A node counts as failed only after a longer silence.
+const DELAY_MS: std::ops::Range<u64> = 300..700;
+/// After this time, a node with empty disks answers operators.
+const STARTED_AFTER: Duration = Duration::from_millis(200);
 /// After this time, the clients have received all results of nodes that were lost.
 const RESULTS_RECEIVED: Duration = Duration::from_millis(10);
+
+/// Runs one seed of the scenario `backups`: a backup of four partitions during a failover, and its restore.
+///
+/// # Errors
+/// A rule did not hold, or code panicked.
+pub fn run(seed: u64) -> Result<(), Violation> {
+    let settings = Settings::sized(seed, 3, 4).with_usual_queues();
+    run_settled(settings, restore_backup)
+}
 
 /// Creates backups while clients call the cluster, loses all machines, and restores the last backup to new ones.
 ///
@@ -53,58 +69,102 @@ pub fn restore_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
     wait_until_complete(cluster, parts, MOVED_MAX)
 }
 
-fn create_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<BackupManifest, Violation> {
+/// Returns the ID of a backup during which leaders have probably changed.
+fn create_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<String, Violation> {
     cluster.settle(RECOVERY_MAX)?;
-    let host = cluster.random().index(cluster.count());
+    let leader = cluster.metadata_leader().unwrap_or(0);
+    let host = (leader + 1 + cluster.random().index(cluster.count() - 1)) % cluster.count();
     tracing::info!(host, "create a backup");
-    let router = parts.engines[host].router();
-    let router = router.ok_or_else(|| Violation("the node is not ready".to_owned()))?;
-    let destination = Destination::open(
-        &parts.surroundings.url("backups"),
-        &StoreSettings::default(),
-    );
-    let destination = destination.map_err(|error| Violation(error_chain(&error)))?;
-    let backup = Arc::new(Mutex::new(None));
-    let created = backup.clone();
     parts.clients.begin_backup();
-    cluster.begin_command(host, |metadata| async move {
-        let (progress, mut steps) = mpsc::channel(1);
-        tokio::spawn(async move { while steps.recv().await.is_some() {} });
-        let order = Order {
-            id: new_id(),
-            destination,
-            key: None,
-            is_scheduled: false,
-        };
-        let creation: BoxFuture<'_, _> = Box::pin(back_up(&metadata, &router, &order, &progress));
-        *created.lock() = Some(creation.await);
-    });
-    if cluster.random().chance(0.5) {
-        // The backup starts again if this node led a partition.
-        let pause = cluster.random().millis(0..400);
-        cluster.run_for(pause)?;
-        let other = (host + 1) % cluster.count();
-        cluster.kill(other);
-        cluster.start(other);
+    parts.clients.begin_relays();
+    cluster.run_for(Duration::from_millis(100))?;
+    let backup = cluster.begin(create(cluster.ctl(host), parts.surroundings.url("backups")));
+    match cluster.random().index(4) {
+        0 => {}
+        1 => {
+            // The backup starts again if this node led a partition.
+            let pause = cluster.random().millis(0..400);
+            cluster.run_for(pause)?;
+            let other = (host + 1) % cluster.count();
+            cluster.kill(other);
+            cluster.start(other);
+        }
+        _ => change_leaders_before_cuts(cluster, host, leader)?,
     }
-    cluster.wait("no backup was created", CREATED_MAX, |_| {
-        backup.lock().is_some()
-    })?;
-    let backup = backup.lock().take();
-    let backup = backup.ok_or_else(|| Violation("the backup was interrupted".to_owned()))?;
-    backup.map_err(|error| Violation(format!("no backup: {}", error_chain(&error))))
+    let id = cluster.finish(backup)?;
+    id.map_err(|error| Violation(format!("no backup: {}", error.message())))
 }
 
-/// Creates a cluster from a backup, as `abidectl` does.
-fn restore(
+/// Gives all partitions new leaders after their holds, while the answers to `coordinator` are delayed. Then its requests
+/// for the cuts reach one node late, so that the partitions have time to exchange messages between their cuts.
+fn change_leaders_before_cuts(
     cluster: &mut ControlPlane,
-    parts: &Parts,
-    backup: BackupManifest,
+    coordinator: HostId,
+    via: HostId,
 ) -> Result<(), Violation> {
+    let others: Vec<HostId> = (0..cluster.count())
+        .filter(|it| *it != coordinator)
+        .collect();
+    let [first, second] = [(); 2].map(|()| cluster.random().millis(DELAY_MS));
+    let late = others[cluster.random().index(others.len())];
+    for other in &others {
+        cluster.set_cut(*other, coordinator, true);
+    }
+    cluster.run_for(first / 4)?;
+    cluster.operate(via, renew_epochs)?;
+    cluster.run_for(first)?;
+    cluster.set_cut(coordinator, late, true);
+    for other in &others {
+        cluster.set_cut(*other, coordinator, false);
+    }
+    cluster.run_for(second)?;
+    cluster.set_cut(coordinator, late, false);
+    Ok(())
+}
+
+/// Lets each leader take over again, as the controller does after a failed takeover. The command for it would wait for the
+/// delayed status of the coordinator.
+async fn renew_epochs(metadata: Metadata) {
+    let renew = |table: &mut PartitionTable| {
+        for entry in table.partitions.values_mut() {
+            entry.epoch = entry.epoch.next();
+        }
+        Ok(true)
+    };
+    // Without new leaders, the backup must be correct too.
+    let _ = commit::change(&metadata, renew).boxed().await;
+}
+
+/// `abidectl backup create`. Returns the ID.
+async fn create(ctl: Ctl, url: String) -> Result<String, Status> {
+    let request = CreateBackupRequest { url };
+    let steps = ctl.call(|to| async { SnapshotsClient::new(to).create_backup(request).await });
+    let mut steps = steps.await?;
+    while let Some(progress) = steps.message().await? {
+        match progress.step {
+            Some(Step::Done(backup)) => return Ok(backup.id),
+            Some(Step::Failed(reason)) => return Err(Status::aborted(reason)),
+            _ => {}
+        }
+    }
+    Err(Status::aborted("the node has sent no result"))
+}
+
+/// `abidectl backup restore`, which creates a cluster from a backup.
+fn restore(cluster: &mut ControlPlane, parts: &Parts, id: String) -> Result<(), Violation> {
     let host = cluster.random().index(cluster.count());
     tracing::info!(host, "restore the backup");
-    let plan = plan_restore(&parts.surroundings.url("backups"), backup, None);
-    let plan = plan.map_err(|error| Violation(error_chain(&error)))?;
+    cluster.start_all();
+    cluster.run_for(STARTED_AFTER)?;
+    let request = PlanRestoreRequest {
+        url: parts.surroundings.url("backups"),
+        id,
+        ..PlanRestoreRequest::default()
+    };
+    let ctl = cluster.ctl(host);
+    let plan = ctl.call(|to| async { SnapshotsClient::new(to).plan_restore(request).await });
+    let plan = cluster.ask(plan)?;
+    let plan = plan.map_err(|error| Violation(format!("no restore: {}", error.message())))?;
     let documents = plan.documents.into_iter().map(|document| FirstDocument {
         key: document.key,
         value: document.value,
@@ -116,6 +176,5 @@ fn restore(
         documents: documents.collect(),
         ..ProvisionSpec::default()
     };
-    cluster.start_all();
     cluster.provision(host, spec)
 }

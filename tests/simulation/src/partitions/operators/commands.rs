@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use abide_clock::sleep;
-use abide_log::BoxFuture;
-use abide_metadata::{ClusterDocument, Metadata, NodeState, Nodes, Replication, Txn};
+use abide_metadata::NodeState;
+use abide_rpc::proto::operations::change_node::Change;
 
 use super::backups::restore_backup;
 use super::machines::replace_machine;
 use super::recover_logs::recover_logs;
-use super::waits::{MOVED_MAX, RETRY_AFTER, wait_until_complete};
+use super::requests::{Answer, Command, wait_for_drain, wait_for_replication, wait_for_status};
+use super::waits::{MOVED_MAX, wait_until_complete};
 use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
 use crate::control::node::node_name;
@@ -32,30 +32,20 @@ pub(crate) fn operate(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
         2 if 3 < cluster.count() => drain(cluster, parts, host),
         3 => rebuild_stores(cluster, parts, host),
         4 => recover_logs(cluster, parts, host),
-        _ => change_replication(cluster, parts),
+        _ => change_replication(cluster, parts, host),
     }
 }
 
 /// Runs a random command while nodes fail. It may be interrupted.
 pub(crate) fn operate_amid_faults(cluster: &mut ControlPlane, parts: &Parts) {
-    let (host, node) = (
-        cluster.random().index(cluster.count()),
-        node_name(cluster.random().index(cluster.count())),
-    );
-    match cluster.random().index(4) {
-        0 => replace_disks(cluster, parts, host),
-        1 => {
-            let replication = random_replication(cluster);
-            let change = move |metadata: &Metadata| with_replication(metadata, replication);
-            cluster.begin_command(host, |metadata| commit(metadata, change));
-        }
-        index => {
-            let state = [NodeState::Draining, NodeState::Active][index - 2];
-            tracing::info!(node, ?state, "change the state of a node");
-            let change = move |metadata: &Metadata| with_state(metadata, &node, state);
-            cluster.begin_command(host, |metadata| commit(metadata, change));
-        }
-    }
+    let [host, other] = [(); 2].map(|()| cluster.random().index(cluster.count()));
+    let command = match cluster.random().index(4) {
+        0 => return replace_disks(cluster, parts, host),
+        1 => random_replication(cluster),
+        2 => Command::node(Change::Drain, other),
+        _ => Command::node(Change::Activate, other),
+    };
+    cluster.send_command(command.send(&cluster.ctl(host)));
 }
 
 /// Replaces the disks of a node's logs and partition stores with empty ones, if any machine can be lost.
@@ -69,18 +59,18 @@ fn replace_disks(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
     }
 }
 
-/// Lets all nodes participate again. The document is written in any case, so that a drain that is still on its way fails.
+/// Waits for the commands that are still on their way, and lets all nodes participate again.
 pub(crate) fn end_drains(cluster: &mut ControlPlane) -> Result<(), Violation> {
-    cluster.abort_commands();
-    change(cluster, |metadata| {
-        let mut nodes = Nodes::clone(&metadata.view().nodes);
-        for entry in nodes.nodes.values_mut() {
-            if entry.state == NodeState::Draining {
-                entry.state = NodeState::Active;
-            }
+    cluster.finish_commands()?;
+    cluster.settle(RECOVERY_MAX)?;
+    let view = cluster.checks().newest_view();
+    for host in 0..cluster.count() {
+        let entry = view.nodes.by_name(&node_name(host));
+        if entry.is_some_and(|(_, entry)| entry.state == NodeState::Draining) {
+            Command::node(Change::Activate, host).insist(cluster, 0)?;
         }
-        Txn::new().replace(&nodes)
-    })
+    }
+    Ok(())
 }
 
 /// Deletes the partition stores of a node, which copies them from the others.
@@ -128,82 +118,38 @@ fn recover_metadata(
     // An outdated survivor can restore a drain that had ended.
     cluster.settle(MOVED_MAX)?;
     end_drains(cluster)?;
-    wait_until_complete(cluster, parts, MOVED_MAX)
+    wait_until_complete(cluster, parts, MOVED_MAX)?;
+    wait_for_status(cluster, survivor, |it| it.code.starts_with("metadata-"))
 }
 
 /// Moves everything away from a node, and then lets it participate again.
 fn drain(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), Violation> {
     tracing::info!(host, "drain");
-    let name = node_name(host);
-    set_state(cluster, &name, NodeState::Draining)?;
-    cluster.wait("a drained node keeps replicas", MOVED_MAX, |cluster| {
-        cluster.view(0).is_some_and(|view| {
-            let drained = view.nodes.by_name(&name).map(|(node, _)| node);
-            let mut entries = view.partition_table.partitions.values();
-            drained.is_some_and(|node| entries.all(|entry| !entry.replicas.contains(&node)))
-        })
-    })?;
-    set_state(cluster, &name, NodeState::Active)?;
-    wait_until_complete(cluster, parts, MOVED_MAX)
-}
-
-fn set_state(cluster: &mut ControlPlane, name: &str, state: NodeState) -> Result<(), Violation> {
-    let name = name.to_owned();
-    change(cluster, move |metadata| with_state(metadata, &name, state))
-}
-
-fn with_state(metadata: &Metadata, name: &str, state: NodeState) -> Txn {
-    let mut nodes = Nodes::clone(&metadata.view().nodes);
-    let found = nodes.by_name(name).map(|(node, _)| node);
-    let entry = found.and_then(|node| nodes.nodes.get_mut(&node));
-    if let Some(entry) = entry {
-        entry.state = state;
+    let via = cluster.random().index(cluster.count());
+    let drain = Command::node(Change::Drain, host).send(&cluster.ctl(via));
+    if cluster.ask(drain)? == Answer::Accepted {
+        wait_for_drain(cluster, via, &node_name(host))?;
     }
-    Txn::new().replace(&nodes)
-}
-
-fn change_replication(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    let replication = random_replication(cluster);
-    change(cluster, move |metadata| {
-        with_replication(metadata, replication)
-    })?;
-    cluster.run_for(Duration::from_secs(5))?;
+    Command::node(Change::Activate, host).insist(cluster, via)?;
     wait_until_complete(cluster, parts, MOVED_MAX)
 }
 
-/// The number of replicas and the write quorum. Zero is the default.
-fn random_replication(cluster: &ControlPlane) -> (u8, u8) {
-    let (replicas, write_quorum) = [(3, 2), (3, 3), (2, 2), (0, 0)][cluster.random().index(4)];
-    tracing::info!(replicas, write_quorum, "change the replication");
-    (replicas, write_quorum)
-}
-
-fn with_replication(metadata: &Metadata, (replicas, write_quorum): (u8, u8)) -> Txn {
-    let cluster = metadata.view().cluster.clone();
-    let mut cluster = cluster.map_or_else(Default::default, |found| ClusterDocument::clone(&found));
-    cluster.replication = Replication {
-        replicas,
-        write_quorum,
-        ..cluster.replication
-    };
-    Txn::new().replace(&cluster)
-}
-
-/// Commits a change of the metadata while the cluster is healthy.
-fn change(
+fn change_replication(
     cluster: &mut ControlPlane,
-    change: impl Fn(&Metadata) -> Txn + Send + 'static,
+    parts: &Parts,
+    via: HostId,
 ) -> Result<(), Violation> {
-    cluster.operate(0, |metadata| commit(metadata, change))
+    random_replication(cluster).insist(cluster, via)?;
+    // A new log server may never overtake busy clients.
+    if parts.settings().catches_up_slowly() {
+        cluster.run_for(Duration::from_secs(5))?;
+    } else {
+        wait_for_replication(cluster, via)?;
+    }
+    wait_until_complete(cluster, parts, MOVED_MAX)
 }
 
-/// Commits a change of the metadata, and repeats it until it succeeds.
-async fn commit(metadata: Metadata, change: impl Fn(&Metadata) -> Txn + Send + 'static) {
-    loop {
-        let commit: BoxFuture<'_, _> = Box::pin(metadata.commit(change(&metadata)));
-        match commit.await {
-            Ok(_) => return,
-            Err(_) => sleep(RETRY_AFTER).await,
-        }
-    }
+fn random_replication(cluster: &ControlPlane) -> Command {
+    let (replicas, write_quorum) = cluster.random().one_of([(3, 2), (3, 3), (2, 2), (0, 0)]);
+    Command::Replication(replicas, write_quorum)
 }

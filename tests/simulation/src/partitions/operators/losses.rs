@@ -126,14 +126,11 @@ fn recover_from(
                 .salvaged()
                 .to_vec()
         };
-        let (before, asked) = (recoveries().len(), parts.engines.clone());
+        let (before, ctl) = (recoveries().len(), cluster.ctl(hosts[0]));
         let stored = engines[0]
             .on_disk(partition)
             .max(engines[1].on_disk(partition));
-        let order = move |metadata| async move {
-            recover(&metadata, &asked, partition).await;
-        };
-        cluster.begin_command(hosts[0], order);
+        cluster.ask(async move { recover(&ctl, partition).await })?;
         cluster.wait("a log was not recovered", RECOVERY_MAX, |_| {
             before < recoveries().len()
         })?;

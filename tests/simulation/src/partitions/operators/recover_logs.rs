@@ -6,17 +6,17 @@
 use std::time::Duration;
 
 use abide_clock::sleep;
-use abide_controller::recover_logs::{NodeStatuses, order, survey};
 use abide_metadata::{Document as _, Metadata, PartitionTable, Txn, View, keys};
-use abide_processor::{PartitionRole, PartitionStatus};
-use abide_rpc::CallError;
-use abide_rpc::proto::cluster::{NodeStatus, ReplicaStatus};
-use abide_rpc::proto::recovery::{LogSurvey, RecoverLog};
+use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
+use abide_rpc::proto::recovery::{LogSurvey, RecoverLog, SurveyLogs};
 use abide_types::{NodeId, PartitionId};
+use futures::{FutureExt as _, TryFutureExt as _};
 
 use super::machines::replace_machine;
+use super::requests::wait_for_status;
 use super::waits::{MOVED_MAX, RETRY_AFTER, wait_for, wait_until_complete, wait_until_idle};
 use crate::control::cluster::ControlPlane;
+use crate::control::ctl::{Call, Ctl};
 use crate::control::hosts::HostId;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::partitions::node::engine::Engine;
@@ -72,16 +72,21 @@ fn lose_others(
         parts.engines[host].wipe();
     }
     cluster.start_all();
-    let (engines_asked, partitions) = (parts.engines.clone(), cluster.partitions());
+    // The recovery would give up the records of a node that has not started yet.
+    cluster.wait("a node did not start", RECOVERY_MAX, |_| {
+        parts.engines.iter().all(|it| it.router().is_some())
+    })?;
+    let (ctl, partitions) = (cluster.ctl(survivor), cluster.partitions());
     cluster.operate(survivor, move |metadata| async move {
         for partition in (0..partitions).map(PartitionId) {
-            let leader = recover(&metadata, &engines_asked, partition).await;
+            let leader = recover(&ctl, partition).await;
             if let Some(leader) = leader.filter(|_| moves) {
                 move_leader(&metadata, partition, leader).await;
             }
         }
     })?;
     wait_until_complete(cluster, parts, MOVED_MAX)?;
+    wait_for_status(cluster, survivor, |it| it.advice.contains("recover logs"))?;
     parts.clients.set_pace(Pace::Slow);
     Ok(())
 }
@@ -101,38 +106,40 @@ fn is_recoverable(view: &View, engines: &[Engine], victims: [HostId; 2]) -> bool
 
 /// Confirms what the recovery of a log would lose, until it is ordered. Returns the new leader, or `None` if the log has a
 /// quorum.
-pub(super) async fn recover(
-    metadata: &Metadata,
-    engines: &[Engine],
-    partition: PartitionId,
-) -> Option<NodeId> {
+pub(super) async fn recover(ctl: &Ctl, partition: PartitionId) -> Option<NodeId> {
     loop {
-        let view = metadata.view();
-        let statuses = statuses(&view, engines);
-        let found = survey(&view, partition, &statuses);
-        let LogSurvey {
-            version,
-            kept,
-            known,
-            ..
-        } = found.filter(|log| log.stuck)?;
-        let request = RecoverLog {
-            partition: partition.0.into(),
-            version,
-            kept,
-        };
-        match order(metadata, &request, &statuses, |_| true).await {
-            Ok((epoch, leader)) => {
-                tracing::info!(%partition, kept, known, %epoch, %leader, "recovery ordered");
-                return Some(leader);
+        let ordered = match survey_logs(ctl, vec![partition.0.into()]).await {
+            Ok(logs) => {
+                let log = logs.into_iter().find(|log| log.stuck)?;
+                let request = RecoverLog {
+                    partition: log.partition,
+                    version: log.version,
+                    kept: log.kept,
+                };
+                tracing::info!(%partition, log.kept, log.known, "order a recovery");
+                let order = ctl.call(move |to| async move {
+                    RecoveryClient::new(to).go_on_with_log(request).await
+                });
+                order.await
             }
-            Err(error) => tracing::info!(%partition, %error, "no recovery"),
+            Err(error) => Err(error),
+        };
+        match ordered {
+            Ok(ordered) => return Some(NodeId(ordered.leader)),
+            Err(error) => tracing::info!(%partition, error = error.message(), "no recovery"),
         }
         sleep(RETRY_AFTER).await;
     }
 }
 
-/// Moves the leader to another replica.
+/// The first request of `abidectl recover logs`, which shows what is left of some logs, or else of all.
+pub(crate) fn survey_logs(ctl: &Ctl, partitions: Vec<u32>) -> Call<Vec<LogSurvey>> {
+    let request = SurveyLogs { partitions };
+    let survey = ctl.call(|to| async { RecoveryClient::new(to).logs(request).await });
+    survey.map_ok(|survey| survey.logs).boxed()
+}
+
+/// Moves the leader to another replica, as the controller may. The command for it would reject an empty replica.
 async fn move_leader(metadata: &Metadata, partition: PartitionId, from: NodeId) {
     loop {
         let stored = metadata.read(keys::PARTITION_TABLE).await;
@@ -149,43 +156,5 @@ async fn move_leader(metadata: &Metadata, partition: PartitionId, from: NodeId) 
             }
         }
         sleep(RETRY_AFTER).await;
-    }
-}
-
-/// What the nodes answer to an operator.
-fn statuses(view: &View, engines: &[Engine]) -> NodeStatuses {
-    let partitions: Vec<PartitionId> = view.partition_table.partitions.keys().copied().collect();
-    let status = |name: &str| {
-        let engine = engines.iter().find(|engine| engine.name() == name)?;
-        let server = engine.log_server()?;
-        let logs = partitions
-            .iter()
-            .map(|partition| server.log_status(*partition));
-        let replicas = engine.statuses().into_iter();
-        Some(NodeStatus {
-            logs: logs.collect(),
-            replicas: replicas.map(replica).collect(),
-            ..NodeStatus::default()
-        })
-    };
-    let members = view.nodes.members();
-    let statuses = members.map(|(node, entry)| {
-        let status = status(&entry.name).ok_or(CallError::Unreachable);
-        (node, status)
-    });
-    statuses.collect()
-}
-
-fn replica((partition, status): (PartitionId, PartitionStatus)) -> ReplicaStatus {
-    let state = match status.role {
-        PartitionRole::Rebuilding => "rebuilding",
-        PartitionRole::Stopped => "stopped",
-        _ => "active",
-    };
-    ReplicaStatus {
-        partition: partition.0.into(),
-        state: state.to_owned(),
-        applied: status.applied.0,
-        ..ReplicaStatus::default()
     }
 }

@@ -31,6 +31,10 @@ pub(crate) const BACK_OFF: Duration = Duration::from_millis(100);
 pub(crate) const LONG_BACK_OFF: Duration = Duration::from_millis(700);
 /// The scope of `Scoped`.
 pub(crate) const SCOPE: &str = "tenant";
+/// The scope of `Nested`.
+pub(crate) const NESTED_SCOPE: &str = "company";
+/// The concurrent attempts in this scope, with the same first part of the limit key, and with the same limit key.
+pub(crate) const NESTED_CONCURRENCY: [u32; 3] = [3, 2, 1];
 /// The concurrent attempts of `Scoped`, and of `Limited`.
 pub(crate) const CONCURRENCY: u32 = 2;
 /// The starts of `Limited` in a second, and at once.
@@ -38,7 +42,15 @@ pub(crate) const RATE: (u32, u32) = (6, 2);
 
 /// Whether the attempts of a service fail until they are used up.
 pub(crate) fn always_fails(service: &str) -> bool {
-    matches!(service, "Flaky" | "Doomed" | "Patient")
+    matches!(service, "Flaky" | "Doomed" | "Patient" | "Climber")
+}
+
+/// The two parts of the limit key of the call of `Nested` with this token.
+pub(crate) fn limit_key(token: u32) -> [String; 2] {
+    [
+        format!("team{}", token / 3 % 2),
+        format!("user{}", token % 2),
+    ]
 }
 
 /// The registered services.
@@ -62,6 +74,10 @@ pub(crate) fn schema(settings: &Settings) -> Schema {
     let uri = format!("registry://{REGISTERED_AS}/");
     let limited = json!([{"name": "Limited", "ty": "SERVICE", "handlers": [{"name": "run"}]}]);
     let schema = with_deployment(&schema, settings, uri, limited);
+    // It has a deployment of its own, because a move would reset the count of its attempts.
+    let uri = format!("http://{}:{}/climber/", ADDRESS.0, ADDRESS.1);
+    let climber = json!([failing("Climber", BACK_OFF, "KILL")]);
+    let schema = with_deployment(&schema, settings, uri, climber);
     let changes = ServiceChanges {
         state_retention: Some(Some(RETENTION)),
         ..ServiceChanges::default()
@@ -81,20 +97,27 @@ pub(crate) fn with_standby(
     (registered.expect("the address is new").0, options.id)
 }
 
-/// The rules of `Scoped` and, if all nodes support such rules, of `Limited`.
+/// The rules of `Scoped` and, if all nodes support such rules, of `Limited` and `Nested`.
 pub(crate) fn rules(settings: &Settings) -> RuleBook {
     let concurrency = Limits {
         concurrency: NonZeroU32::new(CONCURRENCY),
         ..Limits::default()
     };
-    let mut rules = vec![(SCOPE, concurrency.clone())];
+    let mut rules = vec![(SCOPE.to_owned(), concurrency.clone())];
     if settings.has_all_jobs() {
         let limits = Limits {
             rate: format!("{}/second", RATE.0).parse().ok(),
             burst: NonZeroU32::new(RATE.1),
             ..concurrency
         };
-        rules.push(("service:Limited", limits));
+        rules.push(("service:Limited".to_owned(), limits));
+        for (depth, concurrency) in NESTED_CONCURRENCY.into_iter().enumerate() {
+            let limits = Limits {
+                concurrency: NonZeroU32::new(concurrency),
+                ..Limits::default()
+            };
+            rules.push((NESTED_SCOPE.to_owned() + &"/*".repeat(depth), limits));
+        }
     }
     let changes = rules.into_iter().map(|(pattern, limits)| RuleChange {
         pattern: pattern.parse().expect("the pattern is constant"),
@@ -107,38 +130,42 @@ pub(crate) fn rules(settings: &Settings) -> RuleBook {
     book.expect("the changes have no conditions")
 }
 
+/// A service whose invocations end after [`ATTEMPTS_MAX`] failures.
+fn failing(name: &str, back_off: Duration, on_max_attempts: &str) -> Value {
+    json!({
+        "name": name, "ty": "SERVICE", "handlers": [{"name": "run"}],
+        "retryPolicyInitialInterval": back_off.as_millis(),
+        "retryPolicyMaxInterval": 4 * back_off.as_millis(),
+        "retryPolicyMaxAttempts": ATTEMPTS_MAX,
+        "retryPolicyOnMaxAttempts": on_max_attempts,
+    })
+}
+
 fn services() -> Value {
-    let failing = |name: &str, back_off: Duration, on_max_attempts: &str| {
-        json!({
-            "name": name, "ty": "SERVICE", "handlers": [{"name": "run"}],
-            "retryPolicyInitialInterval": back_off.as_millis(),
-            "retryPolicyMaxInterval": 4 * back_off.as_millis(),
-            "retryPolicyMaxAttempts": ATTEMPTS_MAX,
-            "retryPolicyOnMaxAttempts": on_max_attempts,
-        })
-    };
     json!([
-            {"name": "Programs", "ty": "SERVICE", "handlers": [
-                {"name": "run"}, {"name": "undoable"}, {"name": "complete"}, {"name": "tick"}, {"name": "scatter"},
-            ]},
-            {"name": "List", "ty": "VIRTUAL_OBJECT", "handlers": [
-                {"name": "append", "ty": "EXCLUSIVE"}, {"name": "items", "ty": "SHARED"},
-            ]},
-            {"name": "Vote", "ty": "WORKFLOW", "handlers": [
-                {"name": "run", "ty": "WORKFLOW"}, {"name": "cast", "ty": "SHARED"},
-            ]},
-            {"name": "Receipt", "ty": "WORKFLOW", "handlers": [
-                {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": RETENTION.as_millis()},
-            ]},
-            {"name": "Session", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "touch", "ty": "EXCLUSIVE"}]},
-            {"name": "Page", "ty": "VIRTUAL_OBJECT", "handlers": [
-                {"name": "edit", "ty": "EXCLUSIVE", "journalRetention": 0}, {"name": "read", "ty": "SHARED"},
-            ]},
-            {"name": "Scoped", "ty": "SERVICE", "handlers": [{"name": "run"}]},
-            failing("Flaky", BACK_OFF, "PAUSE"),
-            failing("Doomed", BACK_OFF, "KILL"),
-    failing("Patient", LONG_BACK_OFF, "KILL"),
-        ])
+        {"name": "Programs", "ty": "SERVICE", "handlers": [
+            {"name": "run"}, {"name": "undoable"}, {"name": "complete"}, {"name": "tick"}, {"name": "scatter"},
+        ]},
+        {"name": "List", "ty": "VIRTUAL_OBJECT", "handlers": [
+            {"name": "append", "ty": "EXCLUSIVE"}, {"name": "items", "ty": "SHARED"},
+        ]},
+        {"name": "Vote", "ty": "WORKFLOW", "handlers": [
+            {"name": "run", "ty": "WORKFLOW"}, {"name": "cast", "ty": "SHARED"},
+        ]},
+        {"name": "Receipt", "ty": "WORKFLOW", "handlers": [
+            {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": RETENTION.as_millis()},
+        ]},
+        {"name": "Session", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "touch", "ty": "EXCLUSIVE"}]},
+        {"name": "Page", "ty": "VIRTUAL_OBJECT", "handlers": [
+            {"name": "edit", "ty": "EXCLUSIVE", "journalRetention": 0}, {"name": "read", "ty": "SHARED"},
+        ]},
+        {"name": "Scoped", "ty": "SERVICE", "handlers": [{"name": "run"}]},
+        {"name": "Nested", "ty": "SERVICE", "handlers": [{"name": "run"}]},
+        {"name": "Echo", "ty": "SERVICE", "handlers": [{"name": "run"}]},
+        failing("Flaky", BACK_OFF, "PAUSE"),
+        failing("Doomed", BACK_OFF, "KILL"),
+        failing("Patient", LONG_BACK_OFF, "KILL"),
+    ])
 }
 
 fn with_deployment(schema: &Schema, settings: &Settings, uri: String, services: Value) -> Schema {

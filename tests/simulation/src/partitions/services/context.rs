@@ -1,10 +1,11 @@
 //! A small SDK for the simulated handlers. It connects a stream to the state machine that the official SDKs share, so
 //! replay and validation are theirs. Start at [`Context::open`].
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use abide_clock::{sleep, time_of_day};
+use abide_clock::{sleep, time_of_day, timeout};
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
@@ -29,8 +30,10 @@ pub(super) enum Stop {
     Failed(TerminalFailure),
     /// The attempt ends, because the SDK has suspended or found an error.
     Sdk(Error),
-    /// The attempt ends, because a side effect has failed or the stream is broken.
+    /// The attempt ends, because a side effect or the handler has failed.
     Retry,
+    /// The attempt ends, because its stream is broken.
+    Broken,
 }
 
 impl From<Error> for Stop {
@@ -96,7 +99,7 @@ impl Context {
             Ok(value) => self.output(NonEmptyValue::Success(value)),
             Err(Stop::Failed(failure)) => self.output(NonEmptyValue::Failure(failure)),
             Err(Stop::Sdk(error)) => Err(error),
-            Err(Stop::Retry) => {
+            Err(Stop::Retry | Stop::Broken) => {
                 self.vm.notify_error(Error::internal("try again"), None);
                 Ok(())
             }
@@ -199,6 +202,16 @@ impl Context {
             .propose_run_completion(handle, result, RetryPolicy::Infinite)?)
     }
 
+    /// Keeps the attempt running for some time, without an entry in the journal.
+    pub(super) async fn work(&mut self, duration: Duration) -> Result<(), Stop> {
+        self.flush()?;
+        let reset = poll_fn(|context| self.response.poll_reset(context));
+        match timeout(duration, reset).await {
+            Ok(_) => Err(Stop::Broken),
+            Err(_) => Ok(()),
+        }
+    }
+
     /// Starts a sleep.
     pub(super) fn sleep(&mut self, duration: Duration) -> Result<NotificationHandle, Error> {
         self.vm.sys_sleep(String::new(), after(duration), None)
@@ -242,7 +255,7 @@ impl Context {
             return Ok(());
         }
         let sent = self.response.send_data(output, false);
-        sent.map_err(|_| Stop::Retry)
+        sent.map_err(|_| Stop::Broken)
     }
 }
 
@@ -253,7 +266,7 @@ async fn read(request: &mut RecvStream, vm: &mut CoreVM) -> Result<(), Stop> {
             let _ = request.flow_control().release_capacity(data.len());
             vm.notify_input(data);
         }
-        Some(Err(_)) => return Err(Stop::Retry),
+        Some(Err(_)) => return Err(Stop::Broken),
         None => vm.notify_input_closed(),
     }
     Ok(())

@@ -13,11 +13,11 @@ use http::{Request, Response, StatusCode};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::catalogue::{BROKEN, always_fails};
-use super::context::Context;
+use super::context::{Context, Stop};
 use super::handlers;
 use crate::control::streams::End;
 use crate::partitions::ledger::Ledger;
-use crate::partitions::visits::Visits;
+use crate::partitions::visits::{ATTEMPTS_MAX, Visits};
 use crate::random::Random;
 
 /// Longer than a run. The library measures this time with the real clock.
@@ -87,8 +87,11 @@ impl Endpoint {
         if let Some(mut context) = context.await {
             let handler = path.split_once("/invoke/").unwrap_or_default().1;
             let result = handlers::run(handler, &mut context).await;
-            if let Some(id) = failing.filter(|_| result.is_err()) {
-                self.count(id, true);
+            match (failing, &result) {
+                (Some(id), Err(Stop::Retry)) => self.count(id, true),
+                // An invocation that was suspended has the full number of attempts again.
+                (Some(id), Err(Stop::Sdk(_))) => self.visits.excuse(id, ATTEMPTS_MAX),
+                _ => {}
             }
             context.end(result).await;
         }
@@ -113,7 +116,7 @@ fn failing(request: &Request<RecvStream>) -> Option<InvocationId> {
 
 fn refuse(mut respond: SendResponse<Bytes>) {
     let mut response = Response::new(());
-    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
     // The node may have ended the attempt.
     let _ = respond.send_response(response, true);
 }

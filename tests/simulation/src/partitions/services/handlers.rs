@@ -10,6 +10,7 @@ use restate_sdk_shared_core::{
 pub(crate) use super::context::{CANCELLED, decode, encode};
 use super::context::{Context, Stop};
 use crate::partitions::program::{Item, Step, Token};
+use crate::partitions::visits::ATTEMPTS_MAX;
 
 /// The message of a cancelled handler that has sent its compensation.
 pub(crate) const UNDONE: &str = "undone";
@@ -37,7 +38,9 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Page/edit" => edit_page(context, token).await,
         "Page/read" => context.get("text").await,
         "Scoped/run" => run_scoped(context, token).await,
-        "Limited/run" => context.run(token, 0).await.map(|()| encode(token)),
+        "Echo/run" => Ok(encode(token)),
+        "Climber/run" => climb(context, token).await,
+        "Limited/run" | "Nested/run" => context.run(token, 0).await.map(|()| encode(token)),
         // A client leaves the note when the handler may succeed.
         "Flaky/run" if context.ledger.note(token).is_some() => Ok(encode(token)),
         "Flaky/run" | "Doomed/run" | "Patient/run" => Err(Stop::Retry),
@@ -75,6 +78,14 @@ async fn run_scoped(context: &mut Context, token: Token) -> Result<Bytes, Stop> 
         }
     }
     Ok(encode(token))
+}
+
+/// Fails in its first step until one attempt is left. That attempt completes the step, and fails some time later. A leader
+/// that takes over in between finds both earlier failures and progress.
+async fn climb(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    context.run(token, ATTEMPTS_MAX - 1).await?;
+    context.work(Duration::from_millis(600)).await?;
+    Err(Stop::Retry)
 }
 
 /// Runs the steps of a program and returns its token.
@@ -276,10 +287,12 @@ async fn edit_page(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     Ok(former)
 }
 
-/// A large value that begins with a token. Its end is the same for all tokens, so that they share pieces.
+/// A large value that begins with a token. Its end is the same for all tokens, so that they share pieces. Some
+/// values repeat that end, so that one value has the same piece several times.
 pub(crate) fn page(token: Token) -> Bytes {
     let words = (token % 500..2000).map(|number| number.wrapping_mul(0x9e37_79b9));
-    let words = std::iter::once(token).chain(words);
+    let repetitions = if token.is_multiple_of(3) { 4 } else { 1 };
+    let words = std::iter::once(token).chain(std::iter::repeat_n(words, repetitions).flatten());
     words.flat_map(u32::to_be_bytes).collect()
 }
 

@@ -11,7 +11,7 @@ use abide_types::{ConcurrencyScope, InvocationId};
 
 use crate::partitions::node::ingress::Ingress;
 use crate::partitions::program::Token;
-use crate::partitions::services::catalogue::SCOPE;
+use crate::partitions::services::catalogue::{NESTED_SCOPE, SCOPE, limit_key};
 use crate::partitions::services::handlers::encode;
 use crate::random::Random;
 
@@ -30,14 +30,18 @@ impl Api {
         let handler = self.schema.resolve(service, handler);
         let handler = handler.expect("the handler is registered");
         let target = handler.target(key.map(|key| key.to_string()));
-        let scope = (service == "Scoped").then_some(SCOPE);
+        let scope = match service {
+            "Scoped" => Some(SCOPE),
+            "Nested" => Some(NESTED_SCOPE),
+            _ => None,
+        };
         let idempotency_key = token.to_string();
         NewInvocation {
             id: target.scoped_id(scope, Some(&idempotency_key), 0),
             target,
             flow: scope.map(|scope| ConcurrencyScope {
                 scope: scope.to_owned(),
-                limit_key: None,
+                limit_key: (service == "Nested").then(|| limit_key(token).join("/")),
             }),
             headers: Vec::new(),
             input: encode(token),
@@ -80,6 +84,18 @@ impl Api {
             client.operate(id, operation).await.ok().map(drop)
         };
         self.request(&(id, operation), operate).await;
+    }
+
+    /// Runs `request` on one node. `None` if it has no answer, in which case it can still take effect at any time.
+    pub(super) async fn once<T: Send + 'static, F>(
+        &self,
+        request: impl FnOnce(PartitionClient) -> F + Send + 'static,
+    ) -> Option<T>
+    where
+        F: Future<Output = Option<T>> + Send + 'static,
+    {
+        let answer = self.ingress.run(self.random.index(self.nodes), request);
+        timeout(Duration::from_secs(3), answer).await.ok()??
     }
 
     /// Runs `request` on nodes until it returns a value. Clients are often impatient.

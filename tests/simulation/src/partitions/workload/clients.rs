@@ -16,12 +16,14 @@ use super::api::Api;
 use super::jobs::{Job, Tools};
 use crate::partitions::ledger::Ledger;
 use crate::partitions::node::engine::Surroundings;
-use crate::partitions::program::Author;
+use crate::partitions::program::{Author, Step};
 use crate::partitions::services::catalogue::{ADDRESS, REGISTERED_AS};
 use crate::random::Random;
 
 /// No job begins while this many run.
 const JOBS_MAX: usize = 8;
+/// The number of relays, and of the calls that each one makes.
+const RELAYS: (usize, usize) = (4, 12);
 /// The interval of an instance's heartbeats.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -191,6 +193,20 @@ impl Clients {
         state.backed_up = first_running.unwrap_or(state.jobs.len());
     }
 
+    /// Begins programs that call one handler after the other, so that messages between partitions are always on their way.
+    pub(crate) fn begin_relays(&self) {
+        let (random, next_token) = (&self.0.random, &|| self.0.tools.ledger.next_token());
+        let author = Author { random, next_token };
+        let mut state = self.0.state.lock();
+        for _ in 0..RELAYS.0 {
+            let steps = (0..RELAYS.1).map(|_| Step::Append(author.item()));
+            let job = Job::Call(author.program(steps.collect()));
+            state.jobs.push(Arc::new(job));
+            let index = state.jobs.len() - 1;
+            self.begin(&mut state, index);
+        }
+    }
+
     /// Runs the jobs again that the last backup may lack.
     pub(crate) fn restore(&self) {
         self.0.tools.ledger.restored();
@@ -221,6 +237,11 @@ impl Clients {
             .as_ref()
             .expect("the clients run")
             .spawn(check);
+    }
+
+    /// Checks that the results with a long retention still exist.
+    pub(crate) async fn check_retained(self) -> Result<(), String> {
+        self.0.tools.check_retained().await
     }
 
     /// Whether [`Self::check_lists`] has ended.

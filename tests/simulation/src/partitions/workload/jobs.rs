@@ -55,11 +55,13 @@ pub(super) enum Job {
     /// Lets a handler fail until it is paused, then repairs and resumes it.
     Repair(Token),
     /// Lets a handler fail until that is its result.
-    Doom(Token),
+    Doom(&'static str, Token),
     /// Calls a handler more often at once than its rules allow.
     Crowd(&'static str, Vec<Token>),
     /// Waits until a result has expired.
     Outlive(Token),
+    /// Uses an idempotency key for a call with a short retention, purges it, and uses the key again with a long one.
+    Reuse([Token; 2]),
     /// Uses an object twice, whose state can expire in between.
     Touch([Token; 2], Duration),
     /// Replaces a large value twice while a shared handler reads it, and reads it again.
@@ -73,7 +75,7 @@ impl Job {
     pub(super) fn random(author: &Author<'_>, is_latest: bool) -> Self {
         let (random, token) = (author.random, author.next_token);
         let crowd = |path| Self::Crowd(path, (0..4).map(|_| token()).collect());
-        match random.index(if is_latest { 28 } else { 23 }) {
+        match random.index(if is_latest { 31 } else { 23 }) {
             0..=4 => Self::Append(author.item()),
             5..=11 => Self::Call(Program::random(author, 2)),
             12 => {
@@ -104,12 +106,15 @@ impl Job {
             }
             18 => Self::Vote([token(), token(), token()]),
             19 => Self::Repair(token()),
-            20 => Self::Doom(token()),
+            20 => Self::Doom("Doomed/run", token()),
             21 => crowd("Scoped/run"),
             22 => Self::Outlive(token()),
             23 => crowd("Limited/run"),
             24 => Self::Touch([token(), token()], random.millis(0..2500)),
             25 | 26 => Self::Edit([(); 4].map(|()| token())),
+            27 => Self::Doom("Climber/run", token()),
+            28 => Self::Crowd("Nested/run", (0..6).map(|_| token()).collect()),
+            29 => Self::Reuse([token(), token()]),
             _ => {
                 let tokens: Vec<Token> = (0..=RUNS.0).map(|_| token()).collect();
                 let overlap = random.one_of([Overlap::Allow, Overlap::Skip, Overlap::QueueOne]);
@@ -155,8 +160,8 @@ impl Job {
             Self::Stop(program, operation) => tools.stop(program, *operation).await,
             Self::Vote(tokens) => tools.vote(*tokens).await,
             Self::Repair(token) => tools.repair(*token).await,
-            Self::Doom(token) => {
-                let invocation = api.invocation("Doomed/run", None, *token);
+            Self::Doom(path, token) => {
+                let invocation = api.invocation(path, None, *token);
                 fails(api.call(&invocation).await)?;
                 tools.attempts.check_exhausted(invocation.id)
             }
@@ -168,6 +173,7 @@ impl Job {
                 join_all(calls).await.into_iter().collect()
             }
             Self::Outlive(token) => tools.outlive(*token).await,
+            Self::Reuse(tokens) => tools.reuse(*tokens).await,
             Self::Touch(tokens, pause) => tools.touch(*tokens, *pause).await,
             Self::Edit(tokens) => tools.edit(*tokens).await,
             Self::Schedule(token, overlap) => tools.schedule(*token, *overlap).await,
@@ -352,6 +358,44 @@ impl Tools {
             sleep(POLL_INTERVAL).await;
         }
         self.ledger.happened(token, "the expiry of result");
+        Ok(())
+    }
+
+    /// A request that is repeated can arrive late and purge the second run, so the job ends at the first lost answer.
+    async fn reuse(&self, [first, second]: [Token; 2]) -> Result<(), String> {
+        let (api, mut short) = (&self.api, self.api.invocation("Echo/run", None, first));
+        let (id, long) = (
+            short.id,
+            NewInvocation {
+                input: encode(second),
+                ..short.clone()
+            },
+        );
+        (short.retention.completion, short.retention.journal) = (RETENTION, RETENTION);
+        let call = |invocation| {
+            api.once(|client| async move { Some(client.call(invocation).await.ok()?.outcome) })
+        };
+        let purge = move |client: PartitionClient| async move {
+            client.operate(id, Operation::Purge).await.ok()
+        };
+        if call(short).await.is_some()
+            && api.once(purge).await.is_some()
+            && let Some(outcome) = call(long).await
+        {
+            returns(outcome, second)?;
+            self.ledger.retain(id, second);
+        }
+        Ok(())
+    }
+
+    /// Checks that the results with a long retention still exist.
+    pub(super) async fn check_retained(&self) -> Result<(), String> {
+        for (id, token) in self.ledger.retained() {
+            let outcome = self.api.attach(id).await;
+            let lost =
+                || format!("{id} was deleted when an earlier run with its key would have expired");
+            returns(outcome.ok_or_else(lost)?, token)?;
+        }
         Ok(())
     }
 

@@ -1,0 +1,162 @@
+//! Runs the commands that the problems in a status advise. Start at [`follow_advice`].
+
+use abide_clock::now;
+use abide_rpc::proto::cluster::Problem;
+use abide_rpc::proto::operations::change_node::Change;
+
+use super::commands::{command, undo_node_changes};
+use super::operator::{NOTICED_AFTER, Operator};
+use crate::control::cluster::ControlPlane;
+use crate::control::scenario::RECOVERY_MAX;
+use crate::coverage;
+use crate::partitions::operators::machines::{forced_removal, lose_machine};
+use crate::partitions::operators::recover_logs::survey_logs;
+use crate::partitions::operators::requests::{
+    Answer, Command, is_unhealthy, wait_for_drain, wait_for_replication, wait_for_status,
+};
+use crate::world::Violation;
+
+/// An advised command that changes the cluster.
+#[derive(Debug)]
+enum Advised {
+    Command(Command),
+    /// `nodes drain NODE --wait`.
+    Drain(String),
+    /// The recoveries can lose data, so this scenario runs them only up to their confirmation.
+    RecoverMetadata,
+    RecoverLogs,
+}
+
+/// The commands in the advice of a problem, in their order.
+fn advised(problem: &Problem) -> Vec<Advised> {
+    let change = |change, node: &str, force| {
+        let nodes = vec![node.to_owned()];
+        Some(Advised::Command(Command::Nodes {
+            change,
+            nodes,
+            force,
+        }))
+    };
+    let parse = |quoted: &str| {
+        let words: Vec<&str> = quoted.strip_prefix("abidectl ")?.split(' ').collect();
+        match words[..] {
+            ["nodes", "remove", node] => change(Change::Remove, node, false),
+            ["nodes", "remove", node, "--force"] => change(Change::Remove, node, true),
+            ["nodes", "undrain", node] => change(Change::Activate, node, false),
+            ["nodes", "drain", node] => change(Change::Drain, node, false),
+            ["nodes", "drain", node, "--wait"] => Some(Advised::Drain(node.to_owned())),
+            ["metadata-server", "add-node", node] => change(Change::GiveVote, node, false),
+            ["recover", "metadata"] => Some(Advised::RecoverMetadata),
+            ["recover", "logs"] => Some(Advised::RecoverLogs),
+            _ => None,
+        }
+    };
+    let quoted = problem.advice.split('`').skip(1).step_by(2);
+    quoted.filter_map(parse).collect()
+}
+
+/// Follows the advice of a random problem that names a command. It must be accepted, and the problem must end.
+pub(super) fn follow_advice(operator: &mut Operator<'_>) -> Result<(), Violation> {
+    let mut problems = operator.status()?.unwrap_or_default().problems;
+    problems.retain(|problem| !advised(problem).is_empty());
+    let Some(problem) = operator.cluster.random().pick(&problems) else {
+        return Ok(());
+    };
+    tracing::info!(problem.code, problem.advice, "follow the advice");
+    let mut has_changed = false;
+    for step in advised(problem) {
+        has_changed |= matches!(step, Advised::Command(_));
+        if !insist(operator, problem, &step)? {
+            return Ok(());
+        }
+    }
+    let (Some(via), true) = (operator.entry(), has_changed) else {
+        return Ok(());
+    };
+    let ended = problem.clone();
+    wait_for_status(operator.cluster, via, move |it| {
+        (&it.code, &it.subjects) == (&ended.code, &ended.subjects)
+    })
+}
+
+/// Repeats a step while status advises it. Returns `false` if the advice has changed before the step was accepted.
+fn insist(
+    operator: &mut Operator<'_>,
+    problem: &Problem,
+    step: &Advised,
+) -> Result<bool, Violation> {
+    // Status and the command see the cluster at different moments, so one refusal proves nothing.
+    let deadline = now() + RECOVERY_MAX / 3;
+    loop {
+        let answer = run(operator, step)?;
+        if answer == Answer::Accepted {
+            return Ok(true);
+        }
+        operator.cluster.run_for(NOTICED_AFTER)?;
+        let problems = operator.status()?.unwrap_or_default().problems;
+        let is_same = |it: &Problem| (&it.code, &it.advice) == (&problem.code, &problem.advice);
+        if !problems.iter().any(is_same) {
+            return Ok(false);
+        }
+        if deadline < now() {
+            let Problem { code, advice, .. } = problem;
+            return Err(Violation(format!(
+                "the problem {code} advises '{advice}', but {step:?} ends with {answer:?}"
+            )));
+        }
+    }
+}
+
+fn run(operator: &mut Operator<'_>, step: &Advised) -> Result<Answer, Violation> {
+    let via = operator.some_entry()?;
+    let ctl = operator.cluster.ctl(via);
+    let is_needed = match step {
+        Advised::Command(advised) => return command(operator, advised),
+        Advised::Drain(node) => {
+            return wait_for_drain(operator.cluster, via, node).map(|()| Answer::Accepted);
+        }
+        Advised::RecoverMetadata => {
+            let survey = operator.cluster.ask(ctl.survey_metadata())?;
+            survey.map(|survey| !survey.quorum)
+        }
+        Advised::RecoverLogs => {
+            let logs = operator.cluster.ask(survey_logs(&ctl, Vec::new()))?;
+            logs.map(|logs| logs.iter().any(|log| log.stuck))
+        }
+    };
+    Ok(match is_needed {
+        Ok(true) => Answer::Accepted,
+        Ok(false) => Answer::Refused("there is nothing to recover".to_owned()),
+        Err(error) => Answer::Unknown(error.message().to_owned()),
+    })
+}
+
+/// Loses machines one after the other, each as soon as status is healthy. The operator removes the
+/// lost node, which must be accepted, and starts a new one.
+pub(super) fn replace_machines(operator: &mut Operator<'_>, count: usize) -> Result<(), Violation> {
+    operator.repair()?;
+    undo_node_changes(operator)?;
+    // Status is never healthy with more replicas than nodes.
+    let via = operator.some_entry()?;
+    Command::Replication(0, 0).insist(operator.cluster, via)?;
+    operator.grow_to(3)?;
+    wait_for_replication(operator.cluster, via)?;
+    let hosts = (operator.cluster.random()).sample(operator.running(), count);
+    for host in hosts {
+        let via = (host + 1) % operator.cluster.count();
+        wait_for_status(operator.cluster, via, is_unhealthy)?;
+        // Status can be healthy while a new metadata server still waits for its vote.
+        (operator.cluster).wait(
+            "no voter is spare",
+            RECOVERY_MAX,
+            ControlPlane::has_spare_voter,
+        )?;
+        coverage::count_fault();
+        lose_machine(operator.cluster, operator.parts, host)?;
+        forced_removal(host).insist(operator.cluster, via)?;
+        operator.retire()?;
+        operator.expect_service(&format!("the removal of the lost host {host}"))?;
+        operator.repair()?;
+    }
+    Ok(())
+}
