@@ -44,11 +44,11 @@ pub(crate) fn objects(cluster: &ClusterStatus) -> Vec<Value> {
     entries.iter().map(|entry| object(cluster, entry)).collect()
 }
 
-/// Lists all replicas, including those on unreachable nodes.
+/// Lists all replicas, including learners and those on unreachable nodes.
 pub(crate) fn replicas(cluster: &ClusterStatus, sort: Sort, json: bool) -> String {
     let entries = all(cluster);
     let rows = entries.iter().flat_map(|entry| {
-        entry.replicas.iter().map(|id| {
+        entry.holders().map(|id| {
             let status = replica(cluster, *id, entry.partition);
             (entry.partition, *id, status)
         })

@@ -78,6 +78,10 @@ features! {
     SharedValues = Version(7),
     /// A generated idempotency key can select its partition, and plain services can have many partition keys.
     Spread = Version(7),
+    /// Bulk cancellations spare compensations and the invocations that they have called.
+    Compensations = Version(8),
+    /// A restart that copies steps keeps the ids of awakeables, and receives their answers.
+    RestartedAwakeables = Version(8),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The journals of log servers have salted checksums.
@@ -98,6 +102,8 @@ features! {
     Traffic = Announced("traffic"),
     /// A ramp is judged by handler, and keeps its minimum of invocations.
     RampEvidence = Announced("ramp-evidence"),
+    /// A new replica copies its partition as a learner, without a vote. Older nodes run only the replicas that vote.
+    Learners = Announced("learners"),
 }
 
 impl Feature {

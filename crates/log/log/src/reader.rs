@@ -28,6 +28,8 @@ pub struct LogReader {
     is_removed: Box<dyn Fn(NodeId) -> bool + Send + Sync>,
     /// A record that no replica has returned, and since when. It outlives a read, because callers cancel reads often.
     missing: Option<(Lsn, Instant)>,
+    /// The replica of the open segment to ask first.
+    preferred: Option<NodeId>,
 }
 
 /// Why records cannot be read.
@@ -114,6 +116,7 @@ impl LogReader {
             commits,
             is_removed: Box::new(|_| false),
             missing: None,
+            preferred: None,
         }
     }
 
@@ -126,6 +129,12 @@ impl LogReader {
     ) -> Self {
         let is_removed = Box::new(is_removed);
         Self { is_removed, ..self }
+    }
+
+    /// Asks `node` first for records of the open segment, unless the local log server stores that segment. A replica that has
+    /// lost contact with the leader keeps a reader waiting for seconds, so the caller names one that is up to date.
+    pub fn prefer(&mut self, node: Option<NodeId>) {
+        self.preferred = node;
     }
 
     /// Reads committed records from `from` on: at least one, and about `bytes_max` in total. Waits
@@ -147,12 +156,13 @@ impl LogReader {
             let local = self.client.local().is_some();
             let follows =
                 is_open && local && segment.nodes().any(|node| node == self.client.node());
-            let sources = self.sources(segment, from);
+            let mut sources = self.sources(segment, from);
             let fetched = if follows && !silent {
                 // The leader sends commit notices to the local server. The others do not know more.
                 self.fetch(segment, from, bytes_max, &sources[..1], Duration::ZERO)
                     .await
             } else if is_open && !follows {
+                sources.sort_by_key(|node| Some(*node) != self.preferred);
                 let chains = &mut self.chains;
                 let fetch = Self::fetch_from(
                     &self.client,

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use abide_clock::Instant;
+use abide_log::fence_quorum;
 use abide_types::{Epoch, Generation, NodeId, NodeIncarnation, PartitionId};
 
 /// All inputs of a plan.
@@ -43,6 +44,8 @@ pub struct Cluster {
     pub limits: MoveLimits,
     /// Whether the plan may contain moves that only improve the balance.
     pub balances: bool,
+    /// Whether the programs of all nodes know learners, so that a new replica can copy a partition without a vote.
+    pub has_learners: bool,
 }
 
 /// Why a node that runs should not lead. Later variants are worse.
@@ -130,14 +133,13 @@ impl Health {
 /// The replicas and the leader of one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Placement {
-    /// Increases with each change.
+    /// Increases with each change of the leader, the voters or the write quorum.
     pub epoch: Epoch,
     /// The leader of this epoch; `None` before the first election.
     pub leader: Option<NodeIncarnation>,
-    /// The nodes that store the partition, without duplicates.
+    /// The voters: the nodes that store the segment of this epoch, without duplicates.
     pub replicas: Vec<NodeId>,
-    /// The replicas to keep. The others are removed when these have caught up. Empty if no change
-    /// is in progress.
+    /// The voters after the move that is in progress; empty without a move. Nodes that do not vote yet are learners.
     pub next: Vec<NodeId>,
     /// The write quorum; 0 in placements written by earlier versions.
     pub write_quorum: usize,
@@ -151,6 +153,16 @@ impl Placement {
         } else {
             &self.next
         }
+    }
+
+    /// The nodes that copy the partition and do not vote yet.
+    pub fn learners(&self) -> impl Iterator<Item = NodeId> {
+        (self.next.iter().copied()).filter(|node| !self.replicas.contains(node))
+    }
+
+    /// Whether `node` is a voter or a learner.
+    pub fn holds(&self, node: NodeId) -> bool {
+        self.replicas.contains(&node) || self.next.contains(&node)
     }
 }
 
@@ -197,6 +209,29 @@ impl Cluster {
             .is_some_and(|member| member.eligible && member.health != Health::Lost)
     }
 
+    /// Whether `node` has announced that it is stopping.
+    pub(crate) fn is_leaving(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|member| member.leaving)
+    }
+
+    /// How many of `nodes` are not dead.
+    pub(crate) fn live(&self, nodes: &[NodeId]) -> usize {
+        let live = nodes.iter().filter(|node| !self.health(**node).is_dead());
+        live.count()
+    }
+
+    /// How many of `nodes` are in the zone of `node`. Nodes without a location count as one zone.
+    pub(crate) fn in_zone_of(&self, node: NodeId, nodes: &[NodeId]) -> usize {
+        let zone = |node: NodeId| self.nodes.get(&node).map(|member| &member.location);
+        nodes.iter().filter(|it| zone(**it) == zone(node)).count()
+    }
+
+    /// The largest number of `nodes` that share a zone.
+    pub(crate) fn most_in_a_zone(&self, nodes: &[NodeId]) -> usize {
+        let counts = nodes.iter().map(|node| self.in_zone_of(*node, nodes));
+        counts.max().unwrap_or_default()
+    }
+
     /// Whether `leader` can remain the leader.
     pub fn leads(&self, leader: NodeIncarnation) -> bool {
         self.nodes.get(&leader.node).is_some_and(|member| {
@@ -207,12 +242,12 @@ impl Cluster {
         })
     }
 
-    /// Whether `node` is a replica of `partition` in the table and has caught up.
+    /// Whether `node` is a voter or a learner of `partition` in the table and has caught up.
     pub fn is_settled(&self, partition: PartitionId, node: NodeId) -> bool {
         let placed = self
             .table
             .get(&partition)
-            .is_some_and(|placement| placement.replicas.contains(&node));
+            .is_some_and(|placement| placement.holds(node));
         placed
             && self.health(node).answers()
             && self.caught_up.contains(&(partition, node))
@@ -233,6 +268,24 @@ impl Cluster {
         quorum.max(1)
     }
 
+    /// The number of voters that a write needs in `placement`.
+    pub(crate) fn quorum_in(&self, placement: &Placement) -> usize {
+        match placement.write_quorum {
+            0 => self.quorum_of(placement.replicas.len()),
+            quorum => quorum,
+        }
+    }
+
+    /// The number of voters that the next takeover needs after `placement`.
+    pub(crate) fn fence_quorum_in(&self, placement: &Placement) -> usize {
+        fence_quorum(placement.replicas.len(), self.quorum_in(placement))
+    }
+
+    /// The number of replicas that each partition has if there are enough nodes.
+    pub(crate) fn replicas_configured(&self) -> usize {
+        self.replicas.unwrap_or(DEFAULT_REPLICAS)
+    }
+
     /// The number of replicas that each partition should have now.
     pub fn replicas_wanted(&self) -> usize {
         let homes = self
@@ -240,7 +293,7 @@ impl Cluster {
             .keys()
             .filter(|node| self.keeps_replicas(**node))
             .count();
-        self.replicas.unwrap_or(DEFAULT_REPLICAS).min(homes)
+        self.replicas_configured().min(homes)
     }
 }
 

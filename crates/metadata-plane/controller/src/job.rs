@@ -109,6 +109,7 @@ fn log(change: &Change, took: Duration) {
                     epoch = %placement.epoch,
                     leader = placement.leader.map(tracing::field::display),
                     replicas = ?placement.replicas,
+                    next = ?placement.next,
                     "partition placed"
                 );
             }

@@ -6,11 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use abide_types::{NodeId, NodeIncarnation, PartitionId};
 
 use crate::cluster::{Cluster, Health, Unfit};
+use crate::step::Step;
 
 /// The leaders selected so far.
 pub(crate) struct Leadership<'a> {
     cluster: &'a Cluster,
-    replicas: &'a BTreeMap<PartitionId, Vec<NodeId>>,
+    /// The replicas after the plan. Only voters can lead.
+    steps: &'a BTreeMap<PartitionId, Step>,
     leaders: BTreeMap<PartitionId, NodeIncarnation>,
     /// The number of partitions led by each node.
     load: BTreeMap<NodeId, usize>,
@@ -19,13 +21,10 @@ pub(crate) struct Leadership<'a> {
 }
 
 impl<'a> Leadership<'a> {
-    pub(crate) fn of(
-        cluster: &'a Cluster,
-        replicas: &'a BTreeMap<PartitionId, Vec<NodeId>>,
-    ) -> Self {
+    pub(crate) fn of(cluster: &'a Cluster, steps: &'a BTreeMap<PartitionId, Step>) -> Self {
         Self {
             cluster,
-            replicas,
+            steps,
             leaders: BTreeMap::new(),
             load: cluster.nodes.keys().map(|node| (*node, 0)).collect(),
             takeovers: BTreeMap::new(),
@@ -33,14 +32,14 @@ impl<'a> Leadership<'a> {
     }
 
     pub(crate) fn settle(mut self) -> BTreeMap<PartitionId, NodeIncarnation> {
-        let replicas = self.replicas;
-        for partition in replicas.keys() {
+        let steps = self.steps;
+        for partition in steps.keys() {
             let pinned = self.pinned(*partition);
             if let Some(leader) = pinned.or_else(|| self.current_leader(*partition)) {
                 self.assign(*partition, leader);
             }
         }
-        for partition in replicas.keys() {
+        for partition in steps.keys() {
             if self.leaders.contains_key(partition) {
                 continue;
             }
@@ -61,14 +60,14 @@ impl<'a> Leadership<'a> {
         let current = self.cluster.table.get(&partition)?.leader;
         let leads = current == Some(leader) && self.current_leader(partition).is_some();
         let takes_over =
-            self.replicas[&partition].contains(&node) && self.takes_over(partition, node);
+            self.steps[&partition].replicas.contains(&node) && self.takes_over(partition, node);
         (leads || takes_over).then_some(leader)
     }
 
     fn current_leader(&self, partition: PartitionId) -> Option<NodeIncarnation> {
         let leader = self.cluster.table.get(&partition)?.leader?;
         let stays = self.cluster.leads(leader)
-            && self.replicas[&partition].contains(&leader.node)
+            && self.steps[&partition].replicas.contains(&leader.node)
             && !self.cluster.overdue.contains(&(partition, leader))
             && !self.has_fitter_replica(partition, leader.node);
         stays.then_some(leader)
@@ -79,7 +78,7 @@ impl<'a> Leadership<'a> {
         let Some(unfit) = self.unfit(leader) else {
             return false;
         };
-        self.replicas[&partition].iter().any(|node| {
+        self.steps[&partition].replicas.iter().any(|node| {
             self.unfit(*node) < Some(unfit)
                 && self.cluster.takes_replicas(*node)
                 && !self.is_fresh(partition, *node)
@@ -108,7 +107,7 @@ impl<'a> Leadership<'a> {
 
     /// The replica that can lead soonest, and the least loaded of several.
     fn elect(&self, partition: PartitionId) -> Option<NodeIncarnation> {
-        let set = &self.replicas[&partition];
+        let set = &self.steps[&partition].replicas;
         let pinned = self.cluster.rule(partition).pinned;
         let current = self.cluster.table.get(&partition);
         let current = current.and_then(|placement| placement.leader);
@@ -148,7 +147,7 @@ impl<'a> Leadership<'a> {
     fn drained_leader(&self, partition: PartitionId) -> Option<NodeIncarnation> {
         let leader = self.cluster.table.get(&partition)?.leader?;
         let member = self.cluster.nodes.get(&leader.node)?;
-        let stays = self.replicas[&partition].contains(&leader.node)
+        let stays = self.steps[&partition].replicas.contains(&leader.node)
             && member.generation == leader.generation
             && !member.eligible
             && !member.leaving
@@ -171,7 +170,7 @@ impl<'a> Leadership<'a> {
                 .is_some_and(|member| member.health.answers())
         };
         let current = leader.filter(|leader| self.incarnation(leader.node) == Some(*leader));
-        let set = &self.replicas[&partition];
+        let set = &self.steps[&partition].replicas;
         current
             .map(|leader| leader.node)
             .filter(|node| set.contains(node) && serves(node))
@@ -261,7 +260,8 @@ impl<'a> Leadership<'a> {
         led.sort_by_key(|partition| self.cluster.moved_at.get(partition));
         led.into_iter()
             .flat_map(|partition| {
-                self.replicas[&partition]
+                self.steps[&partition]
+                    .replicas
                     .iter()
                     .filter(move |to| **to != node && self.takes_over(partition, **to))
                     .filter(|to| self.has_room(**to))
@@ -288,7 +288,9 @@ impl<'a> Leadership<'a> {
     fn is_busy(&self, partition: PartitionId) -> bool {
         let placement = self.cluster.table.get(&partition);
         self.cluster.taking_over.contains(&partition)
-            || placement.is_some_and(|placement| placement.goal() != self.replicas[&partition])
+            || !self.steps[&partition].next.is_empty()
+            || placement
+                .is_some_and(|placement| placement.goal() != self.steps[&partition].replicas)
     }
 
     /// Whether `node` can lead `partition` without a delay.
@@ -307,10 +309,9 @@ impl<'a> Leadership<'a> {
 
     /// Whether `node` is receiving its replica and must still replay the whole log.
     fn is_fresh(&self, partition: PartitionId, node: NodeId) -> bool {
-        self.cluster
-            .table
-            .get(&partition)
-            .is_none_or(|placement| !placement.replicas.contains(&node))
+        let placement = self.cluster.table.get(&partition);
+        placement.is_none_or(|placement| !placement.replicas.contains(&node))
+            && !self.cluster.is_settled(partition, node)
     }
 
     fn unwind(

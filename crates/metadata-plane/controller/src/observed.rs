@@ -9,7 +9,7 @@ use abide_clock::Instant;
 use abide_metadata::{NodeState, PartitionEntry, PartitionRule, PartitionTable, View};
 use abide_rpc::Fabric;
 use abide_rpc::proto::cluster::Heard;
-use abide_types::{NodeId, NodeIncarnation, PartitionId, Role};
+use abide_types::{Feature, NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::cluster::{Cluster, Health, Member, Placement, Rule, Spread};
 use crate::liveness::Contact;
@@ -149,6 +149,7 @@ pub(crate) fn cluster(
             .collect(),
         behind,
         caught_up,
+        has_learners: document.has(Feature::Learners),
         ..Cluster::default()
     })
 }

@@ -3,17 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use abide_types::{NodeId, PartitionId};
+use abide_types::{NodeIncarnation, PartitionId};
 
 use crate::cluster::{Cluster, Placement};
 use crate::leadership::Leadership;
 use crate::replicas::Replicas;
 use crate::step::{Step, Steps};
 
-/// Returns the new placement of each partition that must change, with a new epoch.
+/// Returns the new placement of each partition that must change.
 ///
-/// A change of the replicas requires a new epoch even if the leader stays, because an epoch has one
-/// segment, and a segment has one replica set.
+/// A change of the voters requires a new epoch even if the leader stays, because an epoch has one segment, and a segment
+/// has one replica set. Learners come and go within an epoch.
 pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
     let mut steps = Steps::of(cluster);
     let steps: BTreeMap<PartitionId, Step> = Replicas::of(cluster)
@@ -21,65 +21,54 @@ pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
         .into_iter()
         .map(|(partition, goal)| (partition, steps.toward(partition, goal)))
         .collect();
-    let replicas = (steps.iter())
-        .map(|(partition, step)| (*partition, step.replicas.clone()))
-        .collect();
-    let leaders = Leadership::of(cluster, &replicas).settle();
+    let leaders = Leadership::of(cluster, &steps).settle();
     let mut changes = BTreeMap::new();
-    for (partition, Step { replicas, next }) in steps {
+    for (partition, step) in steps {
         // An epoch needs a leader: wait until a node can lead.
         let Some(leader) = leaders.get(&partition).copied() else {
             continue;
         };
-        let current = cluster.table.get(&partition);
-        let goal = if next.is_empty() { &replicas } else { &next };
-        let placement = Placement {
-            epoch: current
-                .map(|current| current.epoch)
-                .unwrap_or_default()
-                .next(),
+        let current = cluster.table.get(&partition).cloned().unwrap_or_default();
+        let mut placement = Placement {
+            epoch: current.epoch,
             leader: Some(leader),
-            write_quorum: write_quorum(cluster, &replicas, goal),
-            replicas,
-            next,
+            replicas: step.replicas,
+            next: step.next,
+            write_quorum: step.write_quorum,
         };
-        if !current.is_some_and(|current| current.equals_except_epoch(&placement)) {
-            changes.insert(partition, placement);
+        if current.shares_segment_with(&placement) {
+            if current.next == placement.next {
+                continue;
+            }
+        } else if would_stop(cluster, partition, &current) {
+            continue;
+        } else {
+            placement.epoch = current.epoch.next();
         }
+        changes.insert(partition, placement);
     }
     changes
 }
 
-/// The write quorum of a partition with `replicas`, of which `kept` remain after the current change.
-fn write_quorum(cluster: &Cluster, replicas: &[NodeId], kept: &[NodeId]) -> usize {
-    let quorum = cluster.quorum_of(kept.len());
-    if replicas.len() < 3 {
-        return quorum;
-    }
-    // With a quorum of one, the next takeover would need all replicas, also one that has failed already.
-    let least = quorum.max(cluster.quorum_of(replicas.len()).min(2));
-    // A replica and its successor are often in one zone. Its loss must not take records that only they have.
-    let crowd = most_in_a_zone(cluster, replicas);
-    match most_in_a_zone(cluster, kept) < quorum && crowd < replicas.len() {
-        true => least.max(crowd + 1),
-        false => least,
-    }
-}
-
-fn most_in_a_zone(cluster: &Cluster, nodes: &[NodeId]) -> usize {
-    let zone = |node: &NodeId| cluster.nodes.get(node).map(|member| &member.location);
-    let beside = |node| nodes.iter().filter(|it| zone(it) == zone(node)).count();
-    nodes.iter().map(beside).max().unwrap_or_default()
+/// Whether a new epoch would stop a partition that serves. A takeover can need more replicas than a write: with two replicas
+/// and a write quorum of one, the leader commits while the other replica is down, but no takeover succeeds.
+fn would_stop(cluster: &Cluster, partition: PartitionId, current: &Placement) -> bool {
+    let runs = |leader: NodeIncarnation| {
+        cluster.nodes.get(&leader.node).is_some_and(|member| {
+            member.generation == leader.generation && !member.leaving && !member.health.is_dead()
+        })
+    };
+    let live = cluster.live(&current.replicas);
+    current.leader.is_some_and(runs)
+        && !cluster.taking_over.contains(&partition)
+        && (cluster.quorum_in(current)..cluster.fence_quorum_in(current)).contains(&live)
 }
 
 impl Placement {
-    /// Whether the placements differ only in their epochs.
-    fn equals_except_epoch(&self, other: &Self) -> bool {
+    /// Whether both placements have the same leader, voters and write quorum.
+    fn shares_segment_with(&self, other: &Self) -> bool {
         let quorum = self.write_quorum == 0 || self.write_quorum == other.write_quorum;
-        quorum
-            && self.leader == other.leader
-            && self.replicas == other.replicas
-            && self.next == other.next
+        quorum && self.leader == other.leader && self.replicas == other.replicas
     }
 }
 

@@ -213,10 +213,7 @@ fn obstacle(
 ) -> Option<String> {
     let entry = view.partition_table.partitions.get(&partition)?;
     let cluster = view.cluster.as_ref()?;
-    let wanted = match usize::from(cluster.replication.write_quorum) {
-        0 => entry.replicas.len() / 2 + 1,
-        configured => configured.min(entry.replicas.len()),
-    };
+    let wanted = entry.quorum(cluster.replication);
     let answering = |node: &&NodeId| matches!(statuses.get(node), Some(Ok(_)));
     let log_server = |node: &&NodeId| {
         let entry = view.nodes.get(**node);

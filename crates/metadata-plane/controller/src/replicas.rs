@@ -47,6 +47,7 @@ impl<'a> Replicas<'a> {
             if self.is_frozen(partition) {
                 continue;
             }
+            self.drop_failed_learners(partition);
             self.turn_back(partition);
             self.fill(partition);
             self.spread(partition);
@@ -62,6 +63,27 @@ impl<'a> Replicas<'a> {
     /// yet.
     fn is_frozen(&self, partition: PartitionId) -> bool {
         self.cluster.rule(partition).placement_frozen && !self.sets[&partition].is_empty()
+    }
+
+    /// Plans a move again, from the voters and the remaining learners, if a learner has died, is stopping or is drained.
+    fn drop_failed_learners(&mut self, partition: PartitionId) {
+        let cluster = self.cluster;
+        let Some(placement) = cluster.table.get(&partition) else {
+            return;
+        };
+        let has_failed = |node: &NodeId| {
+            !cluster.keeps_replicas(*node)
+                || cluster.is_leaving(*node)
+                || cluster.health(*node).is_dead()
+        };
+        for learner in placement.learners().filter(has_failed) {
+            self.remove(partition, learner);
+            for voter in &placement.replicas {
+                if !self.sets[&partition].contains(voter) {
+                    self.add(partition, *voter);
+                }
+            }
+        }
     }
 
     /// Keeps a replica that was about to leave, in place of one that has died during the change.

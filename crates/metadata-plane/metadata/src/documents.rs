@@ -362,11 +362,11 @@ pub struct PartitionEntry {
     /// The leader of the epoch.
     #[serde(with = "json::incarnation", default)]
     pub leader: Option<NodeIncarnation>,
-    /// The nodes that store the partition.
+    /// The voters: the nodes that store the segment of this epoch.
     #[serde(with = "json::numbers", default)]
     pub replicas: Vec<NodeId>,
-    /// The replicas to keep. The others are removed when these have caught up. Empty if no change
-    /// is in progress.
+    /// The voters after the move that is in progress; empty without a move. With [`Feature::Learners`], it can name nodes
+    /// that do not vote yet, and it can change within an epoch.
     #[serde(with = "json::numbers", default, skip_serializing_if = "Vec::is_empty")]
     pub next: Vec<NodeId>,
     /// Number of disks that must store a record of this epoch; 0 selects the cluster's setting.
@@ -375,6 +375,36 @@ pub struct PartitionEntry {
 }
 
 impl PartitionEntry {
+    /// The nodes that copy the partition and do not vote yet.
+    pub fn learners(&self) -> impl Iterator<Item = NodeId> {
+        (self.next.iter().copied()).filter(|node| !self.replicas.contains(node))
+    }
+
+    /// The nodes that run a replica: the voters, then the learners.
+    pub fn holders(&self) -> impl Iterator<Item = NodeId> {
+        self.replicas.iter().copied().chain(self.learners())
+    }
+
+    /// Whether `node` is a voter or a learner.
+    pub fn holds(&self, node: NodeId) -> bool {
+        self.replicas.contains(&node) || self.next.contains(&node)
+    }
+
+    /// Begins a move to the nodes of `goal`, which are sorted and distinct. The controller finishes it. The caller must start
+    /// a new epoch, because the new nodes vote at once in a cluster without [`Feature::Learners`].
+    pub fn begin_move(&mut self, goal: &[NodeId], cluster: &ClusterDocument) {
+        if !cluster.has(Feature::Learners) {
+            let both: BTreeSet<NodeId> = self.replicas.iter().chain(goal).copied().collect();
+            self.replicas = both.into_iter().collect();
+            let quorum = cluster.replication.quorum_of(goal.len());
+            self.write_quorum = u8::try_from(quorum).unwrap_or(u8::MAX);
+        }
+        self.next = match self.replicas == goal {
+            true => Vec::new(),
+            false => goal.to_vec(),
+        };
+    }
+
     /// The write quorum of the epoch's segment.
     pub fn quorum(&self, replication: Replication) -> usize {
         let replicas = self.replicas.len();
@@ -474,6 +504,26 @@ mod tests {
         };
         table.version = 9;
         assert_eq!(PartitionTable::from_versioned(&stored).unwrap(), table);
+    }
+
+    #[test]
+    fn a_new_replica_votes_at_once_only_in_a_cluster_without_learners() {
+        let moved = |features: &[&str]| {
+            let cluster = ClusterDocument {
+                features: features.iter().map(|name| (*name).to_owned()).collect(),
+                ..ClusterDocument::default()
+            };
+            let mut entry = PartitionEntry {
+                replicas: vec![NodeId(1)],
+                ..PartitionEntry::default()
+            };
+            entry.begin_move(&[NodeId(2)], &cluster);
+            assert_eq!(Vec::from_iter(entry.holders()), [NodeId(1), NodeId(2)]);
+            assert_eq!(entry.next, [NodeId(2)]);
+            Vec::from_iter(entry.learners())
+        };
+        assert_eq!(moved(&[]), []);
+        assert_eq!(moved(&["learners"]), [NodeId(2)]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use abide_controller::{Cluster, Health, Member, MoveLimits, Placement, Rule, Spr
 use abide_metadata::{PartitionRule, PartitionRules};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{ClusterStatus, Moves, NodeEntry, PartitionEntry};
-use abide_types::{Epoch, Generation, NodeId, NodeIncarnation, PartitionId};
+use abide_types::{Epoch, Feature, Generation, NodeId, NodeIncarnation, PartitionId};
 
 use crate::problems::report::{can_hold_replicas, replica};
 
@@ -28,7 +28,7 @@ pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
     // The first placement of a partition copies nothing.
     for (partition, before) in before.iter().filter(|(_, it)| !it.replicas.is_empty()) {
         let after = &cluster.table[partition];
-        let new = (after.replicas.iter()).filter(|node| !before.replicas.contains(node));
+        let new = (after.replicas.iter()).filter(|node| !before.holds(**node));
         moves.replicas_waiting += new.count() as u32;
         let leader = |placement: &Placement| placement.leader.map(|leader| leader.node);
         moves.leaders_waiting += u32::from(leader(before) != leader(after));
@@ -37,8 +37,9 @@ pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
         }
     }
     for entry in status.partitions.iter().filter(|it| !it.next.is_empty()) {
+        let learners = placement(entry).learners().count();
         let replaced = entry.replicas.len().saturating_sub(entry.next.len());
-        moves.replicas_copying += replaced.max(1) as u32;
+        moves.replicas_copying += learners.max(replaced).max(1) as u32;
         let replicas = (status.nodes.iter()).filter_map(|node| replica(node, entry.partition));
         let unfinished = replicas.filter(|replica| replica.stalled_ms.is_some());
         moves.copied_bytes += unfinished.map(|replica| replica.copied_bytes).sum::<u64>();
@@ -49,7 +50,8 @@ pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
 fn settle(cluster: &mut Cluster) {
     for _ in 0..PLANS_MAX {
         let placed = cluster.table.iter().flat_map(|(partition, placement)| {
-            (placement.replicas.iter()).map(move |node| (*partition, *node))
+            let holders = placement.replicas.iter().chain(&placement.next);
+            holders.map(move |node| (*partition, *node))
         });
         cluster.caught_up = placed.collect::<BTreeSet<_>>();
         let changes = plan(cluster);
@@ -60,7 +62,7 @@ fn settle(cluster: &mut Cluster) {
     }
 }
 
-fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> Cluster {
+pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> Cluster {
     let configured = |count: u32| (0 < count).then_some(count as usize);
     let nodes = status.nodes.iter();
     let table = status.partitions.iter();
@@ -81,6 +83,7 @@ fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> Cluster {
             takeovers: usize::MAX,
         },
         balances: true,
+        has_learners: (status.features.iter()).any(|name| Feature::Learners.name() == Some(name)),
         ..Cluster::default()
     }
 }
@@ -200,6 +203,16 @@ mod tests {
         let moves = without_rules(&cluster);
         assert_eq!((moves.replicas_copying, moves.replicas_waiting), (1, 17));
         assert_eq!(moves.copied_bytes, 1000);
+    }
+
+    #[test]
+    fn a_learner_counts_as_a_copy_that_has_begun() {
+        let mut cluster = cluster(4);
+        cluster.features = vec!["learners".to_owned()];
+        assert_eq!(without_rules(&cluster).replicas_waiting, 18);
+        cluster.partitions[0].next = vec![1, 2, 4];
+        let moves = without_rules(&cluster);
+        assert_eq!((moves.replicas_copying, moves.replicas_waiting), (1, 17));
     }
 
     #[test]

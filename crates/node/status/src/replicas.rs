@@ -75,7 +75,9 @@ fn replica(
     status: PartitionStatus,
     committed: Option<Lsn>,
 ) -> ReplicaStatus {
-    let committed = committed.unwrap_or(Lsn::ZERO);
+    // The log server of a learner stores none of the records.
+    let committed = (status.learner.map(|it| it.committed).or(committed)).unwrap_or(Lsn::ZERO);
+    let is_learning = (status.learner).is_some_and(|target| !target.is_reached(status.applied));
     let tail = match status.role {
         PartitionRole::Leader => status.tail,
         _ => committed.max(status.applied.next()),
@@ -84,7 +86,9 @@ fn replica(
     let (role, state) = match status.role {
         PartitionRole::Leader => ("leader", "active"),
         PartitionRole::TakingOver => ("leader", "taking-over"),
-        PartitionRole::Follower if lag > MAX_LAG_RECORDS => ("follower", "catching-up"),
+        PartitionRole::Follower if is_learning || lag > MAX_LAG_RECORDS => {
+            ("follower", "catching-up")
+        }
         PartitionRole::Follower => ("follower", "active"),
         PartitionRole::Rebuilding => ("follower", "rebuilding"),
         PartitionRole::Stopped => ("follower", "stopped"),
@@ -177,6 +181,19 @@ mod tests {
         assert_eq!(replica(10, 11), ("active".to_owned(), 11));
         assert_eq!(replica(10, 5000), ("catching-up".to_owned(), 5000));
         assert_eq!(replica(10, 1), ("active".to_owned(), 11));
+    }
+
+    #[test]
+    fn a_learner_is_catching_up_until_it_has_the_records_of_the_voters() {
+        let replica = |applied| {
+            let mut status = status(PartitionRole::Follower, applied, 0);
+            let target = status.learner.insert(Default::default());
+            (target.committed, target.required) = (Lsn(31), Some(Lsn(31)));
+            let replica = replica(PartitionId(0), status, Some(Lsn::ZERO));
+            (replica.state, replica.tail)
+        };
+        assert_eq!(replica(10), ("catching-up".to_owned(), 31));
+        assert_eq!(replica(30), ("active".to_owned(), 31));
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl Leftovers {
 /// Whether the partition table places the partition on other nodes only.
 pub(crate) fn is_elsewhere(table: &PartitionTable, partition: PartitionId, own: NodeId) -> bool {
     let entry = table.partitions.get(&partition);
-    entry.is_some_and(|entry| !entry.replicas.is_empty() && !entry.replicas.contains(&own))
+    entry.is_some_and(|entry| !entry.replicas.is_empty() && !entry.holds(own))
 }
 
 /// Waits until a leader of the partition answers, which it does only after it has committed a record.

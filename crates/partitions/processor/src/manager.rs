@@ -217,7 +217,7 @@ impl Placement {
         loop {
             let table = views.borrow_and_update().partition_table.clone();
             let here: BTreeSet<PartitionId> = (table.partitions.iter())
-                .filter(|(_, entry)| entry.replicas.contains(&own))
+                .filter(|(_, entry)| entry.holds(own))
                 .map(|(partition, _)| *partition)
                 .collect();
             for partition in &here {

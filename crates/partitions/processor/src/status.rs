@@ -37,6 +37,10 @@ pub struct PartitionStatus {
     pub restore_failure: Option<String>,
     /// The bytes that it has fetched from other nodes and from snapshots since it started here.
     pub copied_bytes: u64,
+    /// Why the files of its store are damaged, if they are.
+    pub damage: Option<String>,
+    /// On a learner: how much of the log it has to apply.
+    pub learner: Option<LearnerTarget>,
     /// What waits in its queues.
     pub load: PartitionLoad,
     /// On a leader: its recent work.
@@ -66,6 +70,8 @@ impl PartitionStatus {
             stopped: None,
             restore_failure: None,
             copied_bytes: 0,
+            damage: None,
+            learner: None,
             load: PartitionLoad::default(),
             throughput: Throughput::default(),
             epoch_since: now,
@@ -77,6 +83,28 @@ impl PartitionStatus {
     /// Whether this node serves as the leader of the partition in this epoch or a later one.
     pub fn serves(&self, epoch: Epoch) -> bool {
         self.role == PartitionRole::Leader && epoch <= self.epoch
+    }
+}
+
+/// A replica with at most this many records left to apply has caught up and can replace another one. Higher than the
+/// number of records that are in flight at any moment.
+pub const MAX_SETTLED_LAG_RECORDS: u64 = 200;
+
+/// How much of the log a learner has to apply before it may vote.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LearnerTarget {
+    /// The end of the committed records, as the voters have last reported it.
+    pub committed: Lsn,
+    /// The end of the records that were committed a moment earlier. `None` while no voter answers.
+    pub required: Option<Lsn>,
+}
+
+impl LearnerTarget {
+    /// Whether a learner that has applied the record `applied` has caught up. The number of records that are left would not
+    /// be enough to tell, because a few records can be very large.
+    pub fn is_reached(&self, applied: Lsn) -> bool {
+        self.required.is_some_and(|end| end <= applied.next())
+            && applied.next().until(self.committed) <= MAX_SETTLED_LAG_RECORDS
     }
 }
 

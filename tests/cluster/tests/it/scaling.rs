@@ -93,6 +93,17 @@ async fn wait_for_copy(cluster: &Cluster) {
     observe::rows(cluster, show, |rows| rows.iter().any(has_next)).await;
 }
 
+async fn wait_for_copied_bytes(cluster: &Cluster) {
+    eventually("a new replica receives data", async || {
+        let status = observe::status(cluster, 0).await?;
+        require(
+            Some(0) < status["moves"]["copied_bytes"].as_u64(),
+            &status["moves"],
+        )
+    })
+    .await;
+}
+
 async fn kill_and_restart(drill: &mut UnderLoad, node: usize) {
     drill.cluster.kill(node);
     drill.wait_for_progress("after a kill").await;
@@ -180,14 +191,50 @@ async fn the_zone_in_which_replicas_move_can_be_lost() {
     let zone = [2, drill.cluster.add_node()];
     drill.cluster.wait_until_serving().await;
     drill.cluster.operator("nodes drain node3 --yes").await;
-    let has_voted = |row: &Value| row["log_copies"][3]["end"].as_u64() > Some(1);
-    let list = "partitions list";
-    observe::rows(&drill.cluster, list, |rows| rows.iter().any(has_voted)).await;
+    wait_for_copied_bytes(&drill.cluster).await;
     zone.into_iter().for_each(|node| drill.cluster.kill(node));
     check_values(&drill.cluster).await;
     drill.wait_for_progress("without a zone").await;
     (zone.into_iter()).for_each(|node| drill.cluster.start_node(node));
     wait_until_balanced(&drill.cluster, 3).await;
+    drill.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_replica_keeps_serving_when_a_new_node_dies_during_its_copy() {
+    let options = Options {
+        replication: "1".to_owned(),
+        ..Options::default().with_partitions(2)
+    };
+    let options = options.with_config(SLOW_COPIES.replace("2 MiB", "1 MiB"));
+    let load = Load {
+        ingresses: Some(1),
+        clients: 2,
+        ..Load::default()
+    };
+    let mut drill = UnderLoad::with(Cluster::prepare(1, options), load).await;
+    write_values(&drill.cluster).await;
+    let show = "partitions placement show";
+    let before = drill.cluster.operator(show).await;
+    let new = drill.cluster.add_node();
+    for is_killed in [true, false] {
+        wait_for_copied_bytes(&drill.cluster).await;
+        match is_killed {
+            true => drill.cluster.kill(new),
+            false => drill.cluster.terminate(new).await,
+        }
+        observe::rows(&drill.cluster, show, |rows| *rows == before).await;
+        check_values(&drill.cluster).await;
+        drill.wait_for_progress("without the new node").await;
+        drill.cluster.start_node(new);
+    }
+    within(WITHIN, "the new node leads a partition", async || {
+        let rows = drill.cluster.try_operator("partitions list").await?;
+        let has_moved = |row: &Value| row["leader"] == "N2" && row["state"] == "active";
+        require(rows.iter().any(has_moved), &rows)
+    })
+    .await;
+    check_values(&drill.cluster).await;
     drill.finish().await;
 }
 

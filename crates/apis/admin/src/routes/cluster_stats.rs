@@ -391,7 +391,7 @@ fn leader_of<'a>(cluster: &'a ClusterStatus, entry: &PartitionEntry) -> Option<&
 }
 
 fn partition(cluster: &ClusterStatus, entry: &PartitionEntry) -> ClusterPartition {
-    let replicas = entry.replicas.iter().map(|node| {
+    let replicas = entry.holders().map(|node| {
         let replica = replica_of(cluster, *node, entry.partition);
         ClusterReplica {
             node: id(*node),

@@ -1,21 +1,33 @@
 //! Scenarios with the resulting plans.
 
+mod learners;
 mod properties;
 mod scaling;
+mod tolerance;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use abide_types::{Generation, NodeIncarnation};
+use abide_types::{Generation, NodeId};
 use expect_test::{Expect, expect};
 
 use super::*;
 use crate::cluster::{Health, Member, Rule, Unfit};
 
 /// A simulated cluster that applies its plans.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct TestCluster {
     cluster: Cluster,
+}
+
+impl Default for TestCluster {
+    fn default() -> Self {
+        let cluster = Cluster {
+            has_learners: true,
+            ..Cluster::default()
+        };
+        Self { cluster }
+    }
 }
 
 fn id(node: u32) -> NodeId {
@@ -63,7 +75,7 @@ impl TestCluster {
         let cluster = &mut self.cluster;
         cluster.caught_up.clear();
         for (partition, placement) in &cluster.table {
-            for node in &placement.replicas {
+            for node in placement.replicas.iter().chain(&placement.next) {
                 let place = (*partition, *node);
                 let alive = (cluster.nodes.get(node)).is_some_and(|node| node.health.answers());
                 if alive && !cluster.behind.contains(&place) {
@@ -308,8 +320,8 @@ fn lost_and_drained_nodes_are_replaced() {
     test.settled(1);
     test.member(4).eligible = false;
     test.check(expect![[r#"
-        0 e4 N3:1 of N1 N2 N3 N4, then N1 N2 N3
-        1 e3 N2:1 of N1 N2 N3 N4, then N1 N2 N3
+        0 e3 N3:1 of N2 N3 N4, then N1 N2 N3
+        1 e2 N2:1 of N2 N3 N4, then N1 N2 N3
     "#]]);
 }
 
@@ -329,14 +341,14 @@ fn a_new_node_gets_replicas_and_leaders_automatically() {
     test.settled(4);
     test.cluster.balances = true;
     test.check(expect![[r#"
-        0 e2 N1:1 of N1 N2 N3 N4, then N1 N2 N4
-        1 e2 N2:1 of N1 N2 N3 N4, then N2 N3 N4
-        2 e2 N3:1 of N1 N2 N3 N4, then N1 N3 N4
+        0 e1 N1:1 of N1 N2 N3, then N1 N2 N4
+        1 e1 N2:1 of N1 N2 N3, then N2 N3 N4
+        2 e1 N3:1 of N1 N2 N3, then N1 N3 N4
     "#]]);
     test.check(expect![[r#"
-        0 e3 N4:1 of N1 N2 N4
-        1 e3 N2:1 of N2 N3 N4
-        2 e3 N3:1 of N1 N3 N4
+        0 e2 N4:1 of N1 N2 N4
+        1 e2 N2:1 of N2 N3 N4
+        2 e2 N3:1 of N1 N3 N4
     "#]]);
     test.check(expect![""]);
 }
@@ -350,6 +362,10 @@ fn a_cluster_grows_from_one_node() {
     "#]]);
     test.start(2);
     test.start(3);
+    test.check(expect![[r#"
+        0 e1 N1:1 of N1, then N1 N2 N3
+        1 e1 N1:1 of N1, then N1 N2 N3
+    "#]]);
     test.check(expect![[r#"
         0 e2 N1:1 of N1 N2 N3
         1 e2 N1:1 of N1 N2 N3
@@ -366,13 +382,13 @@ fn a_replica_is_removed_only_after_the_others_caught_up() {
     test.member(1).eligible = false;
     test.behind(0, 2);
     test.check(expect![[r#"
-        0 e2 N1:1 of N1 N2, then N2
+        0 e1 N1:1 of N1, then N2
     "#]]);
     // The new replica lags, so the drained node remains the leader.
     test.check(expect![""]);
     test.cluster.behind.clear();
     test.check(expect![[r#"
-        0 e3 N2:1 of N2
+        0 e2 N2:1 of N2
     "#]]);
     test.check(expect![""]);
 }
@@ -383,6 +399,10 @@ fn a_growing_cluster_adds_replicas_before_it_removes_any() {
     test.step();
     test.cluster.replicas = Some(5);
     test.cluster.write_quorum = Some(3);
+    test.check(expect![[r#"
+        0 e1 N1:1 of N1 N2 N3, then N1 N2 N3 N4 N5
+    "#]]);
+    assert_eq!(test.cluster.table[&PartitionId(0)].write_quorum, 2);
     test.check(expect![[r#"
         0 e2 N1:1 of N1 N2 N3 N4 N5
     "#]]);
@@ -396,19 +416,22 @@ fn a_growing_cluster_adds_replicas_before_it_removes_any() {
 
 #[test]
 fn a_change_toward_one_replica_survives_the_failure_of_a_node() {
-    let mut test = TestCluster::new(1, 3);
-    test.step();
-    test.cluster.behind.insert((PartitionId(0), id(3)));
-    test.member(1).eligible = false;
-    test.member(2).eligible = false;
-    let quorum = |test: &mut TestCluster| {
+    for has_learners in [false, true] {
+        let mut test = TestCluster::new(1, 3);
+        test.cluster.has_learners = has_learners;
         test.step();
-        let placement = &test.cluster.table[&PartitionId(0)];
-        (placement.replicas.len(), placement.write_quorum)
-    };
-    assert_eq!(quorum(&mut test), (3, 2));
-    test.cluster.behind.clear();
-    assert_eq!(quorum(&mut test), (1, 1));
+        test.cluster.behind.insert((PartitionId(0), id(3)));
+        test.member(1).eligible = false;
+        test.member(2).eligible = false;
+        let quorum = |test: &mut TestCluster| {
+            test.step();
+            let placement = &test.cluster.table[&PartitionId(0)];
+            (placement.replicas.len(), placement.write_quorum)
+        };
+        assert_eq!(quorum(&mut test), (3, 2));
+        test.cluster.behind.clear();
+        assert_eq!(quorum(&mut test), (1, 1));
+    }
 }
 
 #[test]
@@ -430,12 +453,12 @@ fn a_cluster_shrinks_from_five_nodes_to_three() {
     test.member(4).eligible = false;
     test.member(5).eligible = false;
     test.check(expect![[r#"
-        1 e2 N1:1 of N1 N2 N3 N4 N5, then N1 N2 N3
-        2 e2 N2:1 of N1 N2 N3 N4, then N1 N2 N3
+        1 e2 N1:1 of N1 N4 N5, then N1 N2 N3
+        2 e1 N2:1 of N2 N3 N4, then N1 N2 N3
     "#]]);
     test.check(expect![[r#"
         1 e3 N1:1 of N1 N2 N3
-        2 e3 N2:1 of N1 N2 N3
+        2 e2 N2:1 of N1 N2 N3
     "#]]);
     test.check(expect![""]);
     let left = |node: u32| {
@@ -531,12 +554,12 @@ fn replicas_move_until_they_cover_the_required_zones() {
     test.settled(4);
     test.member(4).location = "eu.b".to_owned();
     test.check(expect![[r#"
-        0 e2 N1:1 of N1 N2 N3 N4, then N1 N2 N4
-        1 e2 N2:1 of N1 N2 N3 N4, then N1 N2 N4
+        0 e1 N1:1 of N1 N2 N3, then N1 N2 N4
+        1 e1 N2:1 of N1 N2 N3, then N1 N2 N4
     "#]]);
     test.check(expect![[r#"
-        0 e3 N1:1 of N1 N2 N4
-        1 e3 N2:1 of N1 N2 N4
+        0 e2 N1:1 of N1 N2 N4
+        1 e2 N2:1 of N1 N2 N4
     "#]]);
     test.check(expect![""]);
 }
@@ -553,10 +576,10 @@ fn regions_come_before_zones() {
     test.check(expect![""]);
     test.cluster.spread.regions = 2;
     test.check(expect![[r#"
-        0 e3 N1:1 of N1 N2 N3 N4, then N1 N2 N4
+        0 e2 N1:1 of N1 N2 N3, then N1 N2 N4
     "#]]);
     test.check(expect![[r#"
-        0 e4 N1:1 of N1 N2 N4
+        0 e3 N1:1 of N1 N2 N4
     "#]]);
 }
 
@@ -577,11 +600,11 @@ fn a_replica_moves_with_its_leader_if_no_other_can_move() {
     test.rule(0).leadership_frozen = true;
     test.cluster.balances = true;
     test.check(expect![[r#"
-        1 e2 N1:1 of N1 N2 N3, then N2 N3
+        1 e1 N1:1 of N1 N3, then N2 N3
         2 e2 N2:1 of N1 N2
     "#]]);
     test.check(expect![[r#"
-        1 e3 N3:1 of N2 N3
+        1 e2 N3:1 of N2 N3
     "#]]);
     test.check(expect![""]);
 }

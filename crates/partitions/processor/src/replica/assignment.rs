@@ -13,6 +13,7 @@ use crate::context::Context;
 pub(super) struct Assignment {
     pub(super) epoch: Epoch,
     pub(super) leader: Option<NodeIncarnation>,
+    /// The voters. A node that runs the partition and is not among them is a learner.
     pub(super) replicas: Vec<NodeId>,
     pub(super) write_quorum: usize,
 }

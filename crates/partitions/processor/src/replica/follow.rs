@@ -1,7 +1,9 @@
 //! Applies the log as a follower, until the partition table changes.
 //!
 //! A follower applies what has gathered in [`FOLLOW_INTERVAL`] together, reports its progress to the leader and refuses
-//! requests. Start at [`follow`].
+//! requests. A learner is a follower that reads all records from other nodes; see [`learner`]. Start at [`follow`].
+
+mod learner;
 
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use abide_state_machine::StateMachine;
 use abide_types::{Epoch, Lsn, PartitionId};
 use tokio::sync::SemaphorePermit;
 
+use self::learner::Learner;
 use super::apply::{READ_AGAIN_AFTER, TURN_BYTES, apply_found, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::progress;
@@ -39,6 +42,27 @@ pub(super) async fn follow(
     led: Epoch,
 ) -> Result<(), PartitionError> {
     let (context, partition) = (replica.context.clone(), replica.partition);
+    let is_learner = |assignment: &&Assignment| !assignment.replicas.contains(&context.node.node);
+    let Some(learning) = assignment.as_ref().filter(is_learner).cloned() else {
+        return apply_log(replica, assignment, led, None).await;
+    };
+    let learner = Learner::default();
+    let end = tokio::select! {
+        biased;
+        never = learner.watch_voters(&context, partition, &learning) => match never {},
+        end = apply_log(replica, assignment, led, Some(&learner)) => end,
+    };
+    (context.statuses).report(partition, |status| status.learner = None);
+    end
+}
+
+async fn apply_log(
+    replica: &mut Replica,
+    assignment: Option<Assignment>,
+    led: Epoch,
+    learner: Option<&Learner>,
+) -> Result<(), PartitionError> {
+    let (context, partition) = (replica.context.clone(), replica.partition);
     let epoch = assignment.as_ref().map(|assignment| assignment.epoch);
     context.statuses.report(partition, |status| {
         status.role = PartitionRole::Follower;
@@ -50,15 +74,8 @@ pub(super) async fn follow(
     let nodes = views.clone();
     let mut reader = LogReader::new(context.log.clone(), partition, chains)
         .without_removed(move |node| nodes.borrow().nodes.is_removed(node));
-    let now = abide_clock::now();
-    let mut schedule = Schedule {
-        progress_at: now + context.options.progress_interval,
-        busy_until: now,
-        request_epoch_at: (assignment.as_ref())
-            .filter(|assignment| assignment.leader == Some(context.node) && assignment.epoch == led)
-            .map(|_| now + EPOCH_REQUEST_INTERVAL),
-    };
-    let mut read_after = now;
+    let mut schedule = Schedule::new(&context, assignment.as_ref(), led);
+    let mut read_after = abide_clock::now();
     let mut machine = StateMachine::new(partition, context.partitions);
     loop {
         let (applied, durable) = (replica.store.applied(), replica.store.durable_applied());
@@ -72,6 +89,7 @@ pub(super) async fn follow(
         }
         let chain = newest.borrow_and_update().clone();
         check_history(&mut replica.store, &chain)?;
+        reader.prefer(learner.and_then(Learner::source));
         tokio::select! {
             biased;
             // An error means that the metadata client or the chain store has ended: the node stops.
@@ -88,7 +106,7 @@ pub(super) async fn follow(
                     let chain = newest.borrow().clone();
                     if !check_history(&mut replica.store, &chain)? {
                         let pause = pause_after(&context, &found);
-                        let paid_at = spend_bandwidth(&context, partition, &found);
+                        let paid_at = spend_bandwidth(&context, partition, &found, learner);
                         apply_found(&context, &mut machine, &mut replica.store, found).await?;
                         let now = abide_clock::now();
                         read_after = paid_at.max(now + pause);
@@ -115,9 +133,14 @@ fn pause_after(context: &Context, found: &Found) -> Duration {
 }
 
 /// Counts records that came from other nodes. Returns when the bandwidth allows the next read.
-fn spend_bandwidth(context: &Context, partition: PartitionId, found: &Found) -> Instant {
+fn spend_bandwidth(
+    context: &Context,
+    partition: PartitionId,
+    found: &Found,
+    learner: Option<&Learner>,
+) -> Instant {
     let now = abide_clock::now();
-    if !found.borrowed {
+    if !found.borrowed || learner.is_some_and(|learner| learner.are_new(&found.records)) {
         return now;
     }
     let bytes = weight(found);
@@ -158,6 +181,17 @@ struct Schedule {
 }
 
 impl Schedule {
+    fn new(context: &Context, assignment: Option<&Assignment>, led: Epoch) -> Self {
+        let now = abide_clock::now();
+        let has_failed_to_lead =
+            assignment.is_some_and(|it| it.leader == Some(context.node) && it.epoch == led);
+        Self {
+            progress_at: now + context.options.progress_interval,
+            busy_until: now,
+            request_epoch_at: has_failed_to_lead.then(|| now + EPOCH_REQUEST_INTERVAL),
+        }
+    }
+
     fn next(&self) -> Instant {
         (self.request_epoch_at).map_or(self.progress_at, |at| at.min(self.progress_at))
     }

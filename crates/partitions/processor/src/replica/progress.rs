@@ -8,11 +8,8 @@ use prost::Message as _;
 
 use super::assignment::Assignment;
 use crate::context::Context;
+pub use crate::status::MAX_SETTLED_LAG_RECORDS;
 use crate::status::{PartitionRole, PartitionStatus};
-
-/// A replica with at most this many records left to apply has caught up and can replace another one. Higher than the
-/// number of records that are in flight at any moment.
-pub const MAX_SETTLED_LAG_RECORDS: u64 = 200;
 
 /// Reports to the leader how much of the log is applied and durable here. The leader trims the log accordingly.
 pub(super) fn report(context: &Context, store: &PartitionStore, assignment: Option<&Assignment>) {
@@ -33,8 +30,8 @@ pub(super) fn report(context: &Context, store: &PartitionStore, assignment: Opti
 
 /// Whether this replica could replace any other replica of the partition.
 ///
-/// It follows the latest epoch, and its log server is a voter of that epoch's segment. It has applied all earlier segments,
-/// which only other nodes may have, and almost all committed records of this one.
+/// It follows the latest epoch. It has applied all earlier segments, which only other nodes may have, and almost all committed
+/// records of the open one. Its log server is a voter of that segment; a learner's must have room to become one.
 pub(crate) fn has_caught_up(
     context: &Context,
     partition: PartitionId,
@@ -47,14 +44,21 @@ pub(crate) fn has_caught_up(
     else {
         return false;
     };
-    let committed = *server.subscribe(partition).borrow();
+    let has_open_segment = match status.learner {
+        Some(target) => target.is_reached(status.applied) && !(context.disk_full)(),
+        None => {
+            let committed = *server.subscribe(partition).borrow();
+            open.storage(context.node.node).is_some()
+                && open.base() < committed
+                && status.applied.next().until(committed) <= MAX_SETTLED_LAG_RECORDS
+        }
+    };
     matches!(status.role, PartitionRole::Follower | PartitionRole::Leader)
         && assignment.epoch == open.epoch()
         && status.epoch == open.epoch()
-        && open.storage(context.node.node).is_some()
-        && open.base() < committed
         && open.base() <= status.applied
-        && status.applied.next().until(committed) <= MAX_SETTLED_LAG_RECORDS
+        && has_open_segment
+        && status.damage.is_none()
 }
 
 /// Counts bytes that the replica has fetched from another node or from a snapshot.

@@ -21,6 +21,8 @@ enum Event {
     Balances(bool),
     Replicas(usize),
     Quorum(usize),
+    /// The last node is upgraded.
+    Learners,
 }
 
 fn event() -> impl Strategy<Value = Event> {
@@ -39,6 +41,7 @@ fn event() -> impl Strategy<Value = Event> {
         2 => any::<bool>().prop_map(Event::Balances),
         1 => (1usize..5).prop_map(Event::Replicas),
         1 => (1usize..4).prop_map(Event::Quorum),
+        2 => Just(Event::Learners),
     ]
 }
 
@@ -64,6 +67,7 @@ impl TestCluster {
             Event::Balances(balances) => self.cluster.balances = balances,
             Event::Replicas(replicas) => self.cluster.replicas = Some(replicas),
             Event::Quorum(quorum) => self.cluster.write_quorum = Some(quorum),
+            Event::Learners => self.cluster.has_learners = true,
         }
     }
 
@@ -83,19 +87,17 @@ impl TestCluster {
                 .get(partition)
                 .cloned()
                 .unwrap_or_default();
-            prop_assert_eq!(
-                placement.epoch,
-                before.epoch.next(),
-                "epochs must be unique"
-            );
+            let segment = |it: &Placement| (it.leader, it.replicas.clone(), it.write_quorum);
+            let epoch = match segment(&before) == segment(placement) {
+                true => before.epoch,
+                false => before.epoch.next(),
+            };
+            prop_assert_eq!(placement.epoch, epoch, "each segment has its own epoch");
             let distinct: BTreeSet<_> = placement.replicas.iter().collect();
             prop_assert_eq!(distinct.len(), placement.replicas.len());
-            let new: Vec<_> = placement
-                .replicas
-                .iter()
-                .filter(|node| !before.replicas.contains(node))
-                .collect();
-            prop_assert!(new.iter().all(|node| self.cluster.takes_replicas(**node)));
+            let holders = placement.replicas.iter().chain(&placement.next);
+            let mut new = holders.filter(|node| !before.holds(**node));
+            prop_assert!(new.all(|node| self.cluster.takes_replicas(*node)));
             self.check_exchange(*partition, &before, placement)?;
             let leader = placement.leader.unwrap();
             prop_assert!(placement.replicas.contains(&leader.node));
@@ -128,8 +130,8 @@ impl TestCluster {
             removed == 0 || after.write_quorum <= kept,
             "{partition}: {before:?} became {after:?}"
         );
-        let goal = after.goal();
-        prop_assert!(goal.iter().all(|node| after.replicas.contains(node)));
+        prop_assert!(self.cluster.has_learners || after.learners().next().is_none());
+        prop_assert!((1..=after.replicas.len()).contains(&after.write_quorum));
         Ok(())
     }
 

@@ -40,11 +40,7 @@ impl TestCluster {
             for (partition, after) in &self.cluster.table {
                 let before = &before[partition];
                 assert!(after.replicas.len() >= 3, "{after:?}");
-                for node in after
-                    .replicas
-                    .iter()
-                    .filter(|it| !before.replicas.contains(it))
-                {
+                for node in after.goal().iter().filter(|it| !before.holds(**it)) {
                     *sent.entry(before.leader.unwrap().node).or_insert(0) += 1;
                     *received.entry(*node).or_insert(0) += 1;
                     effort.copies += 1;
@@ -62,7 +58,7 @@ impl TestCluster {
 
     fn held(&self, node: NodeId) -> usize {
         let placements = self.cluster.table.values();
-        placements.filter(|it| it.replicas.contains(&node)).count()
+        placements.filter(|it| it.holds(node)).count()
     }
 
     fn assert_balanced(&self) {
@@ -98,6 +94,22 @@ fn growing_copies_no_replica_twice_and_takes_few_rounds() {
 }
 
 #[test]
+fn learners_grow_a_cluster_in_as_few_rounds_and_with_fewer_epochs() {
+    let [joint, learners] = [false, true].map(|has_learners| {
+        let mut test = TestCluster::of(24, 3, &ZONES);
+        test.cluster.has_learners = has_learners;
+        test.grow_to(9, &ZONES);
+        let rounds = test.converge().rounds;
+        let epochs = test.cluster.table.values().map(|it| it.epoch.0);
+        (rounds, epochs.sum::<u64>())
+    });
+    assert!(
+        learners.0 <= joint.0 && learners.1 < joint.1,
+        "{learners:?} {joint:?}"
+    );
+}
+
+#[test]
 fn any_steps_end_in_balance() {
     for partitions in [24, 100] {
         let mut test = TestCluster::of(partitions, 3, &[""]);
@@ -130,8 +142,9 @@ fn shrinking_keeps_a_replica_in_each_zone() {
 }
 
 #[test]
-fn a_partition_survives_the_loss_of_the_zone_in_which_its_replica_moves() {
+fn without_learners_a_partition_survives_the_loss_of_the_zone_in_which_its_replica_moves() {
     let mut test = TestCluster::of(1, 3, &ZONES);
+    test.cluster.has_learners = false;
     test.grow_to(4, &ZONES);
     test.member(1).eligible = false;
     test.behind(0, 4);
@@ -200,8 +213,9 @@ fn a_move_to_a_node_that_dies_is_taken_back() {
 }
 
 #[test]
-fn a_drained_node_keeps_its_replicas_while_their_successor_is_dead() {
+fn without_learners_a_drained_node_keeps_its_replicas_while_their_successor_is_dead() {
     let mut test = TestCluster::of(1, 3, &[""]);
+    test.cluster.has_learners = false;
     test.grow_to(4, &[""]);
     test.member(3).eligible = false;
     test.check(expect![[r#"

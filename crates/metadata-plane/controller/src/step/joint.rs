@@ -1,0 +1,92 @@
+//! Moves replicas in two epochs. In the first, the old and the new replicas all vote. In the second, only the new ones do.
+//!
+//! A partition depends on its new replicas during such a move, although they are incomplete. The controller therefore uses it
+//! only while the program of some node does not know learners, and for a partition that has stopped. Start at [`Steps::joint`].
+
+use std::collections::BTreeSet;
+
+use abide_types::{NodeId, PartitionId};
+
+use super::{Step, Steps};
+use crate::cluster::{Health, Placement};
+
+impl Steps<'_> {
+    pub(super) fn joint(
+        &mut self,
+        partition: PartitionId,
+        current: &Placement,
+        goal: Vec<NodeId>,
+    ) -> Step {
+        // Do not wait for lost replicas, which may never return, unless there are no others.
+        let mut voters: BTreeSet<NodeId> = (current.replicas.iter().copied())
+            .filter(|node| self.cluster.health(*node) != Health::Lost)
+            .collect();
+        if voters.is_empty() {
+            voters.extend(&current.replicas);
+        }
+        let stays = |node: &NodeId| goal.contains(node);
+        if voters.iter().all(stays) || self.can_leave_joint(partition, current, &goal) {
+            return self.last_step(goal);
+        }
+        let new: Vec<NodeId> = (goal.iter().copied())
+            .filter(|node| !current.holds(*node))
+            .collect();
+        let (replicas, next) = match self.try_start(partition, &new) {
+            true => {
+                voters.extend(&goal);
+                (voters.into_iter().collect(), goal)
+            }
+            false => (current.replicas.clone(), current.next.clone()),
+        };
+        let kept = if next.is_empty() { &replicas } else { &next };
+        Step {
+            write_quorum: self.joint_quorum(&replicas, kept),
+            replicas,
+            next,
+        }
+    }
+
+    /// Whether the replicas in `goal` can do without the others. A dead one cannot replace one that lives: it may
+    /// never have received its copy.
+    fn can_leave_joint(
+        &self,
+        partition: PartitionId,
+        current: &Placement,
+        goal: &[NodeId],
+    ) -> bool {
+        let cluster = self.cluster;
+        let is_dead = |node: &NodeId| cluster.health(*node).is_dead();
+        let mut departing = current.replicas.iter().filter(|node| !goal.contains(node));
+        let loses_only_dead = departing.all(is_dead);
+        // After the loss of a zone, the others can take the log over, but are too few for the quorum of the change. They
+        // cannot report that they have caught up until it ends.
+        let dead = current.replicas.iter().filter(|node| is_dead(node)).count();
+        let is_blocked = dead.max(current.replicas.len() - dead) < current.write_quorum;
+        let settled = |node: &NodeId| match loses_only_dead && is_blocked {
+            true => current.replicas.contains(node) && !is_dead(node),
+            false => cluster.is_settled(partition, *node),
+        };
+        let is_excused =
+            |node: &NodeId| loses_only_dead && is_dead(node) && current.replicas.contains(node);
+        let ready = goal.iter().filter(|node| settled(node)).count();
+        goal.iter().all(|node| settled(node) || is_excused(node))
+            && cluster.quorum_of(goal.len()) <= ready
+    }
+
+    /// The write quorum of a partition with `replicas`, of which `kept` remain after the move.
+    fn joint_quorum(&self, replicas: &[NodeId], kept: &[NodeId]) -> usize {
+        let cluster = self.cluster;
+        let quorum = cluster.quorum_of(kept.len()).min(replicas.len());
+        if replicas.len() < 3 {
+            return quorum;
+        }
+        // With a quorum of one, the next takeover would need all replicas, also one that has failed already.
+        let least = quorum.max(cluster.quorum_of(replicas.len()).min(2));
+        // A replica and its successor are often in one zone. Its loss must not take records that only they have.
+        let crowd = cluster.most_in_a_zone(replicas);
+        match cluster.most_in_a_zone(kept) < quorum && crowd < replicas.len() {
+            true => least.max(crowd + 1),
+            false => least,
+        }
+    }
+}
