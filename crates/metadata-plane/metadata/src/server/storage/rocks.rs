@@ -20,7 +20,10 @@ pub(crate) struct LocalDisk;
 
 impl Disk for LocalDisk {
     fn open(&self, directory: &Path, memory_bytes: usize) -> io::Result<Arc<dyn DiskDatabase>> {
-        let db = DB::open(&options(memory_bytes), directory).map_err(io::Error::other)?;
+        let mut options = options(memory_bytes);
+        // Without its file `CURRENT`, RocksDB would begin an empty database and delete the other files.
+        options.create_if_missing(!has_data(directory));
+        let db = DB::open(&options, directory).map_err(io::Error::other)?;
         let db = Arc::new(db);
         // On macOS, only `F_FULLFSYNC` empties the cache of the drive. `File::sync_all` uses it, but not each build of RocksDB.
         let directory = cfg!(target_os = "macos")
@@ -39,6 +42,15 @@ impl Disk for LocalDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         std::fs::rename(from, to)
     }
+}
+
+/// Whether a directory has tables or a write-ahead log of RocksDB.
+fn has_data(directory: &Path) -> bool {
+    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    (files.map(|file| file.path())).any(|path| {
+        path.extension()
+            .is_some_and(|it| it == "sst" || it == "log")
+    })
 }
 
 struct RocksDatabase {
@@ -121,7 +133,6 @@ fn options(memory_bytes: usize) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&Cache::new_lru_cache(memory_bytes - 2 * write_buffer_bytes));
     let mut options = Options::default();
-    options.create_if_missing(true);
     // A crash can tear only the last record, which was never acknowledged. After any earlier damage,
     // refuse to start instead of truncating, because a vote or an acknowledged entry might be lost.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
@@ -134,4 +145,34 @@ fn options(memory_bytes: usize) -> Options {
     options.set_keep_log_file_num(2);
     options.set_stats_dump_period_sec(0);
     options
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_database_that_has_lost_its_file_current_keeps_its_data() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || LocalDisk.open(directory.path(), 1 << 20);
+        let database = open().unwrap();
+        let mut batch = WriteBatch::default();
+        batch.put("vote", "N1");
+        database.write(batch).unwrap();
+        database.compact();
+        database.close();
+        drop(database);
+
+        let current = directory.path().join("CURRENT");
+        let content = std::fs::read(&current).unwrap();
+        std::fs::remove_file(&current).unwrap();
+        for _restart in 0..2 {
+            assert!(open().is_err());
+        }
+        std::fs::write(&current, content).unwrap();
+        let database = open().unwrap();
+        assert_eq!(database.get(b"vote").unwrap().unwrap(), b"N1");
+        database.close();
+    }
 }
