@@ -226,6 +226,7 @@ impl Leaders {
             committed: log.committed,
             trimmed: log.trimmed,
             probe: false,
+            reserve: false,
             recovery: None,
             records: Arc::new([Record::new(partition, EPOCH, log.next, payload)]),
         };

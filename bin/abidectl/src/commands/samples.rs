@@ -124,6 +124,7 @@ pub(crate) fn log() -> LogEntry {
                 tail: 184,
                 committed,
             }],
+            ..LogStatus::default()
         }),
         unreachable: String::new(),
         copy: Some(copy(node, 184, 0)),

@@ -12,7 +12,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use crate::journal::{JournalError, JournalFile, JournalOptions};
 use crate::metrics::Metrics;
 use crate::platform::{Database, Disk};
-use crate::retained::{FEW_DIVISOR, Retained, Retired};
+use crate::retained::{FEW_DIVISOR, Retained, Retired, Sealing};
 use crate::space::FreeSpace;
 
 /// Without room for this many files, space counts more than writes: new records go to the database, which compresses them,
@@ -37,6 +37,8 @@ pub(crate) enum FileTask {
     Rotated,
     /// Look for files that can be freed.
     Review,
+    /// Damaged records were restored in the database. Flush it, and replace their files.
+    Restored,
 }
 
 /// The state of the task.
@@ -63,7 +65,7 @@ impl Files {
             if !continues && work.recv_many(&mut tasks, usize::MAX).await == 0 {
                 return;
             }
-            let mut retired = Vec::new();
+            let (mut retired, mut has_restored) = (Vec::new(), false);
             for task in tasks {
                 match task {
                     FileTask::Flush(file) => retired.push(file),
@@ -75,7 +77,11 @@ impl Files {
                     },
                     FileTask::Rotated => rotated_at = Some(now()),
                     FileTask::Review => {}
+                    FileTask::Restored => has_restored = true,
                 }
+            }
+            if has_restored {
+                self.retained.sealed.lock().retry_damaged();
             }
             if self.room() < ROOM_FILES_MIN {
                 self.remove_spare(0);
@@ -83,7 +89,9 @@ impl Files {
             let room = self.room();
             self.retire_full(room, &mut retired);
             has_more = self.empty_sparse(room, &mut retired);
-            self.flush(retired).await;
+            if has_restored || !retired.is_empty() {
+                self.flush(retired).await;
+            }
             // Files can have filled up during a slow flush.
             let is_busy = !work.is_empty() || rotated_at.is_some_and(|at| now() < at + BUSY_WITHIN);
             let sealed = self.retained.sealed.lock().len();
@@ -103,11 +111,11 @@ impl Files {
     }
 
     fn retire_full(&self, room: u64, retired: &mut Vec<Retired>) {
-        let may_seal = self.journal.may_seal() && ROOM_FILES_MIN <= room;
+        let sealing = Sealing::of(&self.journal, ROOM_FILES_MIN <= room);
         // Not those that fill up meanwhile, so that the flush is not postponed forever.
         let count = self.retained.unsealed.lock().full.len();
         for _ in 0..count {
-            match self.retained.retire(may_seal) {
+            match self.retained.retire(sealing) {
                 Ok(file) => retired.extend(file),
                 // The next task tries again. The writer stops if too many files remain.
                 Err(error) => {
@@ -137,7 +145,7 @@ impl Files {
                 Ok(file) => retired.push(file),
                 Err(error) => {
                     self.retained.sealed.lock().mark_damaged(file);
-                    tracing::error!(file, %error, "cannot copy the records of a sealed log file; keeping it until they are trimmed");
+                    tracing::error!(file, %error, "cannot copy the records of a sealed log file; keeping it until they are restored or trimmed");
                 }
             }
         }
@@ -145,9 +153,6 @@ impl Files {
     }
 
     async fn flush(&self, retired: Vec<Retired>) {
-        if retired.is_empty() {
-            return;
-        }
         if let Err(error) = self.db.flush().await {
             self.metrics.flush_failures.increment(1);
             // The journal files are kept, and the next start finds them.
@@ -156,6 +161,8 @@ impl Files {
         self.metrics.flushes.increment(1);
         for file in retired {
             match file {
+                Retired::Copied(file) if file.is_damaged => self.remove(file.into_path()),
+                Retired::Replaced(path) => self.remove(path),
                 Retired::Copied(file) => self.free.lock().push(file),
                 Retired::Sealed(file) => self.rename(file),
                 Retired::Emptied(path) => match self.disk.size(&path) {
@@ -186,7 +193,9 @@ impl Files {
     }
 
     fn remove(&self, path: PathBuf) {
-        if let Err(error) = self.disk.remove(&path) {
+        if let Err(error) = self.disk.remove(&path)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
             tracing::warn!(file = %path.display(), %error, "cannot remove a spare log journal file");
         }
     }

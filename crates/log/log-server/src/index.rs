@@ -6,13 +6,14 @@
 
 use std::ops::Range;
 
+use abide_log::Record;
 use abide_types::{Epoch, Lsn, PartitionId};
 use prost::encoding::{decode_varint, encode_varint};
 
-use crate::keys::Key;
+use crate::keys::{Key, read_record};
 
 /// A reader decodes a whole row to find its first record.
-const ROW_RECORDS_MAX: usize = 1024;
+pub(crate) const ROW_RECORDS_MAX: usize = 1024;
 
 /// A segment of a log.
 pub(crate) type SegmentId = (PartitionId, Epoch);
@@ -36,6 +37,13 @@ pub(crate) struct Location {
     pub lsn: Lsn,
     pub file: u32,
     pub bytes: Range<u64>,
+}
+
+/// Consecutive records of one segment, wherever they are stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Stretch {
+    pub segment: SegmentId,
+    pub records: Range<Lsn>,
 }
 
 /// The records of one segment in a sealed file, and their size.
@@ -131,6 +139,49 @@ impl Run {
 impl Location {
     pub(crate) fn size(&self) -> u64 {
         self.bytes.end - self.bytes.start
+    }
+
+    /// Decodes the value that was read from here; `None` if it is damaged.
+    pub(crate) fn record(&self, value: &[u8]) -> Option<Record> {
+        Some(read_record(self.segment.0, self.segment.1, self.lsn, value)?.0)
+    }
+}
+
+impl Stretch {
+    /// The stretch that consists of one record.
+    pub(crate) fn of(segment: SegmentId, lsn: Lsn) -> Self {
+        let records = lsn..lsn.next();
+        Self { segment, records }
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.records.end.0.saturating_sub(self.records.start.0)
+    }
+
+    /// The parts that lie outside of all `covered` ranges, which are sorted by their start.
+    pub(crate) fn without(&self, covered: impl IntoIterator<Item = Range<Lsn>>) -> Vec<Self> {
+        let (segment, Range { mut start, end }) = (self.segment, self.records.clone());
+        let mut parts = Vec::new();
+        for range in covered.into_iter().chain(std::iter::once(end..end)) {
+            let records = start..range.start.min(end);
+            if !records.is_empty() {
+                parts.push(Self { segment, records });
+            }
+            start = start.max(range.end);
+        }
+        parts
+    }
+
+    /// Sorts stretches, and joins those that touch or overlap.
+    pub(crate) fn merge(stretches: &mut Vec<Self>) {
+        stretches.sort_unstable_by_key(|it| (it.segment, it.records.start));
+        stretches.dedup_by(|next, last| {
+            let joins = next.segment == last.segment && next.records.start <= last.records.end;
+            if joins {
+                last.records.end = last.records.end.max(next.records.end);
+            }
+            joins
+        });
     }
 }
 

@@ -16,6 +16,11 @@
 //! therefore damaged if a valid frame follows an invalid one, if a file has the wrong size, or if
 //! the journal ends before the last frame in the database. The log server then refuses to start and
 //! names the file.
+//!
+//! Frames are aligned to the sectors of the disk. A file that was copied from a disk with smaller
+//! sectors can be read but not continued, so the next frame begins another file.
+
+mod frame_check;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,6 +29,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
+pub(crate) use self::frame_check::FrameCheck;
 use crate::platform::{Disk, DiskFile, Platform};
 
 /// Why the journal cannot be read or written.
@@ -80,6 +86,9 @@ const FILL_BYTES: u64 = 1 << 20;
 /// No zeros are written while the mean of about [`MEAN_FRAMES`] recent frames has this size.
 const LARGE_FRAME_BYTES: u64 = 16 << 10;
 const MEAN_FRAMES: u64 = 64;
+/// The sizes of the sectors of disks.
+const SECTOR_MIN: usize = 512;
+const SECTOR_MAX: usize = 4096;
 /// Buffers of direct writes must be aligned to this.
 const MEMORY_ALIGNMENT: usize = 4096;
 
@@ -94,6 +103,8 @@ pub(crate) struct JournalFile {
     /// Frames are aligned to this size.
     block: usize,
     salt: Salt,
+    /// A damaged file is not written again.
+    pub is_damaged: bool,
 }
 
 /// A file that the journal has left.
@@ -113,6 +124,8 @@ pub(crate) struct Journal {
     options: JournalOptions,
     current: JournalFile,
     position: u64,
+    /// The smallest write that the disk accepts. Files from another disk can have smaller blocks.
+    sector: usize,
     /// The number of the next frame.
     next: u64,
     file_next: u32,
@@ -137,6 +150,9 @@ pub(crate) struct Start {
     pub applied: u64,
     /// Lower numbers can belong to sealed files.
     pub file_min: u32,
+    /// A file must begin with this frame or a later one; 0 if the journal may be new. Without such a file, the journal would
+    /// end early and the log server would forget records that it has acknowledged.
+    pub first_min: u64,
 }
 
 /// A journal that was opened, and its other files.
@@ -154,12 +170,16 @@ impl Journal {
         platform: &Platform,
         directory: &Path,
         options: JournalOptions,
-        Start { applied, file_min }: Start,
+        start: Start,
         mut replay: impl FnMut(Frame<'_>) -> Result<(), E>,
     ) -> Result<OpenedJournal, E> {
-        let disk = &platform.disk;
+        let (disk, applied) = (&platform.disk, start.applied);
         let (files, file_next) = Found::all(&**disk, directory)?;
-        let file_next = file_next.max(file_min);
+        let file_next = file_next.max(start.file_min);
+        if files.last().map_or(0, |found| found.first) < start.first_min {
+            let problem = format!("the file with frame {} is missing", start.first_min);
+            return Err(damaged(directory, problem).into());
+        }
         let Some(end) = replay_all(&**disk, &files, applied, &mut replay)? else {
             if applied != 0 {
                 let problem =
@@ -183,13 +203,14 @@ impl Journal {
                 _ => free.push(file),
             }
         }
-        let Some(current) = current else {
+        let Some(mut current) = current else {
             return Err(damaged(directory, "the last file is missing".to_owned()).into());
         };
         let journal = Self {
             platform: platform.clone(),
             directory: directory.to_path_buf(),
             options,
+            sector: current.probe_sector().await,
             current,
             position: end.position,
             next: end.next,
@@ -229,6 +250,7 @@ impl Journal {
             platform: platform.clone(),
             directory: directory.to_path_buf(),
             options,
+            sector: SECTOR_MIN,
             current,
             position: HEAD as u64,
             next: 1,
@@ -245,7 +267,13 @@ impl Journal {
 
     /// Whether a payload of this size requires another file.
     pub(crate) fn is_full(&self, payload: usize) -> bool {
-        self.current.bytes < self.position + self.frame_bytes(payload)
+        self.current.block < self.sector
+            || self.current.bytes < self.position + self.frame_bytes(payload)
+    }
+
+    /// The file that gets the next frame.
+    pub(crate) fn current(&mut self) -> &mut JournalFile {
+        &mut self.current
     }
 
     /// Whether the current file should be replaced soon, because it is not salted.
@@ -265,16 +293,19 @@ impl Journal {
         payload: usize,
     ) -> Result<FullFile, JournalError> {
         let needed = HEAD as u64 + self.frame_bytes(payload);
+        // Frames that are written to a deleted file would be lost at the next start.
+        let exists = |it: &JournalFile| self.platform.disk.size(&it.path).ok() == Some(it.bytes);
         let mut file = match file {
-            Some(file) if needed <= file.bytes => file,
-            too_small => {
+            Some(file) if needed <= file.bytes && exists(&file) => file,
+            unusable => {
                 let remove = |file: JournalFile| self.platform.disk.remove(&file.into_path());
-                if let Some(Err(error)) = too_small.map(remove) {
+                if let Some(Err(error)) = unusable.map(remove) {
                     tracing::warn!(%error, "cannot remove a spare log journal file");
                 }
                 self.make_file(self.options.file_bytes.max(needed)).await?
             }
         };
+        file.block = file.block.max(self.sector);
         file.begin(self.next, self.options.salt(&self.platform))
             .await?;
         self.position = HEAD as u64;
@@ -404,6 +435,7 @@ impl JournalFile {
         let path = path_of(directory, number);
         let fits = bytes == options.file_bytes;
         let spare = options.spare.lock().pop_if(|_| fits);
+        let spare = spare.filter(|spare| disk.size(spare).ok() == Some(bytes));
         let bytes = bytes.next_multiple_of(HEAD as u64);
         let mut buffer = AlignedBuffer::default();
         let create = async {
@@ -420,7 +452,7 @@ impl JournalFile {
             number,
             path,
             bytes,
-            block: 512,
+            block: SECTOR_MIN,
             salt: None,
             first: 0,
         };
@@ -429,11 +461,18 @@ impl JournalFile {
             // Some file systems do not report unwritten blocks.
             file.written = 0;
         }
-        // Disks with 4096-byte blocks reject smaller direct writes.
-        if file.write(buffer.take_zeroed(512), 512).await.is_err() {
-            file.block = 4096;
-        }
+        file.block = file.probe_sector().await;
         Ok(file)
+    }
+
+    /// Finds the size of the disk's sectors, because it rejects smaller direct writes. Overwrites unused zeros of the header.
+    async fn probe_sector(&mut self) -> usize {
+        let mut buffer = AlignedBuffer::default();
+        let zeros = buffer.take_zeroed(SECTOR_MIN);
+        match self.write(zeros, SECTOR_MIN as u64).await {
+            Ok(()) => SECTOR_MIN,
+            Err(_) => SECTOR_MAX,
+        }
     }
 
     /// Starts to reuse the file with frame `first`. Frames left from its previous use have lower
@@ -588,7 +627,7 @@ impl Found {
                 number,
                 path,
                 bytes,
-                block: 4096,
+                block: SECTOR_MAX,
                 salt: None,
                 first: 0,
             });
@@ -605,7 +644,7 @@ impl Found {
         let is_known = salt.is_some() || &head[..8] == HEAD_MAGIC;
         let is_intact = word_at(end) == Some(crc32c::crc32c(&head[..end]).to_le_bytes());
         let block = (number_at(16) & u64::from(u32::MAX)) as usize;
-        if !is_known || !is_intact || !matches!(block, 512 | 4096) {
+        if !is_known || !is_intact || !matches!(block, SECTOR_MIN | SECTOR_MAX) {
             return Err(damaged(&path, "invalid header".to_owned()));
         }
         if number_at(8) != bytes {
@@ -673,6 +712,7 @@ impl Found {
             bytes: self.bytes,
             block: self.block,
             salt: self.salt,
+            is_damaged: false,
         })
     }
 

@@ -35,6 +35,7 @@ fn open_with(
     let start = Start {
         applied,
         file_min: 1,
+        first_min: 0,
     };
     let opened = Journal::open(&platform, directory, options(is_salted), start, replay);
     Ok((block_on(opened)?.journal, frames))

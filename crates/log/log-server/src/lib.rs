@@ -5,10 +5,12 @@
 //! crate makes the decision durable before it replies. Recent records stay in memory for followers
 //! and slow replicas. Start at [`LogServer::open`]. [`LogService`] connects the server to the
 //! network. [`Platform`] contains the disk and the threads, which the simulation replaces.
+//! [`Scrubber`] finds damaged records and restores them from other replicas.
 //!
 //! A failed write or sync ends the process, because the content of the disk is then unknown.
 
 mod changes;
+mod damage;
 mod durable_file;
 mod files;
 mod index;
@@ -19,8 +21,10 @@ mod platform;
 mod reader;
 mod reclaim;
 mod record_sizes;
+mod repair;
 mod request_check;
 mod retained;
+mod scrubber;
 mod sealed;
 mod server;
 mod service;
@@ -36,7 +40,9 @@ pub use journal::JournalError;
 pub use platform::{
     Database, DatabaseError, Disk, DiskFile, Entry, Join, Platform, Threads, Visitor,
 };
+pub use repair::ChainOf;
 pub use request_check::GrantedEpoch;
+pub use scrubber::Scrubber;
 pub use server::{LogServer, LogServerOptions, LogServerStatus};
 pub use service::LogService;
 pub use store::StoreError;

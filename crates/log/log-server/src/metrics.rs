@@ -24,6 +24,8 @@ pub(crate) struct Metrics {
     pub(crate) reads_cached: Counter,
     pub(crate) reads_disk: Counter,
     pub(crate) corrupt: Counter,
+    pub(crate) checked_bytes: Counter,
+    pub(crate) restored_records: Counter,
     pub(crate) fences: Counter,
     pub(crate) trims: Counter,
 }
@@ -46,6 +48,8 @@ impl Metrics {
             reads_cached: counter!(READS, "from" => "memory"),
             reads_disk: counter!(READS, "from" => "disk"),
             corrupt: counter!("abide_log_server_corrupt_records_total"),
+            checked_bytes: counter!("abide_log_server_checked_bytes_total"),
+            restored_records: counter!("abide_log_server_restored_records_total"),
             fences: counter!("abide_log_server_fences_total"),
             trims: counter!("abide_log_server_trims_total"),
         }

@@ -141,6 +141,11 @@ pub trait Threads: Send + Sync + 'static {
         &self,
         read: Box<dyn FnOnce() -> ReadReply + Send>,
     ) -> BoxFuture<'static, Option<ReadReply>>;
+
+    /// Runs other short work that blocks. The work is dropped if the process is shutting down.
+    fn run(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
 }
 
 /// A running task. Dropping it waits for the task's end.

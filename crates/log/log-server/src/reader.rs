@@ -8,7 +8,7 @@ use abide_log::{PublishedChain, Record, ReplicaLog, StoredSegment};
 use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, PartitionId};
 
-use crate::index::{Location, Run, SegmentId};
+use crate::index::{Location, ROW_RECORDS_MAX, Run, SegmentId};
 use crate::keys::{Key, kind, read_chain, read_number, read_record};
 use crate::platform::{Database, DatabaseError};
 use crate::retained::Retained;
@@ -20,7 +20,7 @@ const RECORDS_MAX: usize = 16 << 10;
 #[derive(Clone)]
 pub(crate) struct Reader {
     db: Arc<dyn Database>,
-    retained: Arc<Retained>,
+    pub retained: Arc<Retained>,
 }
 
 /// The result of a read from disk.
@@ -199,12 +199,7 @@ impl Reader {
         bytes_max: usize,
     ) -> DiskRead {
         let from = wanted.start;
-        let mut found = Selection {
-            wanted,
-            bytes_left: bytes_max.max(1) as u64,
-            locations: Vec::new(),
-            records: Vec::new(),
-        };
+        let mut found = Selection::new(wanted.clone(), bytes_max);
         let _pinned = self.retained.pin();
         // Memory is first, because a run leaves it after it has reached the database.
         let unsealed = self.retained.unsealed.lock();
@@ -227,10 +222,24 @@ impl Reader {
         }
         let mut records = found.records;
         records.append(&mut self.retained.read(&found.locations));
+        if records.is_empty() {
+            records = self.read_restored(segment, Selection::new(wanted, bytes_max));
+        }
         match records.is_empty() {
             true => DiskRead::Corrupt(from),
             false => DiskRead::Records(records),
         }
+    }
+
+    /// Looks up records by their keys. This finds restored ones whose file is not sealed, or next to which a scan fails.
+    fn read_restored(&self, segment: SegmentId, mut found: Selection) -> Vec<Record> {
+        while !found.is_full()
+            && let Some(record) = self.retained.row(segment, found.wanted.start)
+        {
+            found.count(record.weight() as u64);
+            found.records.push(record);
+        }
+        found.records
     }
 }
 
@@ -241,9 +250,21 @@ struct Selection {
     bytes_left: u64,
     records: Vec<Record>,
     locations: Vec<Location>,
+    /// The rows that were passed in search of the index.
+    skipped: usize,
 }
 
 impl Selection {
+    fn new(wanted: Range<Lsn>, bytes_max: usize) -> Self {
+        Self {
+            wanted,
+            bytes_left: bytes_max.max(1) as u64,
+            records: Vec::new(),
+            locations: Vec::new(),
+            skipped: 0,
+        }
+    }
+
     fn is_full(&self) -> bool {
         let count = self.records.len() + self.locations.len();
         self.wanted.is_empty() || self.bytes_left == 0 || RECORDS_MAX <= count
@@ -257,6 +278,10 @@ impl Selection {
                 let (record, _) = read_record(log, epoch, lsn, value)?;
                 self.count(record.weight() as u64);
                 self.records.push(record);
+            }
+            // A later record of the same file was restored. The index with the wanted one follows.
+            Key::Record(..) if self.locations.is_empty() && self.skipped < ROW_RECORDS_MAX => {
+                self.skipped += 1;
             }
             key => {
                 let run = Run::from_row(key, value).filter(|run| run.contains(next))?;

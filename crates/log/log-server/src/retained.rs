@@ -2,11 +2,14 @@
 //!
 //! A record stays where it was written until it is trimmed. Its position is in memory ([`crate::unsealed`]) until its
 //! file is full, and then in the database ([`crate::sealed`]). The last records of a nearly empty file are copied to the
-//! database, so that one quiet log cannot keep all files. Start at [`Retained::apply`] and [`Retained::retire`].
+//! database, so that one quiet log cannot keep all files. A record that was restored from another replica is in the database
+//! too, and hides the damaged one. A file is released only when the database has an intact copy of each of its records. Start at
+//! [`Retained::apply`] and [`Retained::retire`].
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::ops::{ControlFlow, Range};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use abide_log::Record;
@@ -16,9 +19,12 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use rocksdb::WriteBatch;
 
 use crate::changes::{self, Change};
-use crate::index::{Extent, Location, Run};
-use crate::journal::{Frame, FullFile, JournalFile};
-use crate::keys::{FORMAT_SEALED, Key, read_committed, read_number, read_storage, storage_value};
+use crate::index::{Extent, Location, Run, SegmentId, Stretch};
+use crate::journal::{Frame, FullFile, JournalFile, JournalOptions};
+use crate::keys::{
+    FORMAT_SEALED, Key, put_record, read_committed, read_number, read_record, read_storage,
+    storage_value,
+};
 use crate::metrics::Metrics;
 use crate::platform::{Database, DatabaseError, Disk};
 use crate::sealed::SealedFiles;
@@ -34,7 +40,7 @@ const SPANS_MAX: usize = 64;
 ///
 /// Locks are taken in the order of the fields.
 pub(crate) struct Retained {
-    disk: Arc<dyn Disk>,
+    pub disk: Arc<dyn Disk>,
     db: Arc<dyn Database>,
     metrics: Arc<Metrics>,
     /// Held while a file is sealed or copied.
@@ -55,7 +61,44 @@ pub(crate) enum Retired {
     Sealed(u32),
     /// It was sealed, and the database has the records that are not trimmed.
     Emptied(PathBuf),
+    /// The same for a damaged file, which must not be reused.
+    Replaced(PathBuf),
 }
+
+/// Whether a full file may be sealed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sealing {
+    /// Nodes of earlier versions could not read it.
+    Forbidden,
+    /// Only if its records cannot be copied, because the disk has little room.
+    IfDamaged,
+    /// Unless it is nearly empty.
+    Preferred,
+}
+
+impl Sealing {
+    pub(crate) fn of(journal: &JournalOptions, has_room: bool) -> Self {
+        match (journal.may_seal(), has_room) {
+            (false, _) => Self::Forbidden,
+            (true, false) => Self::IfDamaged,
+            (true, true) => Self::Preferred,
+        }
+    }
+}
+
+/// The records of one file that are not trimmed.
+#[derive(Default)]
+pub(crate) struct FileContent {
+    /// In the order of their bytes.
+    pub records: Vec<Location>,
+    /// The records whose positions are lost, because the index is damaged.
+    pub unindexed: Vec<Stretch>,
+    /// The rows of its index.
+    index: Vec<Key>,
+}
+
+/// Receives a record and what the disk has at its position; `None` if that cannot be read.
+type Visit<'a, 'b> = dyn FnMut(&'a Location, Option<&[u8]>) -> ControlFlow<()> + 'b;
 
 impl Retained {
     pub(crate) fn new(
@@ -110,6 +153,8 @@ impl Retained {
             }
         }
         batch.map_or(Ok(()), |batch| self.db.write(batch))?;
+        let end = frame.position + frame.payload.len() as u64;
+        self.unsealed.lock().last_frame = Some((frame.file, end));
         Ok(trims)
     }
 
@@ -133,12 +178,16 @@ impl Retained {
             let cached = self.disk.read_cached(&path, span.bytes());
             let mut intact = cached.map_or_else(|_| Vec::new(), |it| span.records(&it));
             if intact.len() < span.len() {
-                match self.disk.read_range(&path, span.bytes()) {
-                    Ok(content) => intact = span.records(&content),
-                    Err(error) => {
-                        tracing::error!(file = %path.display(), %error, "cannot read the log journal");
-                    }
-                }
+                intact.clear();
+                let _ = self.visit(&path, span, &mut |location, value| {
+                    let Some(record) = value.and_then(|value| location.record(value)) else {
+                        let ((partition, _), lsn) = (location.segment, location.lsn);
+                        tracing::error!(file = %path.display(), %partition, %lsn, "cannot read a record in the log journal");
+                        return ControlFlow::Break(());
+                    };
+                    intact.push(record);
+                    ControlFlow::Continue(())
+                });
             }
             let is_complete = intact.len() == span.len();
             found.append(&mut intact);
@@ -150,6 +199,44 @@ impl Retained {
         found
     }
 
+    /// Reads records from the disk, not from a cache, and returns the damaged ones.
+    pub(crate) fn verify(&self, span: Span<'_>) -> Vec<Stretch> {
+        let _pinned = self.pin();
+        let path = self.sealed.lock().path(span.file());
+        let mut damaged = Vec::new();
+        let _ = self.visit(&path, span, &mut |location, value| {
+            if value.and_then(|value| location.record(value)).is_none() {
+                damaged.push(Stretch::of(location.segment, location.lsn));
+            }
+            ControlFlow::Continue(())
+        });
+        Stretch::merge(&mut damaged);
+        damaged
+    }
+
+    /// Stores records of a segment in place of damaged ones. They are durable after the next flush of the database.
+    pub(crate) fn restore(
+        &self,
+        segment: SegmentId,
+        records: &[Record],
+        committed: Lsn,
+    ) -> Result<(), DatabaseError> {
+        // A copy of the file could otherwise overwrite them with the damaged ones.
+        let _retiring = self.retiring.lock();
+        let rows = records.iter().map(|record| {
+            let mut value = Vec::new();
+            put_record(&mut value, record, committed.min(record.lsn()));
+            (segment, record.lsn(), value)
+        });
+        self.write_rows(rows.collect()).map(drop)
+    }
+
+    /// The record, if the database has an intact copy.
+    pub(crate) fn row(&self, (log, epoch): SegmentId, lsn: Lsn) -> Option<Record> {
+        let value = self.db.get(Key::Record(log, epoch, lsn).encode().as_ref());
+        Some(read_record(log, epoch, lsn, &value.ok()??)?.0)
+    }
+
     /// The approximate size of some records of a log.
     pub(crate) fn bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
         let size = |run: &Run| -> u64 { run.locations(records.clone()).map(|it| it.size()).sum() };
@@ -157,10 +244,9 @@ impl Retained {
         unsealed + self.sealed.lock().bytes(log, records)
     }
 
-    /// Seals the oldest full file, or copies its records if it is nearly empty or `may_seal` is false.
-    pub(crate) fn retire(&self, may_seal: bool) -> Result<Option<Retired>, DatabaseError> {
+    /// Seals the oldest full file, or copies its records.
+    pub(crate) fn retire(&self, sealing: Sealing) -> Result<Option<Retired>, DatabaseError> {
         let _retiring = self.retiring.lock();
-        let trimmed = self.trimmed.lock();
         let unsealed = self.unsealed.lock();
         let Some(FullFile { file, last }) = unsealed.full.front() else {
             return Ok(None);
@@ -168,17 +254,18 @@ impl Retained {
         let (number, few_bytes) = (file.number(), file.bytes() / FEW_DIVISOR);
         let mut batch = WriteBatch::default();
         batch.put(Key::Applied.encode(), last.to_le_bytes());
-        let runs: Vec<Run> = unsealed.of_file(number).cloned().collect();
+        let bytes: u64 = unsealed.of_file(number).map(|it| it.extent().bytes).sum();
         drop(unsealed);
-        let extents: Vec<Extent> = runs.iter().map(Run::extent).collect();
-        let seals = may_seal && few_bytes < extents.iter().map(|it| it.bytes).sum();
-        if seals {
-            self.seal(number, &runs, extents, batch)?;
-            drop(trimmed);
-        } else {
-            drop(trimmed);
-            self.copy(&runs, Damage::Copy)?;
-            self.db.write(batch)?;
+        let copy = |damage| self.copy(&self.content_of(number).records, damage);
+        let seals = match sealing {
+            Sealing::Forbidden => copy(Damage::Copy).map(|()| false)?,
+            Sealing::Preferred if few_bytes < bytes => true,
+            // A sealed file stays on disk, so that a later read can succeed.
+            Sealing::Preferred | Sealing::IfDamaged => copy(Damage::Fail).is_err(),
+        };
+        match seals {
+            true => self.seal(number, batch)?,
+            false => self.db.write(batch)?,
         }
         let _reading = self.reading.write();
         let full = self.unsealed.lock().pop();
@@ -200,34 +287,65 @@ impl Retained {
         self.sealed.lock().sparse(&trimmed, bytes_max)
     }
 
-    /// Copies the remaining records of a sealed file, and deletes its index.
+    /// Copies the remaining records of a sealed file, and deletes its index. Fails if a record would be lost.
     pub(crate) fn empty(&self, file: u32) -> Result<Retired, DatabaseError> {
         let _retiring = self.retiring.lock();
-        let extents = self.sealed.lock().extents(file);
-        let mut runs = Vec::new();
-        for extent in extents {
-            runs.extend(self.runs_of(file, &extent)?);
+        let content = self.content_of(file);
+        for Stretch { segment, records } in content.unindexed {
+            let mut records = (records.start.0..records.end.0).map(Lsn);
+            if records.any(|lsn| self.row(segment, lsn).is_none()) {
+                return Err("its index is damaged".into());
+            }
         }
-        self.copy(&runs, Damage::Fail)?;
+        self.copy(&content.records, Damage::Fail)?;
         let mut batch = WriteBatch::default();
-        for run in &runs {
+        for key in content.index {
             probe::reached(Probe::SealedFileCopied);
-            batch.delete(Key::Run(run.segment.0, run.segment.1, run.end().previous()).encode());
+            batch.delete(key.encode());
         }
         batch.delete(Key::Sealed(file).encode());
         self.db.write(batch)?;
         let _reading = self.reading.write();
-        Ok(Retired::Emptied(self.sealed.lock().remove(file)))
+        let mut sealed = self.sealed.lock();
+        Ok(match sealed.is_damaged(file) {
+            true => Retired::Replaced(sealed.remove(file)),
+            false => Retired::Emptied(sealed.remove(file)),
+        })
+    }
+
+    /// Finds the records of a file, whether it is sealed or not.
+    pub(crate) fn content_of(&self, file: u32) -> FileContent {
+        let mut content = FileContent::default();
+        let mut runs: Vec<Run> = self.unsealed.lock().of_file(file).cloned().collect();
+        let extents = self.sealed.lock().extents(file);
+        for Extent {
+            segment, records, ..
+        } in extents
+        {
+            let stretch = Stretch { segment, records };
+            let indexed = self.runs_of(file, &stretch, &mut content.index);
+            let ranges = indexed.iter().map(|run| run.first..run.end());
+            content.unindexed.extend(stretch.without(ranges));
+            runs.extend(indexed);
+        }
+        // Read last, because a trim deletes rows of the index.
+        let trimmed = self.trimmed.lock().clone();
+        let first = |(log, _): SegmentId| trimmed.get(&log).copied().unwrap_or(Lsn::ZERO);
+        content.unindexed.retain_mut(|it| {
+            it.records.start = it.records.start.max(first(it.segment));
+            0 < it.len()
+        });
+        let live = (runs.iter()).flat_map(|run| run.locations(first(run.segment)..run.end()));
+        content.records.extend(live);
+        content.records.sort_unstable_by_key(|it| it.bytes.start);
+        content
     }
 
     /// Writes the index of a file together with `batch`, and with the format that earlier versions reject.
-    fn seal(
-        &self,
-        file: u32,
-        runs: &[Run],
-        extents: Vec<Extent>,
-        mut batch: WriteBatch,
-    ) -> Result<(), DatabaseError> {
+    fn seal(&self, file: u32, mut batch: WriteBatch) -> Result<(), DatabaseError> {
+        let _trimmed = self.trimmed.lock();
+        let runs: Vec<Run> = self.unsealed.lock().of_file(file).cloned().collect();
+        let extents: Vec<Extent> = runs.iter().map(Run::extent).collect();
         let stored = self.db.get(Key::Storage.encode().as_ref())?;
         let storage = stored.as_deref().and_then(read_storage);
         let (storage, _) = storage.ok_or("invalid storage id")?;
@@ -245,59 +363,86 @@ impl Retained {
         Ok(())
     }
 
-    /// Reads the index of one extent of a sealed file.
-    fn runs_of(&self, file: u32, extent: &Extent) -> Result<Vec<Run>, DatabaseError> {
+    /// Reads the intact part of the index for one extent of a sealed file. Adds the keys of all its rows to `keys`.
+    fn runs_of(&self, file: u32, extent: &Stretch, keys: &mut Vec<Key>) -> Vec<Run> {
         let key = |lsn| Key::Record(extent.segment.0, extent.segment.1, lsn).encode();
         let (first, end) = (key(extent.records.start), key(extent.records.end));
         let mut runs = Vec::new();
-        (self.db).scan(first.as_ref(), end.as_ref(), &mut |key, value| {
+        let scanned = (self.db).scan(first.as_ref(), end.as_ref(), &mut |key, value| {
             if let Some(key @ Key::Run(..)) = Key::decode(key) {
-                runs.push(Run::from_row(key, value));
-            }
-            ControlFlow::Continue(())
-        })?;
-        let runs: Option<Vec<Run>> = runs.into_iter().collect();
-        let mut runs = runs.ok_or("its index is damaged")?;
-        runs.retain(|run| run.file == file);
-        Ok(runs)
-    }
-
-    /// Copies the records of one file that are not trimmed. After a crash, the database has a prefix of each run.
-    fn copy(&self, runs: &[Run], damage: Damage) -> Result<(), DatabaseError> {
-        let first = |trimmed: &BTreeMap<PartitionId, Lsn>, log| {
-            trimmed.get(&log).copied().unwrap_or(Lsn::ZERO)
-        };
-        let trimmed = self.trimmed.lock().clone();
-        let live =
-            (runs.iter()).map(|run| run.locations(first(&trimmed, run.segment.0)..run.end()));
-        let mut records: Vec<Location> = live.flatten().collect();
-        records.sort_unstable_by_key(|it| it.bytes.start);
-        for span in Span::split(&records) {
-            let path = self.sealed.lock().path(span.file());
-            let content = (self.disk.read_range(&path, span.bytes()))
-                .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-            if damage == Damage::Fail && span.records(&content).len() < span.len() {
-                return Err(format!("{} is damaged", path.display()).into());
-            }
-            let trimmed = self.trimmed.lock();
-            let mut batch = WriteBatch::with_capacity_bytes(content.len());
-            for (record, value) in span.values(&content) {
-                let (partition, epoch) = record.segment;
-                if first(&trimmed, partition) <= record.lsn {
-                    batch.put(Key::Record(partition, epoch, record.lsn).encode(), value);
-                    self.metrics.copied_bytes.increment(record.size());
+                let run = Run::from_row(key, value);
+                if run.as_ref().is_none_or(|run| run.file == file) {
+                    keys.push(key);
+                    runs.extend(run);
                 }
             }
-            self.db.write(batch)?;
+            ControlFlow::Continue(())
+        });
+        if let Err(error) = scanned {
+            tracing::error!(file, %error, "cannot read the index of a sealed log file");
+        }
+        runs
+    }
+
+    /// Copies records of one file to the database, except those that were restored there.
+    fn copy(&self, records: &[Location], damage: Damage) -> Result<(), DatabaseError> {
+        for span in Span::split(records) {
+            let path = self.sealed.lock().path(span.file());
+            let mut rows = Vec::new();
+            let visited = self.visit(&path, span, &mut |it, value| {
+                let is_intact = value.is_some_and(|value| it.record(value).is_some());
+                match value {
+                    _ if !is_intact && self.row(it.segment, it.lsn).is_some() => {}
+                    Some(value) if is_intact || damage == Damage::Copy => {
+                        rows.push((it.segment, it.lsn, value.to_vec()));
+                    }
+                    _ => return ControlFlow::Break(()),
+                }
+                ControlFlow::Continue(())
+            });
+            if visited.is_break() {
+                return Err(format!("{} is damaged", path.display()).into());
+            }
+            self.metrics.copied_bytes.increment(self.write_rows(rows)?);
         }
         Ok(())
+    }
+
+    /// Writes the values of the records that are not trimmed to the database. Returns their size.
+    fn write_rows(&self, rows: Vec<(SegmentId, Lsn, Vec<u8>)>) -> Result<u64, DatabaseError> {
+        let trimmed = self.trimmed.lock();
+        let (mut batch, mut bytes) = (WriteBatch::default(), 0);
+        for ((log, epoch), lsn, value) in rows {
+            if trimmed.get(&log).is_none_or(|first| *first <= lsn) {
+                bytes += value.len() as u64;
+                batch.put(Key::Record(log, epoch, lsn).encode(), value);
+            }
+        }
+        self.db.write(batch).map(|()| bytes)
+    }
+
+    /// Reads a span from the disk. A read that fails is repeated in halves, because a bad sector or an early end of the file
+    /// must not hide the records beside it.
+    fn visit<'a>(&self, path: &Path, span: Span<'a>, visit: &mut Visit<'a, '_>) -> ControlFlow<()> {
+        match (self.disk.read_range(path, span.bytes()), span.halves()) {
+            (Ok(content), _) => {
+                (span.values(&content)).try_for_each(|(it, value)| visit(it, Some(value)))
+            }
+            (Err(error), Some(halves)) if error.kind() != ErrorKind::NotFound => {
+                (halves.into_iter()).try_for_each(|half| self.visit(path, half, visit))
+            }
+            (Err(error), _) => {
+                tracing::debug!(file = %path.display(), %error, "cannot read the log journal");
+                span.locations().iter().try_for_each(|it| visit(it, None))
+            }
+        }
     }
 }
 
 /// What a copy does with a damaged record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Damage {
-    /// Copies it as it is, because the file must be retired. Readers verify its checksum.
+    /// Copies it as it is, because the file cannot be sealed. Readers verify its checksum.
     Copy,
     /// Fails, because the file can stay and a later read may succeed.
     Fail,

@@ -28,8 +28,16 @@ pub(crate) struct SealedFiles {
 struct SealedFile {
     extents: Vec<Extent>,
     is_renamed: bool,
-    /// Its records cannot be copied, so it stays until they are trimmed.
-    is_damaged: bool,
+    health: Health,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Health {
+    Intact,
+    /// Some records cannot be read, so the file stays until they are trimmed or restored.
+    Damaged,
+    /// Damaged, but the database may have received all damaged records from other replicas.
+    Restored,
 }
 
 /// The files found at startup.
@@ -137,10 +145,31 @@ impl SealedFiles {
     }
 
     pub(crate) fn mark_damaged(&mut self, file: u32) {
-        self.files.entry(file).and_modify(|it| it.is_damaged = true);
+        (self.files.entry(file)).and_modify(|it| it.health = Health::Damaged);
     }
 
-    /// The files with at most `bytes_max` of records that are not `trimmed`, as that size and the file. The emptiest is first.
+    /// Lets [`Self::sparse`] return the damaged files, because some records were restored.
+    pub(crate) fn retry_damaged(&mut self) {
+        for file in self
+            .files
+            .values_mut()
+            .filter(|it| it.health == Health::Damaged)
+        {
+            file.health = Health::Restored;
+        }
+    }
+
+    pub(crate) fn is_damaged(&self, file: u32) -> bool {
+        (self.files.get(&file)).is_some_and(|it| it.health != Health::Intact)
+    }
+
+    /// Each file with its extents, as of the last call of [`Self::sparse`].
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &[Extent])> {
+        (self.files.iter()).map(|(file, sealed)| (*file, &sealed.extents[..]))
+    }
+
+    /// The files with at most `bytes_max` of records that are not `trimmed`, and restored ones, as that size and the file.
+    /// The emptiest is first.
     pub(crate) fn sparse(
         &mut self,
         trimmed: &BTreeMap<PartitionId, Lsn>,
@@ -156,7 +185,12 @@ impl SealedFiles {
                     .saturating_add(bytes);
                 first < extent.records.end
             });
-            if bytes == 0 || (bytes <= bytes_max && !sealed.is_damaged) {
+            let may_copy = match sealed.health {
+                Health::Intact => bytes <= bytes_max,
+                Health::Damaged => false,
+                Health::Restored => 0 < bytes_max,
+            };
+            if bytes == 0 || may_copy {
                 found.push((bytes, *file));
             }
         }
@@ -178,7 +212,7 @@ impl SealedFiles {
         self.files.entry(file).or_insert(SealedFile {
             extents,
             is_renamed: false,
-            is_damaged: false,
+            health: Health::Intact,
         })
     }
 }

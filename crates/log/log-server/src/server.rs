@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use abide_log::{
@@ -13,14 +13,16 @@ use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::cluster::{LogStatus, SegmentStatus};
 use abide_types::{Lsn, NodeId, PartitionId};
 use futures::executor::block_on;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::damage::Damage;
+use crate::files::FileTask;
 use crate::journal::JournalOptions;
 use crate::metrics::Metrics;
 use crate::platform::{Join, Platform, Threads};
 use crate::reader::{DiskRead, Reader};
 use crate::reclaim::Reclaimer;
-use crate::space::{FreeSpace, SpaceGuard, free_space};
+use crate::space::{FreeSpace, Space, free_space};
 use crate::store::{Opened, Store, StoreError, StoreOptions};
 use crate::view::{Lookup, Views};
 use crate::writer::{Job, PeerReplies, Queue, ReplyTo, Writer, WriterLimits};
@@ -37,7 +39,7 @@ pub struct LogServerOptions {
     pub batch_bytes_max: usize,
     /// Maximum size of requests that wait for the disk. Further appends are rejected.
     pub queue_bytes_max: usize,
-    /// Minimum free disk space. Below it, appends are rejected.
+    /// Minimum free disk space. Below it, only records that may use this reserve are stored.
     pub free_bytes_min: u64,
     /// Size of a journal file.
     pub journal_file_bytes: u64,
@@ -72,6 +74,16 @@ impl Default for LogServerOptions {
 }
 
 impl LogServerOptions {
+    fn space(&self, directory: &Path) -> Arc<Space> {
+        let (free, reserve) = (self.free_space.clone(), self.free_bytes_min);
+        Arc::new(Space::new(
+            directory.into(),
+            free,
+            reserve,
+            self.journal_file_bytes,
+        ))
+    }
+
     fn store(&self) -> StoreOptions {
         StoreOptions {
             journal: JournalOptions {
@@ -101,15 +113,17 @@ pub struct LogServerStatus {
 /// Stores the replicas of all logs. Dropping it waits until accepted requests are on disk.
 pub struct LogServer {
     storage: StorageId,
-    views: Views,
-    reader: Reader,
+    pub(crate) views: Views,
+    pub(crate) reader: Reader,
+    pub(crate) damage: Damage,
     queue: Arc<Queue>,
-    full: Arc<AtomicBool>,
+    space: Arc<Space>,
+    file_task: mpsc::WeakUnboundedSender<FileTask>,
     peers: Arc<OnceLock<PeerReplies>>,
     directory: PathBuf,
     free_space: FreeSpace,
-    journal: JournalOptions,
-    metrics: Arc<Metrics>,
+    pub(crate) journal: JournalOptions,
+    pub(crate) metrics: Arc<Metrics>,
     threads: Arc<dyn Threads>,
     /// Dropping it waits for the writer.
     _writer: Box<dyn Join>,
@@ -139,9 +153,9 @@ impl LogServer {
         } = Store::open(directory, &options.platform, store_options, metrics.clone()).await?;
         let views = Views::new(logs, chains);
         let queue = Arc::new(Queue::new(options.queue_bytes_max));
-        let full = Arc::new(AtomicBool::new(false));
         let peers = Arc::new(OnceLock::new());
         let directory = directory.to_path_buf();
+        let (space, file_task) = (options.space(&directory), store.file_task());
         let (trimmed, trims) = mpsc::unbounded_channel();
         let reclaimer = Reclaimer {
             reader: reader.clone(),
@@ -157,12 +171,7 @@ impl LogServer {
             store,
             views: views.clone(),
             storage,
-            space: SpaceGuard::new(
-                directory.clone(),
-                options.free_space.clone(),
-                options.free_bytes_min,
-                full.clone(),
-            ),
+            space: space.clone(),
             limits: WriterLimits {
                 batch_bytes_max: options.batch_bytes_max,
                 recent_bytes_max: options.recent_bytes_max,
@@ -179,8 +188,10 @@ impl LogServer {
             storage,
             views,
             reader,
+            damage: Damage::default(),
             queue,
-            full,
+            space,
+            file_task,
             peers,
             directory,
             free_space: options.free_space,
@@ -211,9 +222,27 @@ impl LogServer {
     pub fn status(&self) -> LogServerStatus {
         LogServerStatus {
             storage: self.storage,
-            is_full: self.full.load(Ordering::Relaxed),
+            is_full: self.is_full(),
             logs: self.views.partitions().len(),
         }
+    }
+
+    /// Whether only the reserve of the disk was free at the last check.
+    pub fn is_full(&self) -> bool {
+        self.space.is_full()
+    }
+
+    /// Checks the disk, and returns the bytes that deletions and their compactions may use. Blocks.
+    pub fn room_for_deletions(&self) -> u64 {
+        self.space.room()
+    }
+
+    /// Whether the followers on this node may apply records.
+    ///
+    /// A follower must apply deletions to free its disk, but the records before them can add data. It therefore stops when
+    /// half of the reserve is used. It continues below that while the leaders accept only deletions.
+    pub fn has_room_to_apply(&self) -> bool {
+        self.space.has_room_to_apply()
     }
 
     /// What this server stores of one log, for operators.
@@ -231,6 +260,8 @@ impl LogServer {
             trimmed: status.trimmed.0,
             storage: status.storage.0,
             segments: segments.collect(),
+            damaged_records: self.damage.damaged(partition),
+            restored_records: self.damage.restored_recently(partition),
         }
     }
 
@@ -303,11 +334,41 @@ impl LogServer {
                 Ok(trimmed @ ReadOutcome::Trimmed { .. }) => trimmed,
                 Ok(_) | Err(_) => {
                     self.metrics.corrupt.increment(1);
+                    self.damage.suspect(segment, lsn);
                     ReadOutcome::Corrupt { lsn }
                 }
             },
         };
         self.reply(outcome)
+    }
+
+    /// Runs short work that waits for the disk. Returns `None` if the process is shutting down.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (server, (sender, result)) = (self.clone(), oneshot::channel());
+        self.threads.run(Box::new(move || {
+            let value = work(&server);
+            drop(server);
+            // The receiver is gone if the caller was cancelled.
+            let _ = sender.send(value);
+        }));
+        result.await.ok()
+    }
+
+    /// Makes the writer continue in another journal file if it still writes to `file`.
+    pub(crate) fn leave_file(&self, file: u32) {
+        // If the writer has stopped, the process is about to end.
+        let _ = self.queue.push(Job::LeaveFile(file));
+    }
+
+    /// Makes restored records durable and replaces their files, in the background.
+    pub(crate) fn replace_damaged_files(&self) {
+        if let Some(task) = self.file_task.upgrade() {
+            // The task ends only after its senders are dropped.
+            let _ = task.send(FileTask::Restored);
+        }
     }
 
     fn submit(&self, request: AppendRequest, reply: ReplyTo) {
@@ -328,6 +389,7 @@ impl LogServer {
                 partition,
                 epoch,
                 storage: self.storage,
+                is_full: self.is_full(),
                 outcome: AppendOutcome::Refused(Refusal::Overloaded),
             };
             match reply {

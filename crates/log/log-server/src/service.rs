@@ -82,6 +82,7 @@ impl LogService {
                     partition,
                     epoch,
                     storage: server.storage(),
+                    is_full: server.is_full(),
                     outcome: AppendOutcome::Refused(Refusal::Corrupt),
                 };
                 server.answer(from, reply);

@@ -1,4 +1,9 @@
-//! Rejects appends before the disk is full.
+//! Decides what may be written when the disk is nearly full.
+//!
+//! The last `min-free-space` bytes are a *reserve*. Ordinary records are rejected before they reach it. Deleting data takes
+//! space too, for a record and for a compaction, so these may use the reserve. A *floor* at its end stays free for the
+//! metadata and for the next journal file. With the defaults, the reserve is 512 MiB and the floor 64 MiB. Start at
+//! [`Space::admits`].
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use abide_clock::{Instant, now};
+use parking_lot::Mutex;
 
 /// Returns the free space of the disk that contains a directory.
 pub(crate) type FreeSpace = Arc<dyn Fn(&Path) -> io::Result<u64> + Send + Sync>;
@@ -19,73 +25,150 @@ pub(crate) fn free_space() -> FreeSpace {
     })
 }
 
-/// Monitors the free space of one disk. Owned by the writer thread.
-pub(crate) struct SpaceGuard {
-    directory: PathBuf,
-    free: FreeSpace,
-    free_bytes_min: u64,
-    checked: Option<Instant>,
-    written: u64,
-    full: Arc<AtomicBool>,
-}
-
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_BYTES: u64 = 64 << 20;
+/// For this time after a record has used the reserve, the replicas on this node may use it to apply that record.
+const APPLY_WITHIN: Duration = Duration::from_secs(60);
 
-impl SpaceGuard {
-    pub(crate) fn new(
-        directory: PathBuf,
-        free: FreeSpace,
-        free_bytes_min: u64,
-        full: Arc<AtomicBool>,
-    ) -> Self {
+/// The free space of one disk.
+pub(crate) struct Space {
+    directory: PathBuf,
+    free: FreeSpace,
+    reserve: u64,
+    floor: u64,
+    is_full: AtomicBool,
+    /// Not held while the disk is queried.
+    last: Mutex<LastCheck>,
+}
+
+#[derive(Default)]
+struct LastCheck {
+    at: Option<Instant>,
+    free: u64,
+    written_since: u64,
+    reserve_used_at: Option<Instant>,
+}
+
+impl Space {
+    pub(crate) fn new(directory: PathBuf, free: FreeSpace, reserve: u64, file_bytes: u64) -> Self {
         Self {
             directory,
             free,
-            free_bytes_min,
-            checked: None,
-            written: 0,
-            full,
+            reserve,
+            // A full journal file needs room for its successor, and for its copy in the database.
+            floor: (reserve / 8).max((2 * file_bytes).min(reserve / 2)),
+            is_full: AtomicBool::new(false),
+            last: Mutex::default(),
         }
+    }
+
+    /// Whether records may be stored. `bytes` is their size and that of the writes which wait in front of them.
+    pub(crate) fn admits(&self, may_use_reserve: bool, bytes: usize) -> bool {
+        if !self.refresh() {
+            return true;
+        }
+        let fits = may_use_reserve && bytes as u64 <= self.room();
+        if fits {
+            self.last.lock().reserve_used_at = Some(now());
+        }
+        fits
     }
 
     /// Counts written bytes.
-    pub(crate) fn wrote(&mut self, bytes: usize) {
-        self.written += bytes as u64;
+    pub(crate) fn wrote(&self, bytes: usize) {
+        self.last.lock().written_since += bytes as u64;
     }
 
-    /// Whether appends must be rejected. Checks the disk once per second and after every 64 MiB.
-    pub(crate) fn is_full(&mut self) -> bool {
-        let stale = self
-            .checked
-            .is_none_or(|checked| CHECK_INTERVAL <= now() - checked);
-        if stale || CHECK_BYTES <= self.written {
-            self.checked = Some(now());
-            self.written = 0;
+    /// Whether only the reserve was left at the last check.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether only the reserve is left. Checks the disk once per second and after every 64 MiB.
+    pub(crate) fn refresh(&self) -> bool {
+        let last = self.last.lock();
+        let is_stale = last.at.is_none_or(|at| CHECK_INTERVAL <= now() - at)
+            || CHECK_BYTES <= last.written_since;
+        drop(last);
+        if is_stale {
             self.check();
         }
-        self.full.load(Ordering::Relaxed)
+        self.is_full()
     }
 
-    fn check(&self) {
-        let free = match (self.free)(&self.directory) {
-            Ok(free) => free,
-            Err(error) => {
-                tracing::warn!(directory = %self.directory.display(), %error, "cannot determine free disk space");
-                return;
-            }
-        };
-        let full = free < self.free_bytes_min;
-        if full != self.full.swap(full, Ordering::Relaxed) {
-            let (directory, needed) = (self.directory.display(), self.free_bytes_min);
-            match full {
-                true => {
-                    tracing::error!(%directory, free, needed, "disk nearly full; rejecting appends")
-                }
-                false => {
-                    tracing::info!(%directory, free, needed, "disk has enough free space; accepting appends")
-                }
-            }
+    /// The bytes above the floor, according to a new check.
+    pub(crate) fn room(&self) -> u64 {
+        self.check()
+            .map_or(u64::MAX, |free| free.saturating_sub(self.floor))
+    }
+
+    /// See [`crate::LogServer::has_room_to_apply`].
+    pub(crate) fn has_room_to_apply(&self) -> bool {
+        if !self.is_full() {
+            return true;
         }
+        let last = self.last.lock();
+        let is_deleting = (last.reserve_used_at).is_some_and(|at| now() < at + APPLY_WITHIN);
+        match is_deleting {
+            true => self.floor < last.free,
+            false => self.reserve / 2 < last.free,
+        }
+    }
+
+    /// Returns the free space, if it is known.
+    fn check(&self) -> Option<u64> {
+        let free = (self.free)(&self.directory);
+        let mut last = self.last.lock();
+        (last.at, last.written_since) = (Some(now()), 0);
+        let directory = self.directory.display();
+        let free = free
+            .inspect_err(
+                |error| tracing::warn!(%directory, %error, "cannot determine free disk space"),
+            )
+            .ok()?;
+        last.free = free;
+        let (is_full, needed) = (free < self.reserve, self.reserve);
+        match (self.is_full.swap(is_full, Ordering::Relaxed), is_full) {
+            (false, true) => {
+                tracing::error!(%directory, free, needed, "disk nearly full; rejecting appends")
+            }
+            (true, false) => {
+                tracing::info!(%directory, free, needed, "disk has enough free space; accepting appends")
+            }
+            _ => {}
+        }
+        Some(free)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicU64;
+
+    use super::*;
+
+    #[test]
+    fn deletions_use_the_reserve_down_to_the_floor() {
+        let free = Arc::new(AtomicU64::new(0));
+        let read = free.clone();
+        let read: FreeSpace = Arc::new(move |_| Ok(read.load(Ordering::Relaxed)));
+        let space = Space::new(PathBuf::new(), read, 512, 32);
+        let set = |bytes| {
+            free.store(bytes, Ordering::Relaxed);
+            space.room()
+        };
+        assert_eq!(set(512), 448);
+        assert!(space.admits(false, 1) && space.has_room_to_apply());
+        set(511);
+        assert!(!space.admits(false, 1) && space.has_room_to_apply());
+        set(100);
+        assert!(
+            !space.has_room_to_apply(),
+            "other nodes add data without limit"
+        );
+        assert!(!space.admits(true, 37) && space.admits(true, 36));
+        assert!(space.has_room_to_apply(), "the leaders only delete");
+        assert_eq!(set(64), 0);
+        assert!(!space.admits(true, 1) && !space.has_room_to_apply());
     }
 }

@@ -7,7 +7,6 @@ use std::ops::Range;
 use abide_log::Record;
 
 use crate::index::Location;
-use crate::keys::read_record;
 
 /// The size of one read, and the bytes between two records that it includes.
 const SPAN_BYTES_MAX: u64 = 1 << 20;
@@ -47,6 +46,16 @@ impl<'a> Span<'a> {
         self.0[0].bytes.start..self.0[self.0.len() - 1].bytes.end
     }
 
+    pub(crate) fn locations(self) -> &'a [Location] {
+        self.0
+    }
+
+    /// Its first and its second half; `None` if it has one record.
+    pub(crate) fn halves(self) -> Option<[Self; 2]> {
+        let (first, second) = self.0.split_at(self.0.len() / 2);
+        (!first.is_empty()).then_some([Self(first), Self(second)])
+    }
+
     /// The value of each record in `content`, which was read from [`Self::bytes`].
     pub(crate) fn values(self, content: &[u8]) -> impl Iterator<Item = (&'a Location, &[u8])> {
         let offset = move |position| (position - self.0[0].bytes.start) as usize;
@@ -55,9 +64,9 @@ impl<'a> Span<'a> {
 
     /// The records in `content` before the first damaged one.
     pub(crate) fn records(self, content: &[u8]) -> Vec<Record> {
-        let record = |(it, value): (&Location, &[u8])| {
-            Some(read_record(it.segment.0, it.segment.1, it.lsn, value)?.0)
-        };
-        self.values(content).map_while(record).collect()
+        (self
+            .values(content)
+            .map_while(|(it, value)| it.record(value)))
+        .collect()
     }
 }

@@ -12,7 +12,7 @@ use abide_log::{PublishedChain, Record, ReplicaLog, StorageId};
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
 use rocksdb::WriteBatch;
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedSender, WeakUnboundedSender, unbounded_channel};
 
 use crate::files::{FileTask, Files};
 use crate::journal::{FullFile, Journal, JournalError, JournalFile, JournalOptions, Start};
@@ -23,19 +23,19 @@ use crate::keys::{
 use crate::metrics::Metrics;
 use crate::platform::{Database, DatabaseError, Join, Platform};
 use crate::reader::{Problem, Reader};
-use crate::retained::{Retained, Retired};
-use crate::sealed::SealedFiles;
+use crate::retained::{Retained, Retired, Sealing};
+use crate::sealed::{OpenedFiles, SealedFiles};
 use crate::space::FreeSpace;
+
+/// The advice of each error that can mean damage. A node that does not start cannot know whether other copies exist.
+const KEEP_FILES: &str = "keep the log directory, because it can have the only copy of its records; check the disk and \
+                          the permissions, then follow 'Rebuild a corrupt directory' in docs/recovery.md";
 
 /// Why a log server's directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// RocksDB failed to open, read or write.
-    #[error(
-        "cannot use the log database in {}; check the disk, then move the directory away and restart: the \
-         node rejoins as an empty replica and copies its records from the other replicas",
-        directory.display()
-    )]
+    #[error("cannot use the log database in {}; {KEEP_FILES}", directory.display())]
     Database {
         /// The directory.
         directory: PathBuf,
@@ -43,17 +43,10 @@ pub enum StoreError {
         source: DatabaseError,
     },
     /// The journal failed to open, read or write.
-    #[error(
-        "cannot use the log journal; check the disk, then move the log directory away and restart: the node \
-         rejoins as an empty replica and copies its records from the other replicas"
-    )]
+    #[error("cannot use the log journal; {KEEP_FILES}")]
     Journal(#[from] JournalError),
     /// The stored data is invalid.
-    #[error(
-        "the log database in {} is damaged at {at}; move the directory away and restart: the node rejoins \
-         as an empty replica and copies its records from the other replicas",
-        directory.display()
-    )]
+    #[error("the log database in {} is damaged at {at}; {KEEP_FILES}", directory.display())]
     Damaged {
         /// The directory.
         directory: PathBuf,
@@ -122,19 +115,16 @@ impl Store {
         let db = disk.open_database(&directory.join("db"), options.memory_bytes);
         let db = db.map_err(failed)?;
         // Before any file is changed.
-        if let Some((_, FORMAT_SEALED)) = read_identity(&*db, directory)? {
+        let identity = read_identity(&*db, directory)?;
+        if let Some((_, FORMAT_SEALED)) = identity {
             options.journal.allow_sealing();
         }
         let path = directory.join("journal");
         let stored = SealedFiles::stored(&*db).map_err(failed)?;
         let found = SealedFiles::open(&**disk, &path, stored)?;
+        let start = start_of(&*db, identity, &found).map_err(|it| found_in(directory, it))?;
         let retained = Retained::new(disk.clone(), db.clone(), found.sealed, metrics.clone());
         let retained = Arc::new(retained);
-        let applied = db.get(Key::Applied.encode().as_ref()).map_err(failed)?;
-        let start = Start {
-            applied: applied.as_deref().and_then(read_number).unwrap_or(0),
-            file_min: found.file_next,
-        };
         let opened = Journal::open(platform, &path, options.journal.clone(), start, |frame| {
             retained.apply(&frame).map(drop).map_err(failed)
         });
@@ -252,11 +242,7 @@ impl Store {
         let bytes = self.batch.data().len();
         let is_outdated = self.journal.is_outdated();
         if self.journal.is_full(bytes) || (is_outdated && !self.free.lock().is_empty()) {
-            let ready = self.free.lock().pop();
-            let full = self.journal.rotate(ready, bytes).await?;
-            self.metrics.rotations.increment(1);
-            self.asked_for_file = false;
-            self.retain(full)?;
+            self.rotate(bytes).await?;
         } else if !self.asked_for_file && (is_outdated || self.journal.is_half_full()) {
             self.asked_for_file = true;
             if self.free.lock().is_empty() {
@@ -281,6 +267,34 @@ impl Store {
         self.manage(FileTask::Review);
     }
 
+    /// A handle to the task for files that does not keep it running.
+    pub(crate) fn file_task(&self) -> WeakUnboundedSender<FileTask> {
+        self.file_manager.downgrade()
+    }
+
+    /// Notes damage in a journal file, if frames are still written to it.
+    pub(crate) fn mark_damaged(&mut self, file: u32) {
+        let current = self.journal.current();
+        current.is_damaged |= current.number() == file;
+    }
+
+    /// Continues in another file if the current one is damaged. A start then does not need its frames.
+    pub(crate) async fn leave_damaged_file(&mut self) -> Result<(), StoreError> {
+        match self.journal.current().is_damaged {
+            true => self.rotate(0).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Continues in a file with room for a payload of `bytes`.
+    async fn rotate(&mut self, bytes: usize) -> Result<(), StoreError> {
+        let ready = self.free.lock().pop();
+        let full = self.journal.rotate(ready, bytes).await?;
+        self.metrics.rotations.increment(1);
+        self.asked_for_file = false;
+        self.retain(full)
+    }
+
     /// Passes a full file to the task. If that is far behind, the writer does its work, which slows down the appends.
     fn retain(&self, full: FullFile) -> Result<(), StoreError> {
         let mut unsealed = self.retained.unsealed.lock();
@@ -288,7 +302,9 @@ impl Store {
         let is_behind = FULL_FILES_MAX < unsealed.full.len();
         drop(unsealed);
         if is_behind {
-            let retired = self.retained.retire(self.journal.options().may_seal());
+            let retired = self
+                .retained
+                .retire(Sealing::of(self.journal.options(), true));
             if let Some(file) = retired.map_err(|source| database_error(&self.directory, source))? {
                 self.manage(FileTask::Flush(file));
             }
@@ -302,6 +318,33 @@ impl Store {
         // itself.
         let _ = self.file_manager.send(work);
     }
+}
+
+/// What the database knows about the journal.
+fn start_of(
+    db: &dyn Database,
+    identity: Option<(StorageId, u32)>,
+    files: &OpenedFiles,
+) -> Result<Start, Problem> {
+    let applied = db.get(Key::Applied.encode().as_ref())?;
+    let applied = applied.as_deref().and_then(read_number).unwrap_or(0);
+    let first_min = match identity {
+        // The database learns about the frames of a file only after the next file has begun.
+        Some((_, FORMAT_SEALED)) => applied + 1,
+        // The identity was written to the journal first.
+        Some(_) => 1,
+        None if files.spare.is_empty() => 0,
+        // An empty database knows no file, so all of them would be deleted as unused.
+        None => {
+            let at = "the index of the sealed files, which is missing";
+            return Err(Problem::Damaged(at.to_owned()));
+        }
+    };
+    Ok(Start {
+        applied,
+        file_min: files.file_next,
+        first_min,
+    })
 }
 
 fn database_error(directory: &Path, source: DatabaseError) -> StoreError {

@@ -136,7 +136,11 @@ impl Disk for SystemDisk {
         memory_bytes: usize,
     ) -> Result<Arc<dyn Database>, DatabaseError> {
         fs::create_dir_all(directory)?;
-        let db = DB::open(&options(memory_bytes, self.open_files_max), directory)?;
+        let mut options = options(memory_bytes, self.open_files_max);
+        // Without its file `CURRENT`, RocksDB would begin an empty database and delete the tables.
+        let is_table = |path: &PathBuf| path.extension().is_some_and(|it| it == "sst");
+        options.create_if_missing(!self.list(directory)?.iter().any(is_table));
+        let db = DB::open(&options, directory)?;
         let mut write = WriteOptions::default();
         write.disable_wal(true);
         Ok(Arc::new(SystemDatabase { db, write }))
@@ -248,7 +252,6 @@ impl Database for SystemDatabase {
 
 fn options(memory_bytes: usize, open_files_max: usize) -> Options {
     let mut options = Options::default();
-    options.create_if_missing(true);
     // Two journal files fit into one memtable. The database therefore flushes when one is freed.
     options.set_write_buffer_size(memory_bytes.max(4 << 20) / 2);
     options.set_max_write_buffer_number(3);
@@ -337,6 +340,10 @@ impl Threads for SystemThreads {
             });
             replied.await.ok()
         })
+    }
+
+    fn run(&self, work: Box<dyn FnOnce() + Send>) {
+        self.readers().spawn_blocking(work);
     }
 }
 

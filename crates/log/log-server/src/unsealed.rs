@@ -15,6 +15,8 @@ pub(crate) struct Unsealed {
     runs: BTreeMap<(SegmentId, u32), Run>,
     /// The oldest first.
     pub full: VecDeque<FullFile>,
+    /// The file with the last frame, and the end of that frame. `None` if the database knows that file.
+    pub last_frame: Option<(u32, u64)>,
 }
 
 impl Unsealed {
@@ -50,12 +52,17 @@ impl Unsealed {
     pub(crate) fn pop(&mut self) -> Option<FullFile> {
         let full = self.full.pop_front()?;
         self.runs.retain(|_, run| run.file != full.file.number());
+        (self.last_frame).take_if(|(file, _)| *file == full.file.number());
         Some(full)
     }
 
     /// The runs in a file, by segment.
     pub(crate) fn of_file(&self, file: u32) -> impl Iterator<Item = &Run> {
         self.runs.values().filter(move |run| run.file == file)
+    }
+
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &Run> {
+        self.runs.values()
     }
 
     pub(crate) fn of_log(&self, log: PartitionId) -> impl Iterator<Item = &Run> {

@@ -21,7 +21,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::metrics::Metrics;
 use crate::platform::Join;
-use crate::space::SpaceGuard;
+use crate::space::Space;
 use crate::store::{Store, StoreError};
 use crate::view::{LogView, Views};
 
@@ -31,6 +31,8 @@ pub(crate) enum Job {
     Fence(FenceRequest, Answer<FenceReply>),
     Trim(PartitionId, Lsn, Answer<Lsn>),
     StoreChain(PartitionId, Box<PublishedChain>, Answer<StorageId>),
+    /// Stops writing to the journal file with this number, because it is damaged.
+    LeaveFile(u32),
 }
 
 /// The recipient of an append's reply.
@@ -82,7 +84,7 @@ impl Queue {
         }
         match job {
             Job::Fence(..) | Job::StoreChain(..) => state.urgent.push_back(job),
-            Job::Append(..) | Job::Trim(..) => {
+            Job::Append(..) | Job::Trim(..) | Job::LeaveFile(_) => {
                 state.bytes += weight;
                 state.jobs.push_back(job);
             }
@@ -153,7 +155,7 @@ impl Job {
     fn weight(&self) -> usize {
         match self {
             Self::Append(request, _) => request.weight(),
-            Self::Fence(..) | Self::Trim(..) | Self::StoreChain(..) => 128,
+            Self::Fence(..) | Self::Trim(..) | Self::StoreChain(..) | Self::LeaveFile(_) => 128,
         }
     }
 }
@@ -173,7 +175,7 @@ pub(crate) struct Writer {
     pub store: Store,
     pub views: Views,
     pub storage: StorageId,
-    pub space: SpaceGuard,
+    pub space: Arc<Space>,
     pub limits: WriterLimits,
     pub peers: Arc<std::sync::OnceLock<PeerReplies>>,
     /// The records in memory, oldest first.
@@ -258,6 +260,9 @@ impl Writer {
                 }
                 after.chains.push(reply);
             }
+            // The next file may not fit on a full disk. The next check of the file repeats the request.
+            Job::LeaveFile(_) if self.space.is_full() => {}
+            Job::LeaveFile(file) => self.store.mark_damaged(file),
         }
     }
 
@@ -265,11 +270,12 @@ impl Writer {
         let (partition, epoch) = (request.partition, request.epoch);
         let view = self.views.get_or_create(partition);
         let count = request.records.len();
-        let storage = self.storage;
+        let (storage, is_full) = (self.storage, self.space.refresh());
         let answer = |outcome| AppendReply {
             partition,
             epoch,
             storage,
+            is_full,
             outcome,
         };
         if let Some(recovery) = missed(&view, request.recovery) {
@@ -286,7 +292,7 @@ impl Writer {
         if promised <= epoch && Lsn::ZERO < request.trimmed {
             self.trim(partition, &view, request.trimmed, after);
         }
-        if 0 < count && self.refuses_for_space() {
+        if is_full && 0 < count && self.refuses_for_space(&request) {
             let refused = AppendOutcome::Refused(Refusal::DiskFull);
             after.appends.push((reply, answer(refused)));
             return;
@@ -335,15 +341,16 @@ impl Writer {
     }
 
     /// Whether the disk is too full for an append.
-    fn refuses_for_space(&mut self) -> bool {
-        let is_full = self.space.is_full();
-        if is_full {
+    fn refuses_for_space(&self, request: &AppendRequest) -> bool {
+        // Something else may have filled the disk since spare files were last counted.
+        self.store.review_files();
+        let bytes = self.store.pending_bytes() + request.weight();
+        let refuses = !self.space.admits(request.reserve, bytes);
+        if refuses {
             self.metrics.disk_full.increment(1);
             probe::reached(Probe::LogDiskFull);
-            // Something else may have filled the disk since spare files were last counted.
-            self.store.review_files();
         }
-        is_full
+        refuses
     }
 
     fn trim(
@@ -382,6 +389,7 @@ impl Writer {
 
     /// Syncs the batch, publishes the new state, then replies.
     async fn commit(&mut self, after: &mut AfterCommit) -> Result<(), StoreError> {
+        self.store.leave_damaged_file().await?;
         if self.store.is_dirty() {
             let bytes = self.store.pending_bytes();
             let started = now();
@@ -479,6 +487,7 @@ mod tests {
             committed: Lsn(1),
             trimmed: Lsn::ZERO,
             probe: true,
+            reserve: false,
             recovery: None,
             records: Arc::new([record]),
         };
@@ -493,6 +502,7 @@ mod tests {
             Job::Fence(request, _) => format!("fence {}", request.epoch),
             Job::Trim(_, lsn, _) => format!("trim {lsn}"),
             Job::StoreChain(..) => "chain".to_owned(),
+            Job::LeaveFile(file) => format!("leave {file}"),
         };
         jobs.into_iter().map(name).collect()
     }

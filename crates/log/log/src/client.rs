@@ -414,7 +414,8 @@ fn is_same(a: &AppendRequest, b: &AppendRequest) -> bool {
         Arc::ptr_eq(&a.records, &b.records) || (a.records.is_empty() && b.records.is_empty());
     same_records
         && (a.partition, a.epoch, a.base, a.first) == (b.partition, b.epoch, b.base, b.first)
-        && (a.committed, a.trimmed, a.probe) == (b.committed, b.trimmed, b.probe)
+        && (a.committed, a.trimmed) == (b.committed, b.trimmed)
+        && (a.probe, a.reserve) == (b.probe, b.reserve)
 }
 
 /// Buffers the replies to a log's appends until the leader processes them. Acknowledgements are

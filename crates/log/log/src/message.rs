@@ -24,6 +24,9 @@ pub struct AppendRequest {
     pub trimmed: Lsn,
     /// Whether a reply is required even without records.
     pub probe: bool,
+    /// Whether a log server with a full disk may store the records in its reserve of free space. See
+    /// [`crate::Sequencer::lacks_space`].
+    pub reserve: bool,
     /// The last recovery of the log, which may be the takeover of this segment.
     pub recovery: Option<Salvaged>,
     /// Contiguous from `first`, all written under `epoch`. Shared between the replicas.
@@ -51,6 +54,8 @@ pub struct AppendReply {
     pub epoch: Epoch,
     /// The storage that replies.
     pub storage: StorageId,
+    /// Whether its disk is full, so that it stores only records that may use the reserve.
+    pub is_full: bool,
     /// The result.
     pub outcome: AppendOutcome,
 }

@@ -152,6 +152,7 @@ fn stored(node: u32, tail: Lsn) -> AppendReply {
         partition: LOG,
         epoch: EPOCH,
         storage: StorageId(node.into()),
+        is_full: false,
         outcome: AppendOutcome::Stored { tail },
     }
 }

@@ -8,6 +8,7 @@
 //! Nothing is committed before the segment is published. Until then the commit position stays at
 //! the base, because a higher epoch may still take over.
 
+mod full_disks;
 mod invariants;
 
 use std::collections::VecDeque;
@@ -18,7 +19,7 @@ use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use bytes::Bytes;
 
 use crate::chain::{Member, Salvaged, Segment, StorageId};
-use crate::message::{AppendOutcome, AppendReply, AppendRequest};
+use crate::message::{AppendOutcome, AppendReply, AppendRequest, Refusal};
 use crate::quorum::quorum_tail;
 use crate::record::Record;
 
@@ -103,6 +104,8 @@ struct Replica {
     met: Option<StorageId>,
     /// Whether `met` has changed, so that records which it had acknowledged can be lost.
     has_lost_disk: bool,
+    /// Whether its last reply said that its disk is full.
+    is_full: bool,
     link: Link,
     /// The connection that carries the stream, as of the last [`Sequencer::follow_connections`].
     connection: Option<u64>,
@@ -153,6 +156,7 @@ impl Sequencer {
             voter: member.storage,
             met: None,
             has_lost_disk: false,
+            is_full: false,
             link: Link::Up,
             connection: None,
             acked: base,
@@ -446,6 +450,8 @@ impl Sequencer {
         }
         // If the probe is not sent yet, this is a reply to the stream before the restart.
         replica.confirmed |= !replica.probe;
+        replica.is_full =
+            reply.is_full || reply.outcome == AppendOutcome::Refused(Refusal::DiskFull);
         match reply.outcome {
             AppendOutcome::Fenced { promised } if epoch < promised => {
                 probe::reached(Probe::SequencerFenced);
@@ -536,6 +542,7 @@ impl Sequencer {
     /// Detects lost messages. Call it a few times per second until [`Self::is_settled`], then poll
     /// again.
     pub fn tick(&mut self) {
+        self.probe_full_disks();
         for replica in &mut self.replicas {
             let stuck = replica.acked < replica.sent && replica.acked == replica.acked_at_tick;
             replica.acked_at_tick = replica.acked;
@@ -564,7 +571,7 @@ impl Sequencer {
             Link::Up => replica.confirmed && replica.acked == next && !replica.probe,
             Link::Stalled | Link::Reading => false,
         };
-        self.replicas.iter().all(settled)
+        self.replicas.iter().all(settled) && !self.lacks_space()
     }
 
     /// The replicas that have all committed records but no recorded storage, so that they can become
@@ -676,6 +683,7 @@ impl Sequencer {
             committed: self.committed,
             trimmed: self.trimmed,
             probe: replica.probe,
+            reserve: self.may_use_reserve(replica),
             recovery: self.recovery,
             records,
         }

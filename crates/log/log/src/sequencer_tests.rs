@@ -34,6 +34,7 @@ fn reply(node: u32, outcome: AppendOutcome) -> (NodeId, AppendReply) {
         partition: LOG,
         epoch: EPOCH,
         storage: storage(node),
+        is_full: false,
         outcome,
     };
     (node, reply)
@@ -487,4 +488,42 @@ proptest! {
             prop_assert_eq!(replica.tail(EPOCH), Some(simulation.sequencer.next()));
         }
     }
+}
+
+fn full((node, reply): (NodeId, AppendReply)) -> (NodeId, AppendReply) {
+    let is_full = true;
+    (node, AppendReply { is_full, ..reply })
+}
+
+/// The replicas that get records for their reserve after a tick.
+fn sent_to_reserve(sequencer: &mut Sequencer) -> Vec<u32> {
+    let mut out = Vec::new();
+    sequencer.tick();
+    sequencer.poll_send(&mut out);
+    out.retain(|(_, append)| append.reserve && !append.records.is_empty());
+    out.iter().map(|(node, _)| node.0).collect()
+}
+
+#[test]
+fn the_reserve_is_used_only_while_a_quorum_needs_a_full_disk() {
+    let mut sequencer = leader(SequencerLimits::default());
+    sequencer.append("x".into());
+    sent(&mut sequencer);
+    let refused = |node| reply(node, AppendOutcome::Refused(Refusal::DiskFull));
+    ack(&mut sequencer, refused(1));
+    assert!(!sequencer.lacks_space());
+    assert_eq!(sent_to_reserve(&mut sequencer), [0; 0]);
+
+    sequencer.on_disconnected(NodeId(3));
+    assert!(sequencer.lacks_space(), "one is full and one is down");
+    ack(&mut sequencer, refused(1));
+    assert_eq!(sent_to_reserve(&mut sequencer), [1]);
+    ack(&mut sequencer, full(stored(1, 6)));
+    assert!(ack(&mut sequencer, stored(2, 6)));
+
+    assert!(sequencer.lacks_space() && !sequencer.is_settled());
+    sequencer.tick();
+    assert_eq!(sent(&mut sequencer), [(1, 6, 0, 6)], "it asks for space");
+    ack(&mut sequencer, stored(1, 6));
+    assert!(!sequencer.lacks_space() && sequencer.is_settled());
 }

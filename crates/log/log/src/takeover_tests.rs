@@ -174,6 +174,7 @@ fn check(script: &str, transcript: Expect) {
                             partition: LOG,
                             epoch: found.epoch(),
                             storage,
+                            is_full: false,
                             outcome: match word {
                                 "stored" => AppendOutcome::Stored { tail: Lsn(number) },
                                 _ => AppendOutcome::Fenced {

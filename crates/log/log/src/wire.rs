@@ -75,6 +75,7 @@ pub(crate) fn encode_append(request: &AppendRequest) -> Bytes {
         committed: request.committed.0,
         trimmed: request.trimmed.0,
         probe: request.probe,
+        reserve: request.reserve,
         recovery: request.recovery.map(recovery_to),
         checksums: records.iter().map(Record::checksum).collect(),
         payloads: records
@@ -95,6 +96,7 @@ pub fn encode_replies(replies: &[AppendReply]) -> Bytes {
             partition: reply.partition.0.into(),
             epoch: reply.epoch.0,
             storage: reply.storage.0,
+            is_full: reply.is_full,
             outcome: Some(match reply.outcome {
                 AppendOutcome::Stored { tail } => Outcome::Stored(tail.0),
                 AppendOutcome::Gap { tail } => Outcome::Gap(tail.0),
@@ -131,6 +133,7 @@ pub fn decode_message(bytes: Bytes) -> Result<Incoming, DecodeError> {
                     committed: Lsn(append.committed),
                     trimmed: Lsn(append.trimmed),
                     probe: append.probe,
+                    reserve: append.reserve,
                     recovery: append.recovery.map(recovery),
                     records: Arc::from(records),
                 })),
@@ -166,6 +169,7 @@ fn append_reply(reply: pb::AppendReply) -> Result<AppendReply, DecodeError> {
         partition: partition(reply.partition)?,
         epoch: Epoch(reply.epoch),
         storage: StorageId(reply.storage),
+        is_full: reply.is_full,
         outcome,
     })
 }
@@ -530,6 +534,7 @@ mod tests {
             committed: Lsn(0),
             trimmed: Lsn(0),
             probe: false,
+            reserve: true,
             recovery: Some(Salvaged {
                 epoch: Epoch(2),
                 at: Lsn(1),
@@ -540,6 +545,7 @@ mod tests {
             partition,
             epoch: Epoch(2),
             storage: StorageId(9),
+            is_full: true,
             outcome: AppendOutcome::Stored { tail: Lsn(4) },
         }];
         let chain = PublishedChain {

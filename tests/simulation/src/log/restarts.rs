@@ -136,6 +136,7 @@ async fn append(
         committed: lsn,
         trimmed,
         probe: false,
+        reserve: false,
         recovery: None,
         records: Arc::new([record(log, lsn)]),
     };

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod repair;
 mod sealed;
 mod server;
 mod space;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use abide_log::{BoxFuture, LocalLog as _, ReadOutcome};
 use abide_log_server::{
@@ -32,6 +32,8 @@ struct Counts {
     written_bytes: AtomicU64,
     reads: AtomicU64,
     read_bytes: AtomicU64,
+    /// Whether the disk rejects writes that are not aligned to 4,096 bytes.
+    has_large_sectors: AtomicBool,
 }
 
 impl Node {
@@ -370,6 +372,120 @@ fn a_damaged_index_affects_only_its_records() {
     assert_eq!(corrupt(&server, 1..41), expected);
 }
 
+#[test]
+fn a_directory_continues_on_a_disk_with_other_sectors() {
+    let node = Node::new();
+    let mut end = 1;
+    for has_large_sectors in [false, true, true, false] {
+        (node.counts.has_large_sectors).store(has_large_sectors, Relaxed);
+        // Without sealing, the files from the other disk are reused.
+        let server = node.start_unsealed();
+        for lsn in end..end + 150 {
+            append(&server, LOG, lsn, 10_000, 0);
+        }
+        end += 150;
+        assert_readable(&server, LOG, 1, end);
+    }
+}
+
+#[test]
+fn a_file_that_ends_early_returns_the_records_before_its_end() {
+    let node = Node::filled();
+    let file = fs::File::options()
+        .write(true)
+        .open(&node.oldest_first("sealed")[0]);
+    file.unwrap().set_len(350 * KIB).unwrap();
+    let found = read(&node.start(), LOG, 1..41);
+    assert!(matches!(found, ReadOutcome::Records { records, .. } if records.len() == 3));
+}
+
+#[test]
+fn a_start_does_not_forget_the_records_of_a_lost_file() {
+    let refusal = |node: &Node| {
+        let error = LogServer::open(node.directory.path(), options()).err();
+        abide_types::error_chain(&error.expect("the start fails"))
+    };
+    let clear_header = |path: &Path| {
+        let file = fs::File::options().write(true).open(path).unwrap();
+        file.write_all_at(&[0; 4096], 0).unwrap();
+    };
+
+    // The database has no record yet, and the only file looks unused.
+    let (directory, counts) = (tempfile::tempdir().unwrap(), Node::new().counts);
+    let node = Node { directory, counts };
+    append(&node.start(), LOG, 1, 8, 0);
+    clear_header(&node.files("journal")[0]);
+    assert!(refusal(&node).contains("the file with frame 1 is missing"));
+
+    // The previous file was copied to the database, and ends where the lost one began.
+    let node = Node::filled();
+    let server = node.start();
+    append(&server, LOG, 41, 8, 41);
+    append(&server, LOG, 42, 400 * KIB, 43);
+    append(&server, LOG, 43, 400 * KIB, 0);
+    drop(server);
+    fs::remove_file(node.oldest_first("journal").last().unwrap()).unwrap();
+    assert!(refusal(&node).contains("is missing"));
+}
+
+#[test]
+fn sealed_files_are_kept_if_their_database_is_lost() {
+    let node = Node::filled();
+    let sealed = node.oldest_first("sealed");
+    fs::remove_dir_all(node.directory.path().join("db")).unwrap();
+    for file in node.files("journal") {
+        fs::remove_file(file).unwrap();
+    }
+    assert!(LogServer::open(node.directory.path(), options()).is_err());
+    assert_eq!(node.oldest_first("sealed"), sealed);
+}
+
+#[test]
+fn a_database_that_has_lost_its_file_current_keeps_its_tables() {
+    let node = Node::filled();
+    let current = node.directory.path().join("db/CURRENT");
+    let content = fs::read(&current).unwrap();
+    fs::remove_file(&current).unwrap();
+    for _restart in 0..2 {
+        assert!(LogServer::open(node.directory.path(), options()).is_err());
+    }
+    fs::write(&current, content).unwrap();
+    assert_readable(&node.start(), LOG, 1, 41);
+}
+
+#[test]
+fn a_full_file_that_cannot_be_read_is_kept() {
+    let node = Node::new();
+    let server = node.start();
+    append(&server, LOG, 1, 8 * KIB, 0);
+    let path = node.oldest_first("journal").pop().unwrap();
+    let file = fs::File::options()
+        .read(true)
+        .write(true)
+        .open(&path)
+        .unwrap();
+    let mut intact = [0];
+    file.read_exact_at(&mut intact, 10 * KIB).unwrap();
+    file.write_all_at(&[!intact[0]], 10 * KIB).unwrap();
+    // The file is nearly empty, so its record would be copied to the database.
+    append(&server, QUIET, 1, 505 * KIB, 0);
+    drop(server);
+    file.write_all_at(&intact, 10 * KIB).unwrap();
+    assert_readable(&node.start(), LOG, 1, 2);
+}
+
+#[test]
+fn no_record_is_written_to_a_spare_file_that_was_deleted() {
+    let node = Node::new();
+    let server = node.start();
+    node.fill(&server, 1..5);
+    wait_until(|| node.files("journal").len() == 2);
+    fs::remove_file(&node.oldest_first("journal")[0]).unwrap();
+    node.fill(&server, 5..8);
+    drop(server);
+    assert_readable(&node.start(), LOG, 1, 8);
+}
+
 /// A disk or a file that counts what is done to it.
 struct Counted<T>(T, Arc<Counts>);
 
@@ -434,6 +550,10 @@ impl Disk for Counted<Arc<dyn Disk>> {
 
 impl DiskFile for Counted<Box<dyn DiskFile>> {
     fn write<'a>(&'a mut self, bytes: &'a [u8], at: u64) -> BoxFuture<'a, io::Result<()>> {
+        let is_aligned = (at | bytes.len() as u64).is_multiple_of(4096);
+        if self.1.has_large_sectors.load(Relaxed) && !is_aligned {
+            return Box::pin(async { Err(io::ErrorKind::InvalidInput.into()) });
+        }
         self.1.written_bytes.fetch_add(bytes.len() as u64, Relaxed);
         self.0.write(bytes, at)
     }

@@ -47,6 +47,7 @@ fn request(epoch: u64, base: u64, first: u64, count: u64, committed: u64) -> App
         committed: Lsn(committed),
         trimmed: Lsn::ZERO,
         probe: true,
+        reserve: false,
         recovery: None,
         records: records(LOG, epoch, first, count),
     }
@@ -367,6 +368,29 @@ fn a_full_disk_rejects_appends_until_there_is_space() {
     assert!(!server.status().is_full);
 }
 
+#[test]
+fn a_full_disk_stores_records_in_its_reserve_if_the_leader_asks_for_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let free = Arc::new(AtomicU64::new(500 << 20));
+    let free_bytes = free.clone();
+    let options = LogServerOptions {
+        free_bytes_min: 512 << 20,
+        free_space: Arc::new(move |_| Ok(free_bytes.load(Ordering::Relaxed))),
+        ..options()
+    };
+    let server = LogServer::open(directory.path(), options).unwrap();
+    let append = |first, reserve| {
+        let request = request(1, 1, first, 1, 1);
+        let reply = send(&server, AppendRequest { reserve, ..request });
+        assert!(reply.is_full);
+        format!("{:?}", reply.outcome)
+    };
+    assert_eq!(append(1, false), "Refused(DiskFull)");
+    assert_eq!(append(1, true), "Stored { tail: Lsn(2) }");
+    free.store(64 << 20, Ordering::Relaxed);
+    assert_eq!(append(2, true), "Refused(DiskFull)");
+}
+
 /// The key of a record in the format of `keys.rs`.
 fn key(epoch: u64, lsn: u64) -> Vec<u8> {
     let mut key = vec![6, 0, 1];
@@ -433,7 +457,7 @@ fn damaged_files_are_reported_at_startup() {
     let intact = std::fs::read(&table).unwrap();
     std::fs::write(&table, &intact[..intact.len() / 2]).unwrap();
     let (what, source) = error();
-    assert!(what.contains("move the directory away"), "{what}");
+    assert!(what.contains("keep the log directory"), "{what}");
     assert!(
         source.contains(table.file_name().unwrap().to_str().unwrap()),
         "{source}"
@@ -443,7 +467,7 @@ fn damaged_files_are_reported_at_startup() {
     let intact = std::fs::read(&journal).unwrap();
     std::fs::write(&journal, &intact[..intact.len() / 2]).unwrap();
     let (what, source) = error();
-    assert!(what.contains("move the log directory away"), "{what}");
+    assert!(what.contains("keep the log directory"), "{what}");
     assert!(source.contains(journal.to_str().unwrap()), "{source}");
     std::fs::write(&journal, &intact).unwrap();
     drop(open(directory.path()));

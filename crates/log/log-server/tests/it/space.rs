@@ -53,6 +53,7 @@ pub fn append(
         committed: Lsn(lsn),
         trimmed: Lsn(trimmed),
         probe: true,
+        reserve: false,
         recovery: None,
         records: Arc::new([record]),
     };

@@ -10,7 +10,7 @@ use abide_log::{
     LogClient, LogReader, LogTransport, Mailbox, Promotion, ReadError, ReadRequest, Record,
     Sequencer, SequencerLimits, TakeOverError, TakeOverRequest, Taken, promote_voters, take_over,
 };
-use abide_log_server::{LogServer, LogServerOptions, LogService};
+use abide_log_server::{LogServer, LogServerOptions, LogService, Scrubber};
 use abide_rpc::{CallError, SendError};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use crate::space;
 
-const LOG: PartitionId = PartitionId(3);
+pub const LOG: PartitionId = PartitionId(3);
 
 /// Delivers messages in memory. Absent nodes are unreachable.
 #[derive(Default)]
@@ -105,7 +105,7 @@ impl ChainStore for Chains {
     }
 }
 
-struct Cluster {
+pub struct Cluster {
     directory: tempfile::TempDir,
     net: Arc<Net>,
     chains: Chains,
@@ -113,7 +113,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let mut cluster = Self {
             directory: tempfile::tempdir().unwrap(),
             net: Arc::default(),
@@ -126,15 +126,16 @@ impl Cluster {
         cluster
     }
 
-    fn path(&self, node: u32) -> PathBuf {
+    pub fn path(&self, node: u32) -> PathBuf {
         self.directory.path().join(node.to_string())
     }
 
-    fn start(&mut self, node: u32) {
+    pub fn start(&mut self, node: u32) {
         let options = LogServerOptions {
             memory_bytes: 8 << 20,
             journal_file_bytes: 1 << 20,
             recent_bytes_max: 4 << 10,
+            free_space: Arc::new(|_| Ok(1 << 40)),
             fatal: Arc::new(|error| panic!("fatal: {error}")),
             ..Default::default()
         };
@@ -151,7 +152,7 @@ impl Cluster {
     }
 
     /// Stops a node. Its memory is lost when this returns.
-    async fn kill(&mut self, node: u32) {
+    pub async fn kill(&mut self, node: u32) {
         let service = self.net.0.lock().remove(&NodeId(node));
         let (client, server) = self.nodes.remove(&node).unwrap();
         let gone = Arc::downgrade(&server);
@@ -163,6 +164,29 @@ impl Cluster {
 
     fn client(&self, node: u32) -> &Arc<LogClient> {
         &self.nodes[&node].0
+    }
+
+    pub fn server(&self, node: u32) -> &Arc<LogServer> {
+        &self.nodes[&node].1
+    }
+
+    pub fn scrubber(&self, node: u32) -> Scrubber {
+        let chains = self.chains.subscribe(LOG);
+        let chain_of = Box::new(move |_| Some(LogChain::clone(&chains.borrow())));
+        Scrubber::new(
+            self.server(node).clone(),
+            self.client(node).clone(),
+            chain_of,
+        )
+    }
+
+    /// Lets node 1 take over, and stores a record for each payload on all nodes.
+    pub async fn store(&self, epoch: u64, payloads: impl Iterator<Item = Vec<u8>>) {
+        let mut leader = self.lead(1, epoch).await;
+        for payload in payloads {
+            leader.sequencer.append(payload.into());
+            leader.settle().await;
+        }
     }
 
     async fn try_lead(&self, node: u32, epoch: u64) -> Result<Leader, TakeOverError> {

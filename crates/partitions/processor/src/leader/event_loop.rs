@@ -9,6 +9,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_invoker::api::Effects;
 use abide_log::SegmentWriter;
+use abide_partition_client::protocol::Response;
 use abide_partition_store::PartitionStore;
 use abide_scheduler::Blocked;
 use abide_state_machine::StateMachine;
@@ -23,6 +24,7 @@ use super::attempts::{effects, grants};
 use super::clients::status_index::Known;
 use super::clients::{replies, requests};
 use super::deadlines::Deadline;
+use super::full_disk;
 use super::invariants::Invariants;
 use super::maintenance::Maintenance;
 use super::metadata::{AppliedMetadata, announce};
@@ -158,6 +160,7 @@ impl<'a> Leader<'a> {
             if self.log.receive().is_err() {
                 return Ok(StepDown::Deposed);
             }
+            self.partition.proposals.lacks_space = self.log.sequencer().lacks_space();
             self.apply_committed()?;
             store_writes::maintain(self.partition.store).await?;
             let wake_at = if self.active {
@@ -169,6 +172,7 @@ impl<'a> Leader<'a> {
             };
             let wake_at = wake_at.unwrap_or_else(|| abide_clock::now() + PAUSE_MAX);
             let takes_in = self.active && self.partition.proposals.has_room();
+            let takes_events = self.active && self.partition.proposals.has_room_to_delete();
             tokio::select! {
                 biased;
                 () = self.log.changed() => {}
@@ -198,7 +202,7 @@ impl<'a> Leader<'a> {
                     self.on_effects(effects)?;
                     self.take_in()?;
                 }
-                Some(event) = self.incoming.events.recv(), if takes_in => {
+                Some(event) = self.incoming.events.recv(), if takes_events => {
                     self.on_event(event)?;
                     self.take_in()?;
                 }
@@ -241,6 +245,9 @@ impl<'a> Leader<'a> {
         self.events_next = false;
         let (partition, parts) = (&mut self.partition, &mut self.parts);
         match event {
+            _ if partition.proposals.lacks_space && full_disk::adds_data(&event) => {
+                event.refuse(Response::Overloaded);
+            }
             Event::Request(request, responder) => {
                 requests::on_request(partition, parts, request, responder)?;
             }
@@ -296,7 +303,7 @@ impl<'a> Leader<'a> {
             let waited = begun.saturating_duration_since(record.appended_at);
             metrics.committed(waited, &record.appended);
             self.parts.hot_spots.committed(waited);
-            let is_full = !self.partition.proposals.has_room();
+            let is_full = !self.partition.proposals.has_room_to_delete();
             (self.parts.attempts.scheduler).on_commit(waited, is_full, begun);
             self.partition.deadlines.touch(Deadline::Attempts);
             self.rewind.on_record(&record.batch);

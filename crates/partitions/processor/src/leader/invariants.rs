@@ -127,6 +127,10 @@ impl Invariants {
                 now + partition.context.options.outbox_resend_after,
             );
         }
+        // Timers wait while the disks are full, and the reply of a log server ends that.
+        if partition.proposals.lacks_space {
+            return;
+        }
         if let Some(timer) = self.timers.first().and_then(|key| keys::parse_timer(key)) {
             require(Deadline::Timers, now + timer.due.since(time) + ROUNDING);
         }

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `event_loop` | takes in events, applies committed records, does what is due, and appends the new commands |
 //! | `proposals` | commands on their way into the log |
+//! | `full_disk` | what the leader accepts while the disks of its log are full |
 //! | `actions` | carries out what the state machine returns |
 //! | `metadata` | follows the partition table, the rules and the version of the state machine |
 //! | `parts` | holds the parts below |
@@ -26,6 +27,7 @@ mod attempts;
 mod clients;
 mod deadlines;
 mod event_loop;
+mod full_disk;
 mod hot_spots;
 mod invariants;
 mod maintenance;

@@ -102,6 +102,8 @@ pub(crate) struct Proposals<'a> {
     /// Set while only lazy commands wait: when they get a record of their own.
     lazy_until: Option<Instant>,
     in_flight: VecDeque<Record>,
+    /// Whether the disks of the log are full; see [`super::full_disk`].
+    pub(crate) lacks_space: bool,
 }
 
 impl<'a> Proposals<'a> {
@@ -113,6 +115,7 @@ impl<'a> Proposals<'a> {
             waiting_bytes: 0,
             lazy_until: None,
             in_flight: VecDeque::new(),
+            lacks_space: false,
         }
     }
 
@@ -139,7 +142,7 @@ impl<'a> Proposals<'a> {
             bytes,
             callback,
         });
-        if !self.has_room() {
+        if !self.has_room_to_delete() {
             probe::reached(Probe::ProposalsFull);
         }
     }
@@ -157,7 +160,7 @@ impl<'a> Proposals<'a> {
 
     /// Whether the queued commands leave room for another one, in the queue and in their record.
     fn can_wait(&self) -> bool {
-        self.has_room()
+        self.has_room_to_delete()
             && (1..self.options.record_commands_max).contains(&self.waiting.len())
             && self.waiting_bytes < self.options.record_bytes_max
     }
@@ -174,6 +177,11 @@ impl<'a> Proposals<'a> {
 
     /// Whether more commands may be queued.
     pub(crate) fn has_room(&self) -> bool {
+        !self.lacks_space && self.has_room_to_delete()
+    }
+
+    /// The same for commands that delete, which are also accepted while the disks are full.
+    pub(crate) fn has_room_to_delete(&self) -> bool {
         self.waiting.len() < self.options.proposals_max
             && self.waiting_bytes < self.options.proposals_bytes_max
     }

@@ -46,6 +46,7 @@ impl Model for Space {
                 partition: LOG,
                 epoch: Epoch(1),
                 storage: target.storage,
+                is_full: false,
                 outcome: AppendOutcome::Stored { tail: Lsn::FIRST },
             };
             sequencer.on_ack(node(*replica), reply).unwrap();

@@ -63,6 +63,7 @@ impl Space {
             partition: LOG,
             epoch,
             storage: target.storage,
+            is_full: false,
             outcome: AppendOutcome::Stored { tail },
         };
         self.ack(state, writer, replica, reply);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use abide_log::{
     Admission, Answer, AppendOutcome, AppendReply, AppendRequest, BoxFuture, ChainStore,
     ChainStoreError, FenceReply, FenceRequest, LocalLog, LogChain, PublishedChain, ReadOutcome,
-    ReadReply, ReadRequest, Record, ReplicaLog, StorageId, TailReply,
+    ReadReply, ReadRequest, Record, Refusal, ReplicaLog, StorageId, TailReply,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
@@ -24,6 +24,7 @@ pub struct MemoryLog(Mutex<Logs>);
 struct Logs {
     logs: BTreeMap<PartitionId, Log>,
     stalled: bool,
+    is_full: bool,
     replies: Vec<(Answer<AppendReply>, AppendReply)>,
 }
 
@@ -36,6 +37,11 @@ struct Log {
 impl MemoryLog {
     pub fn stall(&self) {
         self.0.lock().stalled = true;
+    }
+
+    /// While the disk is full, only records that may use its reserve are stored.
+    pub fn set_full(&self, is_full: bool) {
+        self.0.lock().is_full = is_full;
     }
 
     /// Answers what was appended in the meantime.
@@ -61,10 +67,15 @@ impl MemoryLog {
 impl LocalLog for MemoryLog {
     fn append(&self, request: AppendRequest, answer: Answer<AppendReply>) {
         let mut logs = self.0.lock();
+        let is_full = logs.is_full;
         let log = logs.logs.entry(request.partition).or_default();
         let (epoch, count) = (request.epoch, request.records.len());
-        let admission =
-            (log.replica).append(epoch, request.base, request.first, count, request.committed);
+        let admission = match is_full && 0 < count && !request.reserve {
+            true => Admission::Answer(AppendOutcome::Refused(Refusal::DiskFull)),
+            false => {
+                (log.replica).append(epoch, request.base, request.first, count, request.committed)
+            }
+        };
         let outcome = match admission {
             Admission::Answer(outcome) => outcome,
             Admission::Store { skip, tail, .. } => {
@@ -81,6 +92,7 @@ impl LocalLog for MemoryLog {
             partition: request.partition,
             epoch,
             storage: STORAGE,
+            is_full,
             outcome,
         };
         if logs.stalled {

@@ -404,6 +404,8 @@ impl World {
             ["doubt", "clock"] => EXPIRY.set(Some(NOW.get())),
             ["trust", "clock"] => EXPIRY.set(None),
             ["store", "state", "of", key] => self.propose(state_of(key)),
+            ["purge", name] => self.operate(name, state::Operation::Purge),
+            ["disk", "is", state] => self.log.set_full(state == "full"),
             ["stall", "log"] => self.log.stall(),
             ["resume", "log"] => self.log.resume(),
             ["resume", name] => self.ask(Request::Resume(id(name), DeploymentChoice::Keep)),

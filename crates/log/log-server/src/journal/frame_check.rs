@@ -1,0 +1,55 @@
+//! Verifies the frames of the journal file that is being written, a part at a time.
+//!
+//! Only a start reads these frames, and it fails if one is damaged. A running log server that finds the damage first can
+//! continue in another file. Start at [`FrameCheck::begin`].
+
+use std::path::PathBuf;
+
+use super::{FRAME_HEAD, Found, HEAD};
+use crate::platform::Disk;
+
+/// The size of one read, unless a frame is larger.
+const READ_BYTES: u64 = 1 << 20;
+
+/// A position in the frames of one file.
+pub(crate) struct FrameCheck {
+    found: Found,
+    position: u64,
+    end: u64,
+}
+
+impl FrameCheck {
+    /// Checks the header of a file whose last frame ends at `end`. Returns `None` if it is damaged.
+    pub(crate) fn begin(disk: &dyn Disk, number: u32, path: PathBuf, end: u64) -> Option<Self> {
+        let found = Found::read(disk, number, path).ok()?;
+        let position = HEAD as u64;
+        (0 < found.first).then_some(Self {
+            found,
+            position,
+            end,
+        })
+    }
+
+    pub(crate) fn is_done(&self) -> bool {
+        self.end <= self.position
+    }
+
+    /// Checks the next frames. Returns the number of bytes read, or `None` if the next frame is damaged.
+    pub(crate) fn step(&mut self, disk: &dyn Disk) -> Option<u64> {
+        let start = self.position;
+        let read =
+            |bytes: u64| disk.read_range(&self.found.path, start..self.end.min(start + bytes));
+        let mut content = read(READ_BYTES).ok()?;
+        let length = u32::from_le_bytes(*content.get(8..)?.first_chunk()?);
+        let frame_bytes = FRAME_HEAD as u64 + u64::from(length);
+        if READ_BYTES < frame_bytes {
+            content = read(frame_bytes).ok()?;
+        }
+        let mut offset = 0;
+        while let Some(frame) = self.found.frame_at(&content, offset) {
+            offset += (FRAME_HEAD + frame.payload.len()).next_multiple_of(self.found.block);
+        }
+        self.position += offset as u64;
+        (0 < offset).then_some(content.len() as u64)
+    }
+}

@@ -1,0 +1,260 @@
+//! Restores damaged records from other replicas.
+//!
+//! One leader writes all records of a segment, and the checksum of a record covers its log, epoch and position. Each intact
+//! copy is therefore the right one, and a repair needs no agreement with the leader. Start at [`Repair::add`] and
+//! [`Repair::restore`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::sleep;
+use abide_log::{LocalLog as _, LogChain, LogClient, ReadOutcome, ReadRequest, Record, Segment};
+use abide_types::{Lsn, NodeId, PartitionId};
+
+use crate::index::{SegmentId, Stretch};
+use crate::reader::DiskRead;
+use crate::server::LogServer;
+
+/// Returns the chain of a log as this node knows it from the metadata.
+pub type ChainOf = Box<dyn Fn(PartitionId) -> Option<LogChain> + Send + Sync>;
+
+/// The size of one read.
+pub(crate) const READ_BYTES: usize = 1 << 20;
+/// The pause after each MiB that a repair reads, which limits it to 32 MiB a second.
+const PAUSE_PER_READ: Duration = Duration::from_millis(31);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// The damaged stretches that are remembered. A later check finds the others again.
+const STRETCHES_MAX: usize = 4096;
+/// After this many records that no replica can return, the rest of a stretch waits for the next attempt.
+const LOST_RECORDS_MAX: usize = 64;
+
+/// The damaged records of a log server, and their sources.
+pub(crate) struct Repair {
+    server: Arc<LogServer>,
+    client: Arc<LogClient>,
+    chain_of: ChainOf,
+    damaged: Vec<Stretch>,
+    /// The nodes that have not answered in this attempt.
+    silent: BTreeSet<NodeId>,
+}
+
+/// What the replicas have at the beginning of a stretch.
+enum Fetched {
+    /// Intact records, and the commit position of their segment.
+    Records(Vec<Record>, Lsn),
+    /// The log was trimmed up to this position, so the records are not needed.
+    Trimmed(Lsn),
+    /// The first record is damaged on another replica too.
+    Damaged,
+    /// No other replica answers, or has the record.
+    Nothing,
+}
+
+impl Repair {
+    pub(crate) fn new(server: Arc<LogServer>, client: Arc<LogClient>, chain_of: ChainOf) -> Self {
+        Self {
+            server,
+            client,
+            chain_of,
+            damaged: Vec::new(),
+            silent: BTreeSet::new(),
+        }
+    }
+
+    /// Whether no damage is known.
+    pub(crate) fn is_done(&self) -> bool {
+        self.damaged.is_empty()
+    }
+
+    /// Whether a record is known to be damaged.
+    pub(crate) fn knows(&self, segment: SegmentId, lsn: Lsn) -> bool {
+        (self.damaged.iter()).any(|it| it.segment == segment && it.records.contains(&lsn))
+    }
+
+    /// Adds the `found` records that are needed and really cannot be read. Returns whether there are any.
+    pub(crate) async fn add(&mut self, mut found: Vec<Stretch>) -> bool {
+        Stretch::merge(&mut found);
+        let confirmed = self.confirm(found).await;
+        let has_any = !confirmed.is_empty();
+        self.damaged.extend(confirmed);
+        Stretch::merge(&mut self.damaged);
+        self.damaged.truncate(STRETCHES_MAX);
+        self.server.damage.set_damaged(&self.damaged);
+        has_any
+    }
+
+    /// Tries to restore all damaged records. Those without an intact copy within reach stay damaged.
+    pub(crate) async fn restore(&mut self) {
+        self.silent.clear();
+        let damaged = std::mem::take(&mut self.damaged);
+        let mut has_restored = false;
+        for stretch in self.confirm(damaged).await {
+            has_restored |= self.restore_stretch(stretch).await;
+        }
+        Stretch::merge(&mut self.damaged);
+        if has_restored {
+            self.server.replace_damaged_files();
+        }
+        self.server.damage.set_damaged(&self.damaged);
+    }
+
+    /// The part of a stretch that a reader can ask for. The chain excludes records that were never committed.
+    pub(crate) fn needed(&self, stretch: &Stretch) -> Option<Stretch> {
+        let (segment, records) = (self.segment(stretch.segment)?, &stretch.records);
+        let (trimmed, _) = self
+            .server
+            .views
+            .get(stretch.segment.0)?
+            .lock()
+            .stored_from();
+        let start = records.start.max(trimmed).max(segment.base());
+        let end = records.end.min(segment.end().unwrap_or(records.end));
+        (start < end).then_some(Stretch {
+            segment: stretch.segment,
+            records: start..end,
+        })
+    }
+
+    /// Reads the first records of a stretch from the local disk. Returns their number and size, which are 0 if the first one is
+    /// damaged, or `None` if the process is shutting down.
+    pub(crate) async fn read_locally(&self, stretch: &Stretch) -> Option<(u64, usize)> {
+        let Stretch { segment, records } = stretch.clone();
+        let read = move |server: &LogServer| match server.reader.read(segment, records, READ_BYTES)
+        {
+            DiskRead::Records(records) => (records.len() as u64, weight(&records)),
+            DiskRead::Corrupt(_) => (0, 0),
+        };
+        self.server.blocking(read).await
+    }
+
+    /// Removes the records at the beginning of each stretch that can be read. They were moved to the database during the
+    /// check, or restored earlier, or their file has returned.
+    async fn confirm(&self, stretches: Vec<Stretch>) -> Vec<Stretch> {
+        let mut confirmed = Vec::new();
+        for mut stretch in stretches {
+            while let Some(needed) = self.needed(&stretch)
+                && let Some((count, bytes)) = self.read_locally(&needed).await
+            {
+                if count == 0 {
+                    // A trim during the read also makes it fail.
+                    confirmed.extend(self.needed(&needed));
+                    break;
+                }
+                stretch.records.start = needed.records.start.advance(count);
+                pause(bytes).await;
+            }
+        }
+        confirmed
+    }
+
+    /// Returns whether any record was restored. Adds the others to the damaged ones.
+    async fn restore_stretch(&mut self, mut stretch: Stretch) -> bool {
+        let (segment, first) = (stretch.segment, stretch.records.start);
+        let (mut restored, mut lost) = (0, 0);
+        while 0 < stretch.len() && lost < LOST_RECORDS_MAX && self.server.has_room_to_apply() {
+            let from = stretch.records.start;
+            stretch.records.start = match self.fetch(&stretch).await {
+                Fetched::Records(records, committed) => {
+                    let count = records.len() as u64;
+                    if !self.store(segment, records, committed).await {
+                        break;
+                    }
+                    restored += count;
+                    from.advance(count)
+                }
+                Fetched::Trimmed(first) => first,
+                Fetched::Damaged => {
+                    lost += 1;
+                    self.damaged.push(Stretch::of(segment, from));
+                    from.next()
+                }
+                Fetched::Nothing => break,
+            };
+        }
+        if 0 < stretch.len() {
+            self.damaged.push(stretch);
+        }
+        if 0 < restored {
+            let (partition, epoch) = segment;
+            tracing::warn!(%partition, %epoch, %first, records = restored, "restored damaged records of the log; check the disk");
+            self.server.metrics.restored_records.increment(restored);
+            self.server.damage.add_restored(partition, restored);
+        }
+        0 < restored
+    }
+
+    /// Asks the memory of this log server, which can still have recent records, and then the other replicas.
+    async fn fetch(&mut self, stretch: &Stretch) -> Fetched {
+        let request = ReadRequest {
+            partition: stretch.segment.0,
+            epoch: stretch.segment.1,
+            from: stretch.records.start,
+            end: Some(stretch.records.end),
+            bytes_max: READ_BYTES,
+        };
+        let segment = self.segment(stretch.segment);
+        let others = segment.iter().flat_map(Segment::nodes);
+        let others = others.filter(|it| *it != self.client.node() && !self.silent.contains(it));
+        let mut sources: Vec<Option<NodeId>> = others.map(Some).collect();
+        sources.insert(0, None);
+        let mut fetched = Fetched::Nothing;
+        for source in sources {
+            match self.ask(source, request).await {
+                Some(ReadOutcome::Records {
+                    mut records,
+                    committed,
+                    ..
+                }) if !records.is_empty() => {
+                    // The client has verified that they continue from the requested position.
+                    records.retain(|record| stretch.records.contains(&record.lsn()));
+                    return Fetched::Records(records, committed);
+                }
+                Some(ReadOutcome::Trimmed { trimmed }) if request.from < trimmed => {
+                    return Fetched::Trimmed(trimmed);
+                }
+                Some(ReadOutcome::Corrupt { .. }) => fetched = Fetched::Damaged,
+                _ => {}
+            }
+        }
+        fetched
+    }
+
+    /// Reads from another node, or without one from the memory of this node.
+    async fn ask(&mut self, node: Option<NodeId>, request: ReadRequest) -> Option<ReadOutcome> {
+        let Some(node) = node else {
+            return Some(self.server.read_cached(&request)?.outcome);
+        };
+        let reply = (self.client).read(node, request, Duration::ZERO, READ_TIMEOUT);
+        let reply = reply.await.inspect_err(|error| {
+            tracing::debug!(%node, %error, "cannot read records for a repair");
+            self.silent.insert(node);
+        });
+        Some(reply.ok()?.outcome)
+    }
+
+    /// Returns whether the records were written.
+    async fn store(&self, segment: SegmentId, records: Vec<Record>, committed: Lsn) -> bool {
+        let bytes = weight(&records);
+        let write = move |it: &LogServer| it.reader.retained.restore(segment, &records, committed);
+        let written = self.server.blocking(write).await;
+        if let Some(Err(error)) = &written {
+            tracing::error!(partition = %segment.0, %error, "cannot store restored records of the log");
+        }
+        pause(bytes).await;
+        matches!(written, Some(Ok(())))
+    }
+
+    fn segment(&self, (log, epoch): SegmentId) -> Option<Segment> {
+        let chain = (self.chain_of)(log)?;
+        (chain.segments().iter().find(|it| it.epoch() == epoch)).cloned()
+    }
+}
+
+fn weight(records: &[Record]) -> usize {
+    records.iter().map(Record::weight).sum()
+}
+
+async fn pause(bytes: usize) {
+    sleep(PAUSE_PER_READ.mul_f64(bytes as f64 / READ_BYTES as f64)).await;
+}

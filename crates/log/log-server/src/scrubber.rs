@@ -1,0 +1,272 @@
+//! Finds damaged records in the background.
+//!
+//! A log can keep records for days without reading them. Damage would then be noticed only when the other copies are gone.
+//! The scrubber therefore reads all records again and again at a low rate, and passes the damaged ones to [`crate::repair`].
+//! Every few seconds, it also looks for files that are missing or have another size, and for reads that have failed. Start at
+//! [`Scrubber::run`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::{Instant, now, sleep, sleep_until};
+use abide_log::{LocalLog as _, LogClient};
+
+use crate::index::{SegmentId, Stretch};
+use crate::journal::FrameCheck;
+use crate::repair::{ChainOf, Repair};
+use crate::server::LogServer;
+use crate::span::Span;
+
+/// The rate of a check. It reads 100 GiB in seven hours.
+const BYTES_PER_SECOND: u64 = 4 << 20;
+/// A smaller read counts as this much, so that a check makes at most 64 reads a second.
+const READ_BYTES_MIN: u64 = 64 << 10;
+/// The pause between two checks of all records.
+const CHECK_PAUSE: Duration = Duration::from_secs(60);
+/// The time between two looks at the sizes of the files, and before the first check.
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Checks the records of one log server, and restores the damaged ones.
+pub struct Scrubber {
+    server: Arc<LogServer>,
+    repair: Repair,
+    /// The size of each file at the last look; `None` if it was missing.
+    sizes: BTreeMap<u32, Option<u64>>,
+    next_look: Instant,
+}
+
+impl Scrubber {
+    /// Creates the scrubber of `server`. It reads other replicas through `client`.
+    pub fn new(server: Arc<LogServer>, client: Arc<LogClient>, chain_of: ChainOf) -> Self {
+        Self {
+            repair: Repair::new(server.clone(), client, chain_of),
+            server,
+            sizes: BTreeMap::new(),
+            next_look: now() + LOOK_INTERVAL,
+        }
+    }
+
+    /// Works until it is dropped.
+    pub async fn run(mut self) -> Infallible {
+        let mut next_check = self.next_look;
+        loop {
+            sleep_until(self.next_look).await;
+            self.look().await;
+            if next_check <= now() {
+                self.check_all().await;
+                next_check = now() + CHECK_PAUSE;
+            }
+        }
+    }
+
+    /// Checks the files that have changed their size or have failed a read, and tries to restore all known damage.
+    pub async fn look(&mut self) {
+        let mut files = self.resized_files().await;
+        let (suspects, mut others) = (self.server.damage.take_suspects(), Vec::new());
+        let stored = if suspects.is_empty() {
+            Vec::new()
+        } else {
+            self.in_files()
+        };
+        for (segment, lsn) in suspects {
+            if !self.repair.knows(segment, lsn) {
+                let has =
+                    |it: &&(u32, Stretch)| it.1.segment == segment && it.1.records.contains(&lsn);
+                files.extend(stored.iter().find(has).map(|(file, _)| *file));
+                others.push(Stretch::of(segment, lsn));
+            }
+        }
+        self.repair.add(others).await;
+        for file in files {
+            // The damage is known to exist, so finding all of it is urgent.
+            self.check_file(file, Pace::Fast).await;
+        }
+        if !self.repair.is_done() {
+            self.repair.restore().await;
+        }
+        self.next_look = now() + LOOK_INTERVAL;
+    }
+
+    /// Reads all records once, and tries to restore the damaged ones.
+    pub async fn check_all(&mut self) {
+        let files = self.sealed_files().into_iter().chain(self.current_file());
+        for file in files {
+            self.check_file(file, Pace::Slow).await;
+            self.look_if_due().await;
+        }
+        for stretch in self.in_database() {
+            self.check_rows(stretch).await;
+        }
+        self.look().await;
+    }
+
+    async fn look_if_due(&mut self) {
+        if self.next_look <= now() {
+            self.look().await;
+        }
+    }
+
+    /// The files whose size differs from the last look. A new file is compared with the usual size.
+    async fn resized_files(&mut self) -> BTreeSet<u32> {
+        let mut files = self.sealed_files();
+        files.extend(self.current_file());
+        let measure = |server: &LogServer| {
+            let retained = &server.reader.retained;
+            let size = |file| {
+                let _pinned = retained.pin();
+                let path = retained.sealed.lock().path(file);
+                (file, retained.disk.size(&path).ok())
+            };
+            files.into_iter().map(size).collect()
+        };
+        let sizes = self.server.blocking(measure).await.unwrap_or_default();
+        let before = std::mem::replace(&mut self.sizes, sizes);
+        let usual = Some(self.server.journal.file_bytes);
+        let resized =
+            (self.sizes.iter()).filter(|(file, size)| before.get(file).unwrap_or(&usual) != *size);
+        resized.map(|(file, _)| *file).collect()
+    }
+
+    async fn check_file(&mut self, file: u32, pace: Pace) {
+        if self.current_file() == Some(file) {
+            if self.has_intact_frames(file, pace).await {
+                return;
+            }
+            tracing::error!(
+                file,
+                "the current file of the log journal is damaged; continuing in another one"
+            );
+            self.server.leave_file(file);
+        }
+        let list = move |server: &LogServer| server.reader.retained.content_of(file);
+        let content = self.server.blocking(list).await.unwrap_or_default();
+        let mut found = content.unindexed;
+        for span in Span::split(&content.records) {
+            let records = span.locations().to_vec();
+            let verify = move |server: &LogServer| -> Vec<Stretch> {
+                let spans = Span::split(&records);
+                spans
+                    .flat_map(|it| server.reader.retained.verify(it))
+                    .collect()
+            };
+            found.extend(self.server.blocking(verify).await.unwrap_or_default());
+            self.pay(span.bytes().end - span.bytes().start, pace).await;
+        }
+        if !found.is_empty() && self.repair.add(found).await {
+            let mut sealed = self.server.reader.retained.sealed.lock();
+            if !sealed.is_damaged(file) {
+                tracing::error!(file = %sealed.path(file).display(), "a file of the log is damaged; restoring its records from other replicas");
+            }
+            sealed.mark_damaged(file);
+        }
+    }
+
+    /// Whether a start could read the file that is being written. The check ends early when the writer leaves the file.
+    async fn has_intact_frames(&self, file: u32, pace: Pace) -> bool {
+        let begin = move |server: &LogServer| {
+            let retained = &server.reader.retained;
+            let (_, end) = retained.unsealed.lock().last_frame?;
+            let path = retained.sealed.lock().path(file);
+            FrameCheck::begin(&*retained.disk, file, path, end)
+        };
+        let mut state = self.server.blocking(begin).await;
+        loop {
+            let mut check = match state {
+                _ if self.current_file() != Some(file) => return true,
+                Some(Some(check)) if !check.is_done() => check,
+                Some(None) => return false,
+                _ => return true,
+            };
+            let step = move |server: &LogServer| {
+                let bytes = check.step(&*server.reader.retained.disk)?;
+                Some((check, bytes))
+            };
+            let stepped = self.server.blocking(step).await;
+            if let Some(Some((_, bytes))) = &stepped {
+                self.pay(*bytes, pace).await;
+            }
+            state = stepped.map(|stepped| stepped.map(|(check, _)| check));
+        }
+    }
+
+    /// Checks records that are in the database.
+    async fn check_rows(&mut self, mut stretch: Stretch) {
+        while let Some(needed) = self.repair.needed(&stretch)
+            && let Some((count, bytes)) = self.repair.read_locally(&needed).await
+        {
+            let from = needed.records.start;
+            if count == 0 {
+                (self.repair.add(vec![Stretch::of(needed.segment, from)])).await;
+            }
+            stretch.records.start = from.advance(count.max(1));
+            self.pay(bytes as u64, Pace::Slow).await;
+            self.look_if_due().await;
+        }
+    }
+
+    fn sealed_files(&self) -> Vec<u32> {
+        let sealed = self.server.reader.retained.sealed.lock();
+        sealed.iter().map(|(file, _)| file).collect()
+    }
+
+    fn current_file(&self) -> Option<u32> {
+        Some(self.server.reader.retained.unsealed.lock().last_frame?.0)
+    }
+
+    /// The records in journal files, with the number of their file.
+    fn in_files(&self) -> Vec<(u32, Stretch)> {
+        let retained = &self.server.reader.retained;
+        let stretch = |segment: SegmentId, records| Stretch { segment, records };
+        let unsealed = retained.unsealed.lock();
+        let runs =
+            (unsealed.runs()).map(|run| (run.file, stretch(run.segment, run.first..run.end())));
+        let mut found: Vec<_> = runs.collect();
+        drop(unsealed);
+        for (file, extents) in retained.sealed.lock().iter() {
+            let extents = extents.iter();
+            found.extend(extents.map(|it| (file, stretch(it.segment, it.records.clone()))));
+        }
+        found
+    }
+
+    /// The records that are in no journal file.
+    fn in_database(&self) -> Vec<Stretch> {
+        let mut stored = Vec::new();
+        for log in self.server.partitions() {
+            stored.extend(self.server.tail(log).segments.iter().map(|it| Stretch {
+                segment: (log, it.epoch),
+                records: it.base..it.tail,
+            }));
+        }
+        let mut in_files: Vec<Stretch> = self.in_files().into_iter().map(|it| it.1).collect();
+        Stretch::merge(&mut in_files);
+        let rest = |stretch: &Stretch| {
+            let covered = in_files.iter().filter(|it| it.segment == stretch.segment);
+            stretch.without(covered.map(|it| it.records.clone()))
+        };
+        stored.iter().flat_map(rest).collect()
+    }
+
+    /// Waits as long as a read of `bytes` may take.
+    async fn pay(&self, bytes: u64, pace: Pace) {
+        self.server.metrics.checked_bytes.increment(bytes);
+        let rate = match pace {
+            Pace::Slow => BYTES_PER_SECOND,
+            Pace::Fast => 8 * BYTES_PER_SECOND,
+        };
+        sleep(Duration::from_micros(
+            bytes.max(READ_BYTES_MIN) * 1_000_000 / rate,
+        ))
+        .await;
+    }
+}
+
+/// How fast a file is read.
+#[derive(Clone, Copy)]
+enum Pace {
+    Slow,
+    /// Eight times as fast, for a file that is suspected of damage.
+    Fast,
+}
