@@ -6,7 +6,7 @@ use std::sync::Arc;
 use abide_admin_types::services::SchemaInfo;
 use abide_schema::{KafkaProperties, Subscription, SubscriptionError};
 use abide_types::{SubscriptionId, Timestamp};
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::{StatusCode, Uri, header};
@@ -18,7 +18,7 @@ use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
-use crate::request::{Json, Query};
+use crate::request::{Json, Query, Warnings};
 
 #[derive(OpenApi)]
 #[openapi(paths(list, create, show, delete))]
@@ -68,6 +68,8 @@ fn parts(
 }
 
 /// Create a subscription
+///
+/// If a subscription with this source, sink and options exists, the request returns it and changes nothing.
 #[utoipa::path(
     post, path = "/subscriptions", operation_id = "create_subscription", tag = "subscription",
     request_body = CreateBody,
@@ -83,10 +85,12 @@ fn parts(
 )]
 async fn create(
     State(context): State<Arc<Context>>,
+    Extension(warnings): Extension<Warnings>,
     Json(body): Json<CreateBody>,
 ) -> Result<Response, AdminError> {
     let (cluster, topic) = parts("source", "kafka", body.source)?;
     let (service, handler) = parts("sink", "service", body.sink)?;
+    let has_id = body.id.is_some();
     let generated = || SubscriptionId(ulid::Ulid::generate().into());
     let wanted = Subscription {
         id: body.id.map_or_else(generated, |Parsed(id)| id),
@@ -97,26 +101,32 @@ async fn create(
         options: body.options.unwrap_or_default(),
         created_at: Some(Timestamp::from_system(abide_clock::time_of_day())),
     };
-    let mut tried = false;
+    // Also finds the result of an earlier attempt of this request whose acknowledgement was lost.
+    let is_wanted = |it: &&Subscription| it.fulfills(&wanted) && (!has_id || it.id == wanted.id);
     let schema = context
-        .change_schema(|schema| {
-            let next = schema.add_subscription(wanted.clone());
-            match (next, std::mem::replace(&mut tried, true)) {
-                // An earlier attempt created it, but its acknowledgement was lost.
-                (Err(SubscriptionError::Exists(_)), true) => Ok(schema.clone()),
-                (next, _) => Ok(next?),
-            }
+        .change_schema(|schema| match schema.subscriptions().find(is_wanted) {
+            Some(_) => Ok(schema.clone()),
+            None => Ok(schema.add_subscription(wanted.clone())?),
         })
         .await?;
-    let subscription = schema.subscription(wanted.id);
+    let subscription = schema.subscriptions().find(is_wanted);
     let subscription = subscription.ok_or(AdminError::SubscriptionNotFound(wanted.id))?;
-    tracing::info!(
-        subscription = %wanted.id,
-        source = subscription.source(),
-        sink = subscription.sink(),
-        "subscription created"
-    );
-    let location = [(header::LOCATION, format!("subscriptions/{}", wanted.id))];
+    let id = subscription.id;
+    if id == wanted.id && subscription.created_at == wanted.created_at {
+        let (source, sink) = (subscription.source(), subscription.sink());
+        tracing::info!(subscription = %id, source, sink, "subscription created");
+    } else {
+        warnings.add(&format!(
+            "the subscription exists already as {id}; delete it first to read the topic again"
+        ));
+    }
+    if let Some(other) = schema.subscriptions_beside(subscription).next() {
+        warnings.add(&format!(
+            "{} has the same source and sink, so a record can run twice; delete one of the subscriptions",
+            other.id
+        ));
+    }
+    let location = [(header::LOCATION, format!("subscriptions/{id}"))];
     let body = Json(SubscriptionBody::from(subscription));
     Ok((StatusCode::CREATED, location, body).into_response())
 }

@@ -260,6 +260,38 @@ async fn invalid_subscriptions_are_rejected() {
 }
 
 #[tokio::test]
+async fn a_repeated_request_returns_the_existing_subscription() {
+    let api = with_a_cluster().await;
+    let create = async |topic: &str, options: Value| {
+        let source = format!("kafka://my-cluster/{topic}");
+        let body = json!({"source": source, "sink": "service://greeter/greet", "options": options});
+        let request = http::Request::post("/subscriptions");
+        let request = request.header("content-type", "application/json");
+        let request = request.body(Body::from(body.to_string())).unwrap();
+        let response = api.router.clone().oneshot(request).await.unwrap();
+        assert_eq!(response.status(), 201);
+        let header = |name| Some(response.headers().get(name)?.to_str().unwrap().to_owned());
+        (header("location").unwrap(), header("warning"))
+    };
+    let (first, warning) = create("orders", json!({"fetch.wait.max.ms": "5"})).await;
+    assert_eq!(warning, None);
+    let (again, warning) = create("orders", json!({"fetch.wait.max.ms": "5"})).await;
+    assert_eq!(again, first);
+    assert!(warning.unwrap().contains("exists already"));
+    assert_eq!(api.schema().subscriptions().count(), 1);
+
+    let (second, warning) = create("orders", json!({"group.id": "audit"})).await;
+    assert_ne!(second, first);
+    assert!(warning.unwrap().contains("a record can run twice"));
+    assert_eq!(
+        create("orders", json!({"group.id": "audit"})).await.0,
+        second
+    );
+    assert_eq!(create("letters", Value::Null).await.1, None);
+    assert_eq!(api.schema().subscriptions().count(), 3);
+}
+
+#[tokio::test]
 async fn a_subscription_can_be_created_again_with_its_id() {
     let api = with_a_cluster().await;
     let id = "sub_13unt3m5iEdxEdREQi5W8eZ";
@@ -272,8 +304,11 @@ async fn a_subscription_can_be_created_again_with_its_id() {
         created.contains(&format!("\"group.id\":\"{id}\"")),
         "{created}"
     );
+    assert_eq!(create().await, (201, created.clone()));
+    let other =
+        json!({"id": id, "source": "kafka://my-cluster/other", "sink": "service://greeter/greet"});
     check_error(
-        create().await,
+        api.ask("POST", "/subscriptions", other).await,
         409,
         &format!("[META0009] subscription {id} already exists"),
     );
