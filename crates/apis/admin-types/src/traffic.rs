@@ -83,7 +83,7 @@ pub struct RampTally {
     #[serde(default)]
     #[schema(required = true)]
     pub failed: u64,
-    /// Those that were cancelled, killed or paused from outside.
+    /// Those that were cancelled, killed or paused from outside, or that wait under a rule.
     #[serde(default)]
     #[schema(required = true)]
     pub interrupted: u64,

@@ -41,6 +41,11 @@ impl View {
         (self.raw(keys::MANY_SERVICE_KEYS)).map_or(ServiceKeys::Few, |_| ServiceKeys::Many)
     }
 
+    /// Whether the cluster was restored with `--paused` and not resumed yet. No job may then change the data of users by itself.
+    pub fn is_paused(&self) -> bool {
+        self.raw(keys::PAUSED).is_some()
+    }
+
     /// The value of `key`.
     pub fn raw(&self, key: &str) -> Option<&Versioned> {
         self.raw.get(key)

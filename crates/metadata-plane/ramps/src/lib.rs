@@ -1,9 +1,10 @@
 //! Advances ramps, and rolls them back when their candidates fail or hang.
 //!
 //! The metadata leader does this by compare-and-set on the schema, so any node can continue a ramp. Start at [`follow`].
-//! [`monitor`] gathers the evidence of one ramp.
+//! [`monitor`] gathers the evidence of one ramp, and [`pause`] finds the pauses that hold it.
 
 mod monitor;
+mod pause;
 mod stored;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use tokio::sync::watch;
 
 use self::monitor::{Change, INTERVAL, Monitor};
 pub use self::monitor::{Contact, Parts};
+use self::pause::Pauses;
 
 /// Looks after the ramps while `leads` returns true. Ends when the schema is no longer followed.
 pub async fn follow(
@@ -27,7 +29,9 @@ pub async fn follow(
 ) {
     let up_since = Timestamp::from_system(time_of_day());
     let mut monitors = BTreeMap::<_, Monitor>::new();
+    let mut pauses = Pauses::default();
     loop {
+        pauses.update(&parts.metadata.view());
         let known = schema.borrow_and_update().clone();
         monitors.retain(|(id, at), _| known.ramp(*id).is_some_and(|it| it.started_at == *at));
         let mut reviews = Vec::new();
@@ -35,15 +39,23 @@ pub async fn follow(
             let monitor = monitors
                 .entry((id, ramp.started_at))
                 .or_insert_with(|| Monitor::new(&parts, id, ramp, up_since));
-            monitor.enter(ramp);
+            let now = Timestamp::from_system(time_of_day());
+            monitor.enter(ramp, pauses.of(&known, id, now));
             if !leads() {
                 monitor.rest();
                 continue;
             }
             if let Some(change) = monitor.decide(&parts, &known).boxed().await {
-                apply(&parts.metadata, &known, id, ramp, &change)
-                    .boxed()
-                    .await;
+                apply(
+                    &parts.metadata,
+                    pauses.unchanged(),
+                    &known,
+                    id,
+                    ramp,
+                    &change,
+                )
+                .boxed()
+                .await;
             }
             reviews.push(monitor.review());
         }
@@ -56,9 +68,11 @@ pub async fn follow(
     }
 }
 
-/// Changes the stored schema if it still has the ramp in this stage. After a failure, the next round decides again.
+/// Changes the stored schema if it still has the ramp in this stage, and if the `preconditions` hold. After a failure, the next
+/// round decides again.
 async fn apply(
     metadata: &Metadata,
+    preconditions: Txn,
     known: &Schema,
     id: DeploymentId,
     ramp: &Ramp,
@@ -77,7 +91,7 @@ async fn apply(
         Change::RollBack(reason) => roll_back(&schema, id, now, reason),
     };
     let Ok(next) = next else { return };
-    let txn = Txn::new()
+    let txn = preconditions
         .expect(keys::SCHEMA, stored.version)
         .put(keys::SCHEMA, next.to_json());
     if metadata.commit(txn).boxed().await.is_ok() {

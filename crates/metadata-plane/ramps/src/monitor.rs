@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{Instant, now, time_of_day, timeout};
-use abide_figures::{Figures, Query, RampCount, Review};
+use abide_figures::{Collected, Figures, Query, RampCount, Review};
 use abide_invoker::{DiscoverError, DiscoverRequest};
 use abide_metadata::Metadata;
 use abide_partition_client::{Leaders, PartitionClient};
@@ -17,7 +17,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::stored::stored_evidence;
+use crate::pause::Pause;
+use crate::stored::{Request, stored_evidence};
 
 /// How often a ramp is judged.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
@@ -63,12 +64,18 @@ pub(super) struct Monitor {
     ramp: Ramp,
     /// When this node started.
     up_since: Timestamp,
-    /// When it first saw the stage. The stored time would count an outage of the cluster as time without failures.
+    /// When it first saw the stage. The stored time would count an outage of the cluster as time without failures. A pause
+    /// moves it forward for the same reason.
     stage_since: Instant,
+    /// The current pause, and when this node last saw it.
+    pause: Option<(Pause, Instant)>,
+    /// The time of day at which this node last saw a pause. Invocations do not age before it.
+    paused_until: Timestamp,
     /// The leaders when the ramp began, if this node saw that and all count by handler. While they remain, no count is lost.
     first_leaders: Option<Leaders>,
-    /// The last judged evidence, and its part from the last inspection.
+    /// The last judged evidence, and its parts from the nodes and from the last inspection.
     evidence: Evidence,
+    counted: Evidence,
     stored: Evidence,
     obstacle: Option<&'static str>,
     inspections: Inspections,
@@ -108,16 +115,29 @@ impl Monitor {
             ramp: ramp.clone(),
             up_since,
             stage_since: now(),
+            pause: None,
+            paused_until: Timestamp(0),
             first_leaders: (all_count && saw_start).then(|| leaders(parts)),
             evidence: Evidence::default(),
+            counted: Evidence::default(),
             stored: Evidence::default(),
             obstacle: None,
             inspections: Inspections::default(),
         }
     }
 
-    /// Follows the ramp into its current stage.
-    pub(super) fn enter(&mut self, ramp: &Ramp) {
+    /// Follows the ramp into its current stage, and into or out of a pause.
+    pub(super) fn enter(&mut self, ramp: &Ramp, pause: Option<Pause>) {
+        if let Some((_, seen_at)) = self.pause {
+            self.stage_since += now().saturating_duration_since(seen_at);
+        }
+        if self.pause.is_some() || pause.is_some() {
+            self.paused_until = Timestamp::from_system(time_of_day());
+        }
+        if self.pause.is_some() != pause.is_some() {
+            self.rest();
+        }
+        self.pause = pause.map(|pause| (pause, now()));
         if self.ramp.step != ramp.step {
             self.stage_since = now();
             self.rest();
@@ -131,38 +151,25 @@ impl Monitor {
     }
 
     pub(super) async fn decide(&mut self, parts: &Parts, schema: &Arc<Schema>) -> Option<Change> {
+        if let Some((pause @ Pause::Cluster, _)) = self.pause {
+            self.obstacle = Some(pause.reason());
+            return None;
+        }
         self.begin_inspection(parts, schema);
         let inspection = self.end_inspection().await;
         // After the rows, so that an invocation that completes in between is in at least one account.
         let figures = abide_figures::collect(&parts.client, &Query::default()).await;
-        self.evidence = figures.report.counted(self.candidate, &self.ramp);
+        // Counts only grow, so the earlier ones are kept. Otherwise a node that stops answering would take its failures with it.
+        (self.counted).complement(&figures.report.counted(self.candidate, &self.ramp));
+        self.evidence.clone_from(&self.counted);
         self.evidence.complement(&self.stored);
         let may_lack_counts = self.may_lack_counts(parts);
         let Inspections {
             silent_since,
             contacted_at,
-            has_failed,
             ..
         } = self.inspections;
-        self.obstacle = if silent_since.is_some() {
-            Some(UNANSWERED)
-        } else if has_failed || !figures.has_all_leaders {
-            Some("the counts of a partition are missing")
-        } else if may_lack_counts
-            && !self.retains_all(schema)
-            && self.evidence.succeeded_in(self.ramp.step) == 0
-        {
-            Some(
-                "a restart may have lost counts, and no invocation of this stage is known to have succeeded",
-            )
-        } else if self.ramp.step_at < self.up_since
-            && self.ramp.next_at().is_some()
-            && !self.is_due()
-        {
-            Some("the stage is repeated after a restart")
-        } else {
-            None
-        };
+        self.obstacle = self.find_obstacle(&figures, may_lack_counts && !self.retains_all(schema));
         let is_inspected =
             inspection.is_some_and(|it| it.was_due && (it.with_completed || !may_lack_counts));
         let is_silent = silent_since
@@ -180,17 +187,44 @@ impl Monitor {
         }
     }
 
+    /// What keeps the ramp from advancing even if its candidate looks sound. `depends_on_nodes` tells that leaders have changed,
+    /// and that the stored invocations cannot replace the counts of the former ones.
+    fn find_obstacle(&self, figures: &Collected, depends_on_nodes: bool) -> Option<&'static str> {
+        let is_prolonged = self.ramp.next_at().is_some() && !self.is_due();
+        if let Some((pause, _)) = self.pause {
+            Some(pause.reason())
+        } else if self.inspections.silent_since.is_some() {
+            Some(UNANSWERED)
+        } else if self.inspections.has_failed || !figures.has_all_leaders {
+            Some("the counts of a partition are missing")
+        } else if depends_on_nodes && !figures.has_all_nodes {
+            Some("a node does not report its counts, and completed invocations are not retained")
+        } else if depends_on_nodes && self.evidence.succeeded_in(self.ramp.step) == 0 {
+            Some(
+                "a restart may have lost counts, and no invocation of this stage is known to have succeeded",
+            )
+        } else if is_prolonged && self.ramp.step_at < self.paused_until {
+            Some("the stage makes up for the time of a pause")
+        } else if is_prolonged && self.ramp.step_at < self.up_since {
+            Some("the stage is repeated after a restart")
+        } else {
+            None
+        }
+    }
+
     pub(super) fn review(&self) -> Review {
         Review {
             candidate: self.candidate.to_string(),
             started_at: self.ramp.started_at.0,
-            stored: RampCount::all(self.candidate, self.ramp.started_at, &self.stored),
+            stored: RampCount::all(self.candidate, self.ramp.started_at, &self.evidence),
             obstacle: self.obstacle.map(str::to_owned),
+            is_paused: self.pause.is_some(),
         }
     }
 
     fn is_due(&self) -> bool {
         self.ramp.next_at().is_some()
+            && self.pause.is_none()
             && self.ramp.plan.every <= now().saturating_duration_since(self.stage_since)
     }
 
@@ -227,7 +261,12 @@ impl Monitor {
         };
         let asks = was_due && contacted_at.is_none_or(|at| at + CONTACT_INTERVAL <= now());
         let contact = asks.then(|| (parts.contact)((&candidate).into()));
-        let (client, schema, known) = (parts.client.clone(), schema.clone(), self.evidence.clone());
+        let (client, schema) = (parts.client.clone(), schema.clone());
+        let request = Request {
+            known: self.evidence.clone(),
+            with_completed,
+            paused_until: self.paused_until,
+        };
         let inspect = async move {
             let mut has_answered = None;
             if let Some(contact) = contact {
@@ -238,7 +277,7 @@ impl Monitor {
                 has_answered = Some(matches!(answer, Ok(Ok(()))));
             }
             let began = now();
-            let stored = stored_evidence(&client, &schema, &candidate, &known, with_completed)
+            let stored = stored_evidence(&client, &schema, &candidate, &request)
                 .boxed()
                 .await;
             let stored = stored

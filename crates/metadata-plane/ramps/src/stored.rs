@@ -5,7 +5,7 @@
 
 use abide_inspection::dependents::for_each_invocation;
 use abide_partition_client::scan::ScanError;
-use abide_partition_client::{PartitionClient, Stored, millis};
+use abide_partition_client::{Blocked, PartitionClient, Stored, millis};
 use abide_schema::{Deployment, Evidence, Ramp, Schema, Side, Tally};
 use abide_state_machine::proto::{Status, outcome::Outcome};
 use abide_types::{DeploymentId, Timestamp};
@@ -13,25 +13,46 @@ use abide_types::{DeploymentId, Timestamp};
 /// The failures with which the state machine ends an invocation without its handler.
 const INTERRUPTIONS: [(u32, &str); 2] = [(409, "killed"), (409, "canceled")];
 
-/// Counts the unfinished invocations of a candidate's ramp, and optionally the completed ones that are still stored. This
-/// reads the invocations of all partitions. `known` tells how long handlers usually take.
+/// What [`stored_evidence`] needs to know about a ramp.
+pub(crate) struct Request {
+    /// Tells how long handlers usually take.
+    pub(crate) known: Evidence,
+    /// Whether to count the completed invocations that are still stored.
+    pub(crate) with_completed: bool,
+    /// The end of the last pause. The age of an invocation counts from then, so that the backlog of a pause does not look as
+    /// if it hung.
+    pub(crate) paused_until: Timestamp,
+}
+
+/// Counts the unfinished invocations of a candidate's ramp, and optionally the completed ones. This reads the invocations of all
+/// partitions.
 pub(crate) async fn stored_evidence(
     client: &PartitionClient,
     schema: &Schema,
     candidate: &Deployment,
-    known: &Evidence,
-    with_completed: bool,
+    request: &Request,
 ) -> Result<Evidence, ScanError> {
-    let mut statuses = vec![Status::Invoked, Status::Suspended, Status::Paused];
-    statuses.extend(with_completed.then_some(Status::Completed));
+    let mut statuses = vec![
+        Status::Inboxed,
+        Status::Invoked,
+        Status::Suspended,
+        Status::Paused,
+    ];
+    statuses.extend(request.with_completed.then_some(Status::Completed));
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let mut evidence = Evidence::default();
-    for_each_invocation(client, candidate, statuses, |stored| {
-        let mut tally = tally_of(&stored, now);
+    let services = candidate.services.keys().cloned().collect();
+    for_each_invocation(client, services, statuses, |stored| {
+        let age_ms = (now.0).saturating_sub(begun_at(&stored).max(request.paused_until.0));
+        let mut tally = tally_of(&stored, age_ms);
         if let Some((ramp, stage, side)) = place_of(schema, candidate.id, &stored, &tally) {
             let target = &stored.info.target;
             let handler = format!("{}/{}", target.service, target.handler);
-            tally.hanging = (millis(known.patience(&handler, ramp)) <= tally.oldest_ms).into();
+            if millis(request.known.patience(&handler, ramp)) <= age_ms {
+                tally.hanging = tally.unfinished;
+            } else if 0 < tally.queued {
+                return;
+            }
             evidence.add(handler, stage, side, tally);
         }
     })
@@ -39,16 +60,22 @@ pub(crate) async fn stored_evidence(
     Ok(evidence)
 }
 
-fn tally_of(Stored { row, attempt, info }: &Stored, now: Timestamp) -> Tally {
+/// When an invocation began to run, or to wait for its key.
+fn begun_at(Stored { row, .. }: &Stored) -> u64 {
+    match row.status() {
+        Status::Inboxed => row.created_at.max(row.execute_at),
+        _ => row.running_at,
+    }
+}
+
+fn tally_of(stored: &Stored, age_ms: u64) -> Tally {
+    let Stored { row, info, .. } = stored;
     let mut tally = Tally {
         attempted: 1,
         ..Tally::default()
     };
-    let is_paused = row.status() == Status::Paused && info.last_failure.is_none();
     match row.outcome.as_ref().and_then(|it| it.outcome.as_ref()) {
-        _ if row.cancelled || is_paused || attempt.waits_for_rule.is_some() => {
-            tally.interrupted = 1
-        }
+        _ if row.cancelled => tally.interrupted = 1,
         Some(Outcome::Failure(it)) if INTERRUPTIONS.contains(&(it.code, &it.message)) => {
             tally.interrupted = 1
         }
@@ -57,12 +84,24 @@ fn tally_of(Stored { row, attempt, info }: &Stored, now: Timestamp) -> Tally {
             (tally.succeeded, tally.succeeded_ms) =
                 (1, row.completed_at.saturating_sub(row.running_at));
         }
+        None if row.status() == Status::Inboxed => (tally.attempted, tally.queued) = (0, 1),
+        None if is_held(stored) => tally.held = 1,
         None => {
             (tally.unfinished, tally.failing) = (1, info.last_failure.is_some().into());
-            tally.oldest_ms = now.0.saturating_sub(row.running_at);
+            tally.oldest_ms = age_ms;
         }
     }
     tally
+}
+
+/// Whether an operator or a rule keeps an unfinished invocation from running. A pause after failures is the fault of the handler.
+fn is_held(Stored { row, attempt, info }: &Stored) -> bool {
+    let is_blocked = matches!(
+        attempt.blocked,
+        Some(Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule)
+    );
+    let is_paused = row.status() == Status::Paused && info.last_failure.is_none();
+    is_blocked || is_paused || attempt.waits_for_rule.is_some()
 }
 
 /// The stage and the side of an invocation, if the ramp of `candidate` has distributed it.
@@ -94,5 +133,8 @@ fn place_of<'a>(
     } else {
         side
     };
-    (judged == candidate && ramp.started_at.0 <= row.running_at).then_some((ramp, stage, side))
+    // The ramp also distributes older invocations that have not had an attempt yet.
+    let is_ahead = 0 < tally.held && stored.deployment().is_none();
+    let is_in_ramp = is_ahead || ramp.started_at.0 <= begun_at(stored);
+    (judged == candidate && is_in_ramp).then_some((ramp, stage, side))
 }

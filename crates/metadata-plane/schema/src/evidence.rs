@@ -41,8 +41,12 @@ pub struct Tally {
     pub succeeded: u64,
     /// Those that completed with an error of their handler, whatever its code is.
     pub failed: u64,
-    /// Those that were cancelled, killed or paused from outside. They say nothing about their deployment.
+    /// Those that were cancelled or killed. They are not failures of their deployment.
     pub interrupted: u64,
+    /// Those that an operator has paused, or that wait under a rule. Their result is not known yet.
+    pub held: u64,
+    /// Those that have waited for the lock of their key for longer than [`Evidence::patience`].
+    pub queued: u64,
     /// Those that run, wait or retry.
     pub unfinished: u64,
     /// The unfinished ones that are older than [`Evidence::patience`].
@@ -115,13 +119,14 @@ impl Evidence {
 }
 
 impl Tally {
-    /// The invocations that were not interrupted.
+    /// The invocations that have begun, and are neither interrupted nor held.
     pub(crate) fn judged(&self) -> u64 {
         let known = self
             .succeeded
             .saturating_add(self.failed)
             .saturating_add(self.unfinished);
-        known.max(self.attempted.saturating_sub(self.interrupted))
+        let excused = self.interrupted.saturating_add(self.held);
+        known.max(self.attempted.saturating_sub(excused))
     }
 
     fn combine(self, other: Self, join: fn(u64, u64) -> u64) -> Self {
@@ -131,6 +136,8 @@ impl Tally {
             succeeded: join(self.succeeded, other.succeeded),
             failed: join(self.failed, other.failed),
             interrupted: join(self.interrupted, other.interrupted),
+            held: join(self.held, other.held),
+            queued: join(self.queued, other.queued),
             unfinished: join(self.unfinished, other.unfinished),
             hanging: join(self.hanging, other.hanging),
             succeeded_ms: join(self.succeeded_ms, other.succeeded_ms),
@@ -168,6 +175,8 @@ impl fmt::Display for Tally {
             (self.hanging, "overdue"),
             (self.unfinished.saturating_sub(self.hanging), "in progress"),
             (self.interrupted, "more interrupted"),
+            (self.held, "more paused or waiting under a rule"),
+            (self.queued, "more waiting for their key"),
         ];
         let mut others = others.into_iter().filter(|(count, _)| 0 < *count);
         others.try_for_each(|(count, what)| write!(f, ", {count} {what}"))

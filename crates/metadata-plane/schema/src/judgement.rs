@@ -2,7 +2,8 @@
 //!
 //! Each handler is compared alone, and all are compared together. Each comparison covers the whole ramp, and the current
 //! stage alone, so that good earlier stages cannot hide a bad one. A rollback needs a difference that chance hardly explains.
-//! Waiting costs little, so a suspicion suffices for it.
+//! Waiting costs little, so a suspicion suffices for it. Invocations that were kept from completing, for example by a pause, can
+//! hold a ramp but never roll it back.
 
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ const DIFFERENCE_LARGE: f64 = 0.3;
 /// factor for a rollback is high because a ramp is judged twice a second, and each look is another opportunity for chance.
 const ODDS_TO_ROLL_BACK: f64 = 3000.0;
 const ODDS_TO_WAIT: f64 = 5.0;
+/// The odds for [`Measure::Unsuccessful`]. They are higher because callers cancel invocations for many reasons of their own.
+const ODDS_TO_WAIT_FOR_COMPLETIONS: f64 = 100.0;
 /// An invocation hangs after the time of a stage, within these limits, unless its handler is usually slow.
 const PATIENCE_MIN: Duration = Duration::from_secs(10);
 const PATIENCE_MAX: Duration = Duration::from_secs(60);
@@ -88,12 +91,11 @@ impl Evidence {
             .shares(Measure::Errors)
             .current;
         let doubt = subjects.iter().find_map(|it| {
-            Some(
-                it.state(
-                    it.missing_success()
-                        .or_else(|| it.suspicion(handlers, usual))?,
-                ),
-            )
+            let finding = (it.hidden_results(handlers))
+                .or_else(|| it.missing_success())
+                .or_else(|| it.suspicion(handlers, usual))
+                .or_else(|| it.missing_completions())?;
+            Some(it.state(finding))
         });
         let (succeeded, wanted) = (self.succeeded_in(ramp.step), ramp.plan.invocations_min);
         match doubt {
@@ -199,6 +201,21 @@ impl<'a> Subject<'a> {
         })
     }
 
+    /// A reason to wait until held invocations have run. The successes before a pause say nothing about the invocations behind it.
+    fn hidden_results(&self, handlers: f64) -> Option<&'static str> {
+        let candidate = self.sum.candidate;
+        let is_unproven = candidate.succeeded == 0 || candidate.judged() < candidate.held;
+        let is_hidden = is_unproven || self.shares(Measure::Held).are_suspicious(handlers);
+        (0 < candidate.held && is_hidden).then_some("is kept from running at the candidate")
+    }
+
+    /// A reason to wait because fewer invocations succeed at the candidate, whatever the cause is. For example, callers
+    /// cancel a share of the invocations after a timeout.
+    fn missing_completions(&self) -> Option<&'static str> {
+        let shares = self.shares(Measure::Unsuccessful);
+        (shares.differ(ODDS_TO_WAIT_FOR_COMPLETIONS)).then_some("completes less often")
+    }
+
     /// A reason to wait for the first success.
     fn missing_success(&self) -> Option<&'static str> {
         let Comparison { candidate, current } = self.sum;
@@ -224,11 +241,7 @@ impl<'a> Subject<'a> {
 
     /// A reason to wait for more invocations. `usual` has the errors of all handlers at the current deployments.
     fn suspicion(&self, handlers: f64, usual: Share) -> Option<&'static str> {
-        let is_suspicious = |shares: Shares| {
-            let is_large =
-                BAD_MIN <= shares.candidate.bad && DIFFERENCE_LARGE <= shares.difference();
-            shares.differ(ODDS_TO_WAIT * if is_large { 1.0 } else { handlers })
-        };
+        let is_suspicious = |shares: Shares| shares.are_suspicious(handlers);
         let errors = self.shares(Measure::Errors);
         let is_doubtful = match self.is_uncompared() {
             true if usual.all == 0.0 => DIFFERENCE_MIN <= errors.difference(),
@@ -274,6 +287,9 @@ enum Measure {
     Errors,
     FailedOrHanging,
     FailedOrUnfinished,
+    Held,
+    /// All that have not succeeded, including those that were interrupted or have not begun.
+    Unsuccessful,
 }
 
 /// Weighted numbers of invocations.
@@ -285,13 +301,20 @@ struct Share {
 
 impl Share {
     fn add(&mut self, measure: Measure, tally: &Tally, weight: f64) {
-        let bad = match measure {
-            Measure::Errors => tally.failing,
-            Measure::FailedOrHanging => tally.failed.saturating_add(tally.hanging),
-            Measure::FailedOrUnfinished => tally.failed.saturating_add(tally.unfinished),
+        let sum = |counts: &[u64]| counts.iter().copied().fold(0, u64::saturating_add);
+        let judged = tally.judged();
+        let (bad, all) = match measure {
+            Measure::Errors => (tally.failing, judged),
+            Measure::FailedOrHanging => (sum(&[tally.failed, tally.hanging]), judged),
+            Measure::FailedOrUnfinished => (sum(&[tally.failed, tally.unfinished]), judged),
+            Measure::Held => (tally.held, sum(&[judged, tally.held])),
+            Measure::Unsuccessful => {
+                let all = sum(&[judged, tally.interrupted, tally.held, tally.queued]);
+                (all.saturating_sub(tally.succeeded), all)
+            }
         };
-        self.bad += weight * bad.min(tally.judged()) as f64;
-        self.all += weight * tally.judged() as f64;
+        self.bad += weight * bad.min(all) as f64;
+        self.all += weight * all as f64;
     }
 
     fn rate(self) -> f64 {
@@ -313,6 +336,12 @@ struct Shares {
 impl Shares {
     fn difference(self) -> f64 {
         self.candidate.rate() - self.current.rate()
+    }
+
+    /// Whether the difference is a reason to wait, in a ramp with this many `handlers`.
+    fn are_suspicious(self, handlers: f64) -> bool {
+        let is_large = BAD_MIN <= self.candidate.bad && DIFFERENCE_LARGE <= self.difference();
+        self.differ(ODDS_TO_WAIT * if is_large { 1.0 } else { handlers })
     }
 
     /// A likelihood-ratio test: whether a higher rate at the candidate explains the counts `odds` times better than one

@@ -15,6 +15,7 @@ mod limits;
 mod notes;
 pub mod oauth;
 mod object_state;
+mod pauses;
 mod payload;
 mod ramp;
 mod register;

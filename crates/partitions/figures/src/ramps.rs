@@ -36,6 +36,10 @@ pub struct RampCount {
     /// `Service/handler`. Empty from nodes of an older version, which count only `attempted` and `failing`.
     #[prost(string, tag = "14")]
     handler: String,
+    #[prost(uint64, tag = "15")]
+    held: u64,
+    #[prost(uint64, tag = "16")]
+    queued: u64,
 }
 
 /// What only the node that judges a ramp knows about it.
@@ -47,12 +51,15 @@ pub struct Review {
     /// See [`Ramp::started_at`].
     #[prost(uint64, tag = "2")]
     pub started_at: u64,
-    /// What the stored invocations have shown last.
+    /// The evidence that it has judged last, which includes the stored invocations.
     #[prost(message, repeated, tag = "3")]
     pub stored: Vec<RampCount>,
     /// What keeps the ramp from advancing even if its candidate is sound.
     #[prost(string, optional, tag = "4")]
     pub obstacle: Option<String>,
+    /// Whether the obstacle is a pause. It then explains the counts too.
+    #[prost(bool, tag = "5")]
+    pub is_paused: bool,
 }
 
 impl RampCount {
@@ -71,6 +78,8 @@ impl RampCount {
                 succeeded: tally.succeeded,
                 failed: tally.failed,
                 interrupted: tally.interrupted,
+                held: tally.held,
+                queued: tally.queued,
                 unfinished: tally.unfinished,
                 hanging: tally.hanging,
                 succeeded_ms: tally.succeeded_ms,
@@ -92,6 +101,8 @@ impl RampCount {
             succeeded: self.succeeded,
             failed: self.failed,
             interrupted: self.interrupted,
+            held: self.held,
+            queued: self.queued,
             unfinished: self.unfinished,
             hanging: self.hanging,
             succeeded_ms: self.succeeded_ms,

@@ -124,15 +124,15 @@ impl Report {
         evidence_of(&self.ramps, candidate, ramp)
     }
 
-    /// The same, complemented by the [`Review`] of the ramp, and its obstacle.
-    pub fn reviewed(&self, candidate: DeploymentId, ramp: &Ramp) -> (Evidence, Option<&str>) {
+    /// The same, complemented by the [`Review`] of the ramp, and that review.
+    pub fn reviewed(&self, candidate: DeploymentId, ramp: &Ramp) -> (Evidence, Option<&Review>) {
         let mut evidence = self.counted(candidate, ramp);
         let review = (self.reviews.iter())
             .find(|it| it.candidate == candidate.to_string() && it.started_at == ramp.started_at.0);
         if let Some(review) = review {
             evidence.complement(&evidence_of(&review.stored, candidate, ramp));
         }
-        (evidence, review.and_then(|it| it.obstacle.as_deref()))
+        (evidence, review)
     }
 }
 

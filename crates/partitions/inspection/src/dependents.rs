@@ -66,7 +66,8 @@ async fn stored_dependents(
 ) -> Result<Dependents, ScanError> {
     let mut found = Dependents::default();
     let unfinished = STATUSES.into_iter().filter(|it| *it != Status::Completed);
-    for_each_invocation(client, deployment, unfinished.collect(), |stored| {
+    let services = deployment.services.keys().cloned().collect();
+    for_each_invocation(client, services, unfinished.collect(), |stored| {
         let info = &stored.info;
         if stored.deployment() == Some(deployment.id) {
             found.started += 1;
@@ -80,17 +81,17 @@ async fn stored_dependents(
     Ok(found)
 }
 
-/// Visits the invocations of a deployment's services, wherever they run. Includes rows whose retention has passed.
+/// Visits the invocations of some services, wherever they run. Includes rows whose retention has passed.
 pub async fn for_each_invocation(
     client: &PartitionClient,
-    deployment: &Deployment,
+    services: Vec<String>,
     statuses: Vec<Status>,
     mut visit: impl FnMut(Stored) + Send,
 ) -> Result<(), ScanError> {
     let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
     let request = ScanRequest {
         attempts: true,
-        services: deployment.services.keys().cloned().collect(),
+        services,
         statuses,
         ..page_of(vec![table])
     };

@@ -10,9 +10,10 @@ use abide_admin_types::traffic::{
 };
 use abide_figures::{Collected, Query as FiguresQuery};
 use abide_input::duration;
+use abide_metadata::keys;
 use abide_schema::{
-    Comparison, Deployment, Judgement, Ramp, RampPlan, ReleaseKind, Schema, Tally, promote,
-    roll_back, start_ramp,
+    Comparison, Deployment, Judgement, Ramp, RampPlan, ReleaseKind, RuleBook, Schema, Tally,
+    promote, roll_back, start_ramp,
 };
 use abide_types::{DeploymentId, Feature, Timestamp};
 use axum::extract::{Extension, Path, State};
@@ -32,7 +33,7 @@ use crate::openapi::responses::{
 use crate::request::{Json, NoParameters, Query, Warnings};
 
 const EVERY_DEFAULT: Duration = Duration::from_secs(600);
-/// The time_of that a deployment has to answer before its ramp, and after a change that must not wait for it.
+/// The time that a deployment has to answer before its ramp, and after a change that must not wait for it.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
 const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -168,6 +169,12 @@ async fn change(
             .any(|name| schema.is_current(it.id, name) && !before.is_current(it.id, name))
     };
     for deployment in schema.deployments().filter(gains) {
+        if is_paused(&context, deployment.id, now).await {
+            let id = deployment.id;
+            warnings.add(&format!(
+                "the traffic has changed, but a rule pauses {id}; run `abide limits resume deployment:{id}`"
+            ));
+        }
         if let Err(cause) = contact(&context, deployment, WARNING_TIMEOUT).await {
             warnings.add(&format!("the traffic has changed, but {cause}"));
         }
@@ -204,6 +211,13 @@ async fn check_ramp(
         .ok_or(AdminError::DeploymentNotFound(id))?;
     let answer = contact(context, candidate, CONTACT_TIMEOUT).await;
     answer.map_err(|cause| ReleaseError::Unanswered(id, cause).into())
+}
+
+/// Whether a rule is known to prevent all attempts at a deployment.
+async fn is_paused(context: &Context, id: DeploymentId, now: Timestamp) -> bool {
+    let stored = context.engine.read_document(keys::LIMITS).await.ok();
+    let rules = stored.and_then(|(_, json)| RuleBook::from_json(&json).ok());
+    rules.is_some_and(|rules| rules.pauses_deployment(id, now))
 }
 
 /// Fails with the cause unless a deployment answers a discovery.
@@ -272,7 +286,8 @@ fn share(
 }
 
 fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visible) -> RampStatus {
-    let (evidence, obstacle) = figures.report.reviewed(id, ramp);
+    let (evidence, review) = figures.report.reviewed(id, ramp);
+    let obstacle = review.and_then(|it| it.obstacle.as_deref());
     let may_read = |service: &str| visible.covers_service(service);
     let handlers = || {
         evidence
@@ -296,6 +311,7 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
         handlers: handlers.collect(),
         min_invocations: ramp.plan.invocations_min,
         held: match evidence.judge(ramp) {
+            _ if review.is_some_and(|it| it.is_paused) => obstacle.map(str::to_owned),
             Judgement::Sound(_) => obstacle.or(missing).map(str::to_owned),
             Judgement::Doubtful(text) | Judgement::Worse(text) => Some(readable(&text, may_read)),
         },
@@ -308,7 +324,7 @@ fn tally(tally: Tally) -> RampTally {
         failing: tally.failing,
         succeeded: Some(tally.succeeded),
         failed: tally.failed,
-        interrupted: tally.interrupted,
+        interrupted: tally.interrupted.saturating_add(tally.held),
         unfinished: Some(tally.unfinished),
         overdue: tally.hanging,
     }

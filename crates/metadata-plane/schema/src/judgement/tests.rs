@@ -38,6 +38,8 @@ enum Fate {
     RetriesForever,
     Hangs,
     IsCancelled,
+    IsHeld,
+    WaitsForKey,
 }
 
 impl Fate {
@@ -52,6 +54,8 @@ impl Fate {
             succeeded,
             failed: of(&[Self::Fails]),
             interrupted: of(&[Self::IsCancelled]),
+            held: of(&[Self::IsHeld]),
+            queued: of(&[Self::WaitsForKey]),
             unfinished,
             hanging: unfinished * u64::from(patience.as_secs() <= seconds),
             succeeded_ms: succeeded * seconds * 1000,
@@ -312,4 +316,41 @@ fn each_judgement_states_its_evidence() {
         Worse("S/h fails in most invocations (candidate: 0 of 20 succeeded, 20 failed; current deployment: 0 of 0 succeeded)")
         Worse("S/h fails more often in this stage (candidate: 0 of 20 succeeded, 20 failed; current deployment: 20 of 20 succeeded)")
         Doubtful("S/h has not succeeded at the candidate in this stage (candidate: 0 of 900 succeeded, 900 failed; current deployment: 0 of 900 succeeded, 900 failed)")"#]].assert_eq(&judgements.join("\n"));
+}
+
+#[test]
+fn invocations_that_are_kept_from_completing_hold_a_ramp_without_ending_it() {
+    use Fate::*;
+    // Both sides have had `earlier` successes before the given invocations.
+    let judge = |earlier, at_candidate, at_current| {
+        let (mut evidence, ramp) = (Evidence::default(), ramp(&[50, 100]));
+        for (side, later) in [(Side::Candidate, at_candidate), (Side::Current, at_current)] {
+            for (count, fate) in [(earlier, Succeeds), later] {
+                let tally = Tally {
+                    attempted: if fate == WaitsForKey { 0 } else { count },
+                    ..fate.tally(count, 100, ramp.plan.every)
+                };
+                evidence.add("S/h".to_owned(), 0, side, tally);
+            }
+        }
+        format!("{:?}", evidence.judge(&ramp))
+    };
+    let judgements = [
+        judge(20, (40, IsHeld), (40, Succeeds)),
+        judge(20, (5, IsHeld), (5, Succeeds)),
+        judge(0, (1, IsHeld), (1, IsHeld)),
+        judge(20, (40, IsHeld), (40, IsHeld)),
+        judge(20, (10, IsCancelled), (10, Succeeds)),
+        judge(20, (10, WaitsForKey), (10, Succeeds)),
+        // A limit that delays a few invocations of both sides hides little.
+        judge(200, (10, IsHeld), (10, IsHeld)),
+    ];
+    expect![[r#"
+        Doubtful("S/h is kept from running at the candidate (candidate: 20 of 20 succeeded, 40 more paused or waiting under a rule; current deployment: 60 of 60 succeeded)")
+        Doubtful("S/h is kept from running at the candidate (candidate: 20 of 20 succeeded, 5 more paused or waiting under a rule; current deployment: 25 of 25 succeeded)")
+        Doubtful("S/h is kept from running at the candidate (candidate: 0 of 0 succeeded, 1 more paused or waiting under a rule; current deployment: 0 of 0 succeeded, 1 more paused or waiting under a rule)")
+        Doubtful("S/h is kept from running at the candidate (candidate: 20 of 20 succeeded, 40 more paused or waiting under a rule; current deployment: 20 of 20 succeeded, 40 more paused or waiting under a rule)")
+        Doubtful("S/h completes less often (candidate: 20 of 20 succeeded, 10 more interrupted; current deployment: 30 of 30 succeeded)")
+        Doubtful("S/h completes less often (candidate: 20 of 20 succeeded, 10 more waiting for their key; current deployment: 30 of 30 succeeded)")
+        Sound("candidate: 200 of 200 succeeded, 10 more paused or waiting under a rule; current deployment: 200 of 200 succeeded, 10 more paused or waiting under a rule")"#]].assert_eq(&judgements.join("\n"));
 }

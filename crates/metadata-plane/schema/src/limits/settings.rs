@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use abide_input::Rate;
+use abide_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The limits of a rule. Each attempt counts: the first one of an invocation, retries, and those after a suspension.
@@ -27,6 +28,13 @@ pub struct Limits {
     /// No attempt starts before this time, in milliseconds since the epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed_until: Option<u64>,
+}
+
+impl Limits {
+    /// Whether no attempt at all starts at `now`.
+    pub fn is_closed(&self, now: Timestamp) -> bool {
+        self.paused || self.closed_until.is_some_and(|until| now.0 < until)
+    }
 }
 
 #[allow(

@@ -137,6 +137,61 @@ mod drills {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn a_pause_holds_the_ramp_and_its_backlog_does_not_end_it() {
+        let shop = Shop::with(1, "old").await;
+        let abide = &shop.abide;
+        shop.abide.prints("limits pause key:Cart/*");
+        shop.ramp(&["--every", "3s", "--min-invocations", "1"]);
+        shop.send_many(40, "pay", "").await;
+        shop.until_held("Cart/pay is kept from running").await;
+
+        let rule = format!("deployment:{}", shop.candidate()["id"].as_str().unwrap());
+        abide.prints(&["limits", "pause", &rule]);
+        abide.prints("limits resume key:Cart/*");
+        shop.until_held("a rule pauses the candidate").await;
+        // Longer than a stage, and than the time after which an invocation is overdue.
+        tokio::time::sleep(Duration::from_secs(11)).await;
+        shop.until_held("a rule pauses the candidate").await;
+        abide.prints(&["limits", "resume", &rule]);
+        shop.expect_verdict("was promoted by its ramp").await;
+
+        abide.prints("deployments rollback Cart");
+        abide.prints(&["limits", "pause", &rule]);
+        let promoted = abide.run(&["deployments", "promote", &shop.url("new")]);
+        assert!(promoted.stderr.contains("a rule pauses"), "{promoted:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_ramp_stands_still_in_a_cluster_that_was_restored_with_a_pause() {
+        let mut shop = Shop::with(1, "old").await;
+        let place = tempfile::tempdir().unwrap();
+        let url = format!("file://{}", place.path().display());
+        // The rule keeps the ramp in its first stage until the backup has it.
+        shop.abide.prints("limits pause service:Cart");
+        shop.ramp(&["--every", "1s"]);
+        (shop.cluster.operator(&["backup", "create", "--to", &url])).await;
+
+        let options = Options {
+            unprovisioned: true,
+            ..Options::small()
+        };
+        shop.cluster = Cluster::start(1, options).await;
+        let restore = ["backup", "restore", "--from", &url, "--paused", "--yes"];
+        eventually("the node restores", async || {
+            shop.cluster.try_operator(&restore).await
+        })
+        .await;
+        shop.cluster.wait_until_serving().await;
+        shop.abide = Abide::at(&shop.cluster, 0);
+        shop.abide.prints("limits resume service:Cart");
+        // Several times the duration of the stage.
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        shop.until_held("the cluster is paused").await;
+        shop.cluster.operator("backup resume").await;
+        shop.expect_verdict("was promoted by its ramp").await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn failures_before_a_crash_still_hold_the_ramp() {
         let mut shop = Shop::with(1, "old").await;
         shop.ramp(&["--every", "1s", "--min-invocations", "1"]);
