@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use self::traffic::Shares;
 use crate::cli::{Cli, Deployments, DeploymentsCommand as Command, Ramp};
 use crate::failure::{Failure, confirm};
+use crate::incidents::after_rollback;
 use crate::server::{Server, parameters, route};
 
 /// How often `ramp --wait` repeats why a stage is held. The reason contains counts, which change all the time.
@@ -46,14 +47,15 @@ pub(crate) async fn run(
             .await?
         }
         Command::Ramp(options) => {
-            ramp(server, &traffic.find(&options.deployment)?.id, options).await?
+            ramp(server, &traffic.find(&options.deployment)?.id, options, cli).await?
         }
         Command::Rollback { deployment } => {
             let id = &traffic.to_roll_back(deployment.as_deref())?.id;
             change(server, id, json!({"percent": 0})).await?;
-            note!(
-                "rolled back {id}; run `abide deployments move {id} --to DEPLOYMENT` to move its unfinished invocations"
-            );
+            let traffic = Shares::load(server).await?;
+            let successors = traffic.successors_of(id);
+            let remaining = after_rollback(server, id, &successors, &cli.target).await;
+            note!("rolled back {id}; {remaining}");
         }
     }
     Ok(Shares::load(server).await?.show(cli.json))
@@ -86,7 +88,7 @@ async fn change(server: &Server, id: &str, body: Value) -> Result<(), Failure> {
         .map(drop)
 }
 
-async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> {
+async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<(), Failure> {
     let mut body = json!({"steps": options.steps, "every": options.every});
     if 0 < options.min_invocations {
         body["min_invocations"] = options.min_invocations.into();
@@ -111,10 +113,12 @@ async fn ramp(server: &Server, id: &str, options: &Ramp) -> Result<(), Failure> 
             let reason = traffic
                 .reason_of(id)
                 .unwrap_or("another release has ended it");
+            let successors = traffic.successors_of(id);
+            let remaining = after_rollback(server, id, &successors, &cli.target).await;
             return Err(Failure::Negative {
                 message: format!("the ramp has rolled back: {reason}"),
                 hint: Some(format!(
-                    "run `abide invocations list --on {id}` to see what ran there"
+                    "run `abide invocations list --on {id}` to see what ran there; {remaining}"
                 )),
             });
         };

@@ -1,4 +1,4 @@
-//! `abide incidents`: stuck and failed invocations by handler and cause, with the command that repairs each group.
+//! `abide incidents`: stuck, stranded and failed invocations by handler and cause, with the command that repairs each group.
 
 use abide_admin_types::incidents::{Advice, Incident, Incidents, Kind};
 use abide_input::text::shell_word;
@@ -10,6 +10,9 @@ use crate::format::ago;
 use crate::json::{WithJson, items, with_short_times};
 use crate::server::{Server, parameters};
 use crate::services::check_names;
+
+/// A move checks each journal, and says which invocations need `--force`.
+const MOVE_ADVICE: &str = "to check and move them, run";
 
 /// Runs `abide incidents`.
 pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result<String, Failure> {
@@ -51,6 +54,34 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     Ok(blocks.collect::<Vec<_>>().join("\n"))
 }
 
+/// Says how many invocations remain on the deployment `id` after its rollback, and how to move them to one of `successors`.
+pub(crate) async fn after_rollback(
+    server: &Server,
+    id: &str,
+    successors: &[&str],
+    target: &Target,
+) -> String {
+    // The rollback has succeeded, so a failed count must not fail the command.
+    let found = server.get::<Incidents>("/api/v1/incidents").await;
+    let found = found.unwrap_or_default();
+    let unfinished = found.incidents.iter().filter(|it| it.kind != Kind::Failed);
+    let there = (unfinished.flat_map(|it| &it.deployments)).filter(|it| it.id == id);
+    let number = there.map(|it| it.count).sum::<u64>() as usize;
+    let is_exact = found.complete && found.more == 0;
+    let remaining = match (number, is_exact) {
+        (0, true) => return "no unfinished invocation remains on it".to_owned(),
+        (0, false) => "its unfinished invocations are not counted yet".to_owned(),
+        (_, true) => format!("it still has {}", count(number, "unfinished invocation")),
+        (_, false) => format!(
+            "it still has at least {}",
+            count(number, "unfinished invocation")
+        ),
+    };
+    let target = target_options(target);
+    let moves = (successors.iter()).map(|to| format!("\n  {}{target}", move_command(id, to)));
+    format!("{remaining}; {MOVE_ADVICE}:{}", moves.collect::<String>())
+}
+
 /// The options of this command line that another one needs to reach the same server. A token is not repeated.
 fn target_options(target: &Target) -> String {
     let authority = target.cacert.as_ref().map(|it| it.display().to_string());
@@ -68,15 +99,12 @@ fn target_options(target: &Target) -> String {
 }
 
 fn headline(incident: &Incident) -> String {
-    let failed = if incident.kind == Kind::Failed {
-        incident.count
-    } else {
-        0
-    };
+    let of_kind = |kind| incident.count * u64::from(incident.kind == kind);
     let counts = [
         (incident.retrying, "retrying"),
         (incident.paused, "paused"),
-        (failed, "failed"),
+        (of_kind(Kind::Stranded), "stranded"),
+        (of_kind(Kind::Failed), "failed"),
     ];
     let counts = counts.iter().filter(|(number, _)| 0 < *number);
     let counts: Vec<_> = counts
@@ -102,6 +130,9 @@ fn headline(incident: &Incident) -> String {
 fn cause(incident: &Incident) -> &str {
     match (&incident.cause, &incident.id) {
         (Some(cause), _) => cause,
+        _ if incident.kind == Kind::Stranded => {
+            "their deployment was rolled back, and they will continue on its code"
+        }
         (None, Some(_)) => "paused by an operator",
         (None, None) => "further causes",
     }
@@ -114,11 +145,22 @@ fn advice(incident: &Incident) -> &'static str {
         Some(Advice::Release) => "remove the cause, or register a fix or roll back; then run",
         Some(Advice::StartService) => "start the service, then run",
         Some(Advice::Restart) => "to repeat them from the beginning, run",
+        Some(Advice::Move) => MOVE_ADVICE,
+        _ if incident.kind == Kind::Stranded => {
+            "no other deployment has the handler, so register a fix; to list them, run"
+        }
         _ => "to list them, run",
     }
 }
 
+fn move_command(from: &str, to: &str) -> String {
+    format!("abide deployments move {from} --to {to}")
+}
+
 fn command(incident: &Incident) -> String {
+    if let Some((from, to)) = incident.deployments.first().zip(incident.move_to.as_ref()) {
+        return move_command(&from.id, to);
+    }
     let Some(id) = &incident.id else {
         let status = if incident.kind == Kind::Failed {
             "failed"

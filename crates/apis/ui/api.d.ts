@@ -293,15 +293,16 @@ export type Incident = {
         deployment: string;
         operation: string;
     } | null;
-    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "restart" | null;
+    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "restart" | "move" | null;
     cause: string | null;
     count: number;
     deployments: Array<IncidentDeployment>;
     error_code: string | null;
     handler: string;
     id: string | null;
-    kind: "stuck" | "failed";
+    kind: "stuck" | "stranded" | "failed";
     latest: string;
+    move_to: string | null;
     paused: number;
     retrying: number;
     service: string;

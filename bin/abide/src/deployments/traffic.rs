@@ -68,6 +68,16 @@ impl Shares {
         only(&found, "a deployment that can be rolled back")
     }
 
+    /// The ids of the other deployments that get the new invocations of a deployment's services, except for candidates.
+    pub(super) fn successors_of(&self, id: &str) -> Vec<&str> {
+        let own = self.all().iter().filter(|it| it.id == id);
+        let own: Vec<_> = own.flat_map(|it| &it.services).map(|it| &it.name).collect();
+        let serves = |service: &ServiceTraffic| 0 < service.percent && own.contains(&&service.name);
+        let others = (self.all().iter()).filter(|it| it.id != id && it.ramp.is_none());
+        let successors = others.filter(|it| it.services.iter().any(serves));
+        successors.map(|it| it.id.as_str()).collect()
+    }
+
     /// Why the last ramp of a deployment has rolled back.
     pub(super) fn reason_of(&self, id: &str) -> Option<&str> {
         self.last_release_of(id)?.reason.as_deref()

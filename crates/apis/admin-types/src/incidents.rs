@@ -8,7 +8,7 @@ use crate::time::Time;
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Incidents {
-    /// The stuck ones before the failed ones, and the largest first.
+    /// The stuck ones, then the stranded ones, then the failed ones. Of each kind, the largest first.
     pub incidents: Vec<Incident>,
     /// The number of incidents beyond the first 100.
     pub more: usize,
@@ -19,7 +19,8 @@ pub struct Incidents {
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Incident {
-    /// For the parameter `incident` of a search. Null for the further causes of a handler that has too many.
+    /// For the parameter `incident` of a search. Null for stranded invocations, and for the further causes of a handler that
+    /// has too many.
     #[schema(required = true)]
     pub id: Option<String>,
     #[schema(inline)]
@@ -35,7 +36,7 @@ pub struct Incident {
     pub count: u64,
     pub retrying: u64,
     pub paused: u64,
-    /// When the first one made its last progress, was paused or failed.
+    /// When the first one made its last progress, was paused or failed. For stranded invocations, when it began.
     #[schema(value_type = String, format = DateTime)]
     pub since: Time,
     /// The same for the last one.
@@ -48,6 +49,10 @@ pub struct Incident {
     /// The batch operation that follows the advice.
     #[schema(inline, required = true)]
     pub action: Option<Action>,
+    /// With the advice `move`, the id of the deployment that now gets the new invocations of the handler.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub move_to: Option<String>,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -74,7 +79,8 @@ pub struct Action {
 
 names! {
     /// Stuck invocations retry or are paused. Failed ones have completed, and were not cancelled, killed or restarted.
-    Kind { Stuck = "stuck", Failed = "failed" }
+    /// Stranded ones are not stuck yet, but continue on a deployment that was rolled back.
+    Kind { Stuck = "stuck", Stranded = "stranded", Failed = "failed" }
 
     /// `release` means that the code or the cause has to be fixed first. `start-service` means that the deployment is
     /// unreachable.
@@ -84,5 +90,6 @@ names! {
         Release = "release",
         StartService = "start-service",
         Restart = "restart",
+        Move = "move",
     }
 }

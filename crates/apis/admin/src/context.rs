@@ -12,6 +12,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::engine::Engine;
 use crate::ports::{MetricsText, Observer, Operator, Sql};
+use crate::stranded::StrandedCounts;
 use crate::watches::Watches;
 
 /// The settings of the admin API.
@@ -64,6 +65,7 @@ pub(crate) struct Context {
     pub(crate) operator: Option<Arc<dyn Operator>>,
     pub(crate) watches: Watches,
     pub(crate) replays: ReplayLimits,
+    pub(crate) stranded: StrandedCounts,
     /// One permit per concurrent request; `None` means no limit.
     pub(crate) request_permits: Option<Semaphore>,
     pub(crate) access: Arc<AccessControl>,
@@ -114,6 +116,7 @@ impl Context {
             operator: None,
             watches: Watches::default(),
             replays: ReplayLimits::default(),
+            stranded: StrandedCounts::default(),
             request_permits,
             access: Arc::new(AccessControl::new(Mode::Off)),
             budget: ByteBudget::new(BUDGET_BYTES),

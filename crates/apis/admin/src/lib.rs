@@ -19,6 +19,7 @@ mod ports;
 mod request;
 mod routes;
 mod server;
+mod stranded;
 mod watches;
 
 pub use self::routes::cluster_stats::ClusterStats;

@@ -3,9 +3,12 @@
 //! Clients can call only the handlers of current deployments. A release can drop a handler that invocations, schedules or
 //! subscriptions still need. That work runs on a deployment that still has the handler.
 
+use std::collections::BTreeSet;
+
 use abide_types::{DeploymentId, HandlerKind, InvocationId, InvocationTarget};
 
 use crate::schema::{ResolveError, ResolvedHandler, Schema};
+use crate::traffic::ReleaseKind;
 
 /// How suitable a deployment is for a handler that the current one lacks, the least suitable first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,6 +73,31 @@ impl Schema {
                 .unwrap_or(found)),
             Err(error) => own().ok_or(error),
         }
+    }
+
+    /// The pairs of a deployment and a service from which the traffic has returned to an earlier deployment. Invocations that
+    /// have begun there still run its code. A deployment that was rolled back and then deleted is included.
+    pub fn withdrawn(&self) -> BTreeSet<(DeploymentId, String)> {
+        let mut found = BTreeSet::new();
+        for deployment in self.deployments().filter(|it| self.ramp(it.id).is_none()) {
+            let id = deployment.id;
+            let is_withdrawn = |name: &&String| match self.preference(id, name) {
+                Preference::RolledBack => true,
+                // An operator has promoted an earlier deployment.
+                Preference::Previous => (self.latest_deployment_of(name))
+                    .is_some_and(|current| current.created_at < deployment.created_at),
+                Preference::NeverReleased | Preference::Candidate => false,
+            };
+            let services = deployment.services.keys().filter(is_withdrawn);
+            found.extend(services.map(|name| (id, name.clone())));
+        }
+        for release in self.releases() {
+            let id = release.deployment;
+            if release.kind == ReleaseKind::RolledBack && self.deployment(id).is_none() {
+                found.extend(release.services.iter().map(|name| (id, name.clone())));
+            }
+        }
+        found
     }
 
     fn best_offer(

@@ -5,6 +5,7 @@
 //! | Which invocations have this name or status? | [`search`] |
 //! | Which are stuck or have failed, and for what cause? | [`incidents`] |
 //! | Which need a deployment? | [`dependents`] |
+//! | Which remain on a release that was rolled back? | [`stranded`] |
 //! | What has an invocation done, and what is open? | [`inspect`] |
 //! | What does it wait for? | [`explain`] |
 
@@ -14,3 +15,4 @@ pub mod incidents;
 pub mod inspect;
 mod outline;
 pub mod search;
+pub mod stranded;

@@ -2,6 +2,7 @@
 
 mod dropped_handlers;
 mod ramps;
+mod rollbacks;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,12 +1,13 @@
 //! Invocations that are stuck or have failed, grouped by handler and cause, with the action that repairs each group.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use abide_access::{Handler, Visible};
 use abide_admin_types::incidents::{Action, Advice, Incident, IncidentDeployment, Incidents, Kind};
 use abide_inspection::incidents::Incident as Group;
-use abide_partition_client::troubles::{Signature, TroubleKind};
+use abide_partition_client::troubles::{Signature, Tally, TroubleKind};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
 use abide_types::{DeploymentId, ServiceKind};
@@ -43,7 +44,8 @@ struct IncidentQuery {
 
 /// Group stuck and failed invocations
 ///
-/// Answers from the memory of the leaders, however many invocations there are.
+/// Answers from the memory of the leaders, however many invocations there are. After a rollback, it also reads the invocations
+/// to find those that remain on the withdrawn deployment.
 #[utoipa::path(
     get, path = "/api/v1/incidents", operation_id = "list_incidents", tag = "invocation",
     params(IncidentQuery),
@@ -55,36 +57,95 @@ async fn incidents(
     Query(query): Query<IncidentQuery>,
 ) -> Result<Json<Incidents>, AdminError> {
     let is_wanted = |service: &str| (query.service.as_deref()).is_none_or(|it| it == service);
-    let incidents = abide_inspection::incidents::incidents(context.engine.partitions()).await?;
-    let mut found: Vec<_> = incidents.found.into_iter().collect();
-    found.retain(|(signature, _)| {
+    let is_listed = |service: &str, handler: &str| {
         let handler = Handler {
-            service: &signature.service,
-            handler: Some(&signature.handler),
+            service,
+            handler: Some(handler),
             scope: None,
         };
-        is_wanted(&signature.service) && visible.covers(handler)
-    });
-    found.sort_by_key(|(signature, it)| (signature.has_failed, Reverse(it.tally.count)));
+        is_wanted(service) && visible.covers(handler)
+    };
+    let (client, schema) = (context.engine.partitions(), context.schema());
+    let (incidents, stranded) = futures::join!(
+        abide_inspection::incidents::incidents(client),
+        context.stranded.get(client, &schema)
+    );
+    let incidents = incidents?;
+    let mut found = incidents.found;
+    found.retain(|signature, _| is_listed(&signature.service, &signature.handler));
     // Invocations are not counted by scope.
     let sees_all = visible
         .services()
         .map_or(!visible.is_limited(), |services| {
             (services.into_iter()).all(|it| !is_wanted(it) || visible.covers_service(it))
         });
-    let has_all_causes = found.iter().all(|(it, _)| it.cause.is_some());
-    let schema = context.schema();
+    let has_all_causes = found.keys().all(|it| it.cause.is_some());
+    let mut all: Vec<_> = (found.into_iter())
+        .map(|(signature, incident)| body(&schema, &visible, signature, incident))
+        .collect();
+    for ((service, handler, id), tally) in stranded.iter().flat_map(|it| it.iter()) {
+        if is_listed(service, handler) {
+            all.push(stranded_body(
+                &schema,
+                &visible,
+                [service, handler],
+                *id,
+                tally,
+            ));
+        }
+    }
+    all.sort_by_key(|it| {
+        (
+            it.kind == Kind::Failed,
+            it.kind == Kind::Stranded,
+            Reverse(it.count),
+        )
+    });
+    let more = all.len().saturating_sub(INCIDENTS_MAX);
+    all.truncate(INCIDENTS_MAX);
     Ok(Json(Incidents {
-        more: found.len().saturating_sub(INCIDENTS_MAX),
-        complete: incidents.complete && sees_all && has_all_causes,
-        incidents: (found.into_iter().take(INCIDENTS_MAX))
-            .map(|(signature, incident)| body(&schema, &visible, signature, incident))
-            .collect(),
+        more,
+        complete: incidents.complete && stranded.is_some() && sees_all && has_all_causes,
+        incidents: all,
     }))
 }
 
+/// The invocations of a handler that remain on the deployment `id` after its rollback.
+fn stranded_body(
+    schema: &Schema,
+    visible: &Visible,
+    [service, handler]: [&str; 2],
+    id: DeploymentId,
+    tally: &Tally,
+) -> Incident {
+    let current = schema.resolve_retained(service, handler).ok();
+    let move_to = current.map(|it| it.deployment).filter(|it| *it != id);
+    Incident {
+        kind: Kind::Stranded,
+        service: service.to_owned(),
+        handler: handler.to_owned(),
+        count: tally.count,
+        since: time_of(tally.since),
+        latest: time_of(tally.latest),
+        deployments: releases(
+            schema,
+            visible,
+            [service, handler],
+            &[(id, tally.count)].into(),
+        ),
+        advice: move_to.map(|_| Advice::Move),
+        move_to: move_to.map(|it| it.to_string()),
+        ..Incident::default()
+    }
+}
+
 fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Group) -> Incident {
-    let deployments = releases(schema, visible, &signature, &incident);
+    let deployments = releases(
+        schema,
+        visible,
+        [&signature.service, &signature.handler],
+        &incident.deployments,
+    );
     let advice = advice(schema, &signature, &deployments);
     let count = |kind| incident.kinds.get(&kind).copied().unwrap_or(0);
     Incident {
@@ -103,7 +164,8 @@ fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Grou
         latest: time_of(incident.tally.latest),
         cause: (incident.tally.message.or(signature.cause)).filter(|it| !it.is_empty()),
         deployments,
-        action: advice.as_ref().map(action),
+        action: advice.as_ref().and_then(action),
+        move_to: None,
         advice,
     }
 }
@@ -111,10 +173,10 @@ fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Grou
 fn releases(
     schema: &Schema,
     visible: &Visible,
-    signature: &Signature,
-    incident: &Group,
+    [service, handler]: [&str; 2],
+    counts: &BTreeMap<DeploymentId, u64>,
 ) -> Vec<IncidentDeployment> {
-    let current = schema.resolve_retained(&signature.service, &signature.handler);
+    let current = schema.resolve_retained(service, handler);
     let current = current.ok().map(|handler| handler.deployment);
     let release = |(id, count): (&DeploymentId, &u64)| {
         let deployment = schema.deployment(*id);
@@ -125,12 +187,12 @@ fn releases(
                 visible.mask_credentials(&mut address, &mut Default::default());
                 address
             }),
-            revision: deployment.and_then(|it| Some(it.services.get(&signature.service)?.revision)),
+            revision: deployment.and_then(|it| Some(it.services.get(service)?.revision)),
             current: current == Some(*id),
             count: *count,
         }
     };
-    let mut releases: Vec<_> = incident.deployments.iter().map(release).collect();
+    let mut releases: Vec<_> = counts.iter().map(release).collect();
     releases.sort_by_key(|release| Reverse(release.count));
     releases
 }
@@ -158,14 +220,16 @@ fn advice(
     })
 }
 
-fn action(advice: &Advice) -> Action {
+fn action(advice: &Advice) -> Option<Action> {
     let (operation, deployment) = match advice {
         Advice::Resume | Advice::StartService | Advice::Other(_) => ("resume", "keep"),
         Advice::ResumeOnLatest | Advice::Release => ("resume", "latest"),
         Advice::Restart => ("restart-as-new", "latest"),
+        // A move has its own route, which checks each journal.
+        Advice::Move => return None,
     };
-    Action {
+    Some(Action {
         operation: operation.to_owned(),
         deployment: deployment.to_owned(),
-    }
+    })
 }

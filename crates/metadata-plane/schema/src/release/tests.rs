@@ -7,7 +7,10 @@ use abide_types::{InvocationId, PartitionKey};
 use serde_json::json;
 
 use super::*;
-use crate::{Defaults, HttpVersion, ServiceChanges, update_deployment, update_service};
+use crate::{
+    Defaults, HttpVersion, Limits, Precondition, RuleBook, RuleChange, ServiceChanges,
+    update_deployment, update_service,
+};
 
 const NOW: Timestamp = Timestamp(1000);
 const V1: DeploymentId = DeploymentId(1);
@@ -251,4 +254,59 @@ fn calls_keep_the_type_of_service_that_their_caller_knows() {
         [V1, V2].map(|it| callee(&schema, it, "h")),
         [Some(V1), Some(V2)]
     );
+}
+
+#[test]
+fn a_deployment_is_withdrawn_while_its_traffic_is_back_at_an_earlier_one() {
+    let of_v2 = |names: &[&str]| names.iter().map(|it| (V2, (*it).to_owned())).collect();
+    let promoted = promote(&with_standby(), V2, NOW).unwrap();
+    for schema in [&with_standby(), &ramping(), &promoted] {
+        assert_eq!(schema.withdrawn(), of_v2(&[]));
+    }
+    // No earlier deployment has the service `New`, so it stays.
+    let rolled_back = roll_back(&ramping(), V2, NOW, "").unwrap();
+    assert_eq!(rolled_back.withdrawn(), of_v2(&["S"]));
+    let taken_back = promote(&ramping(), V1, NOW).unwrap();
+    assert_eq!(taken_back.withdrawn(), of_v2(&["S"]));
+    let deleted = rolled_back.without_deployment(V2).unwrap();
+    assert_eq!(deleted.withdrawn(), of_v2(&["New", "S"]));
+    let released_again = promote(&rolled_back, V2, NOW).unwrap();
+    assert_eq!(released_again.withdrawn(), of_v2(&[]));
+}
+
+#[test]
+fn a_pause_of_either_side_or_of_a_handler_holds_a_ramp() {
+    let pause = |subject: &str, paused, closed_until| {
+        let change = RuleChange {
+            pattern: subject.parse().unwrap(),
+            limits: Limits {
+                paused,
+                closed_until,
+                ..Limits::default()
+            },
+            description: None,
+            disabled: false,
+            precondition: Precondition::None,
+        };
+        let rules = RuleBook::default().with(&[change], NOW).unwrap();
+        rules.pause_of_ramp(&ramping(), V2, NOW)
+    };
+    let [current, candidate, other] = [V1, V2, V3].map(|id| format!("deployment:{id}"));
+    for subject in [
+        &current,
+        &candidate,
+        "service:S",
+        "service:S/h",
+        "service:New",
+    ] {
+        assert!(pause(subject, true, None).is_some(), "{subject}");
+        assert!(
+            pause(subject, false, Some(NOW.0 + 1)).is_some(),
+            "{subject}"
+        );
+        assert_eq!(pause(subject, false, Some(NOW.0)), None, "{subject}");
+    }
+    for subject in [&other, "service:Other", "tenant-1"] {
+        assert_eq!(pause(subject, true, None), None, "{subject}");
+    }
 }

@@ -9,6 +9,8 @@ export const enIncidents = {
     paused: (count: number) => `${n(count)} paused`,
     retrying: (count: number) => `${n(count)} retrying`,
     failed: (count: number) => `${n(count)} failed`,
+    stranded: (count: number) => `${n(count)} stranded`,
+    rolledBack: "Their deployment was rolled back, and they will continue on its code",
     since: "began",
     pausedByHand: "Paused on request",
     furtherCauses: "Further causes",
@@ -19,6 +21,7 @@ export const enIncidents = {
         release: "Remove the cause first. If the code is at fault, register a fix or roll back.",
         "start-service": "Check that the deployment runs.",
         "resume-on-latest": "Their deployment is no longer current.",
+        move: "This command checks their journals and moves them to the current deployment:",
     },
     moveText: (address: string) =>
         `They continue on ${address} without a check. Their earlier steps must be the same in that code.`,
@@ -33,6 +36,8 @@ export const zhIncidents: typeof enIncidents = {
     paused: (count) => `${n(count)} 个已暂停`,
     retrying: (count) => `${n(count)} 个重试中`,
     failed: (count) => `${n(count)} 个失败`,
+    stranded: (count) => `${n(count)} 个滞留`,
+    rolledBack: "它们所在的部署已回滚，但它们仍会继续运行该部署的代码",
     since: "始于",
     pausedByHand: "被手动暂停",
     furtherCauses: "其他原因",
@@ -43,6 +48,7 @@ export const zhIncidents: typeof enIncidents = {
         release: "请先排除原因。如果是代码的问题，请注册修复版本或回滚。",
         "start-service": "请确认该部署正在运行。",
         "resume-on-latest": "它们所在的部署已不是当前部署。",
+        move: "此命令会检查它们的执行记录，并将它们迁移到当前部署：",
     },
     moveText: (address) => `这些调用不经检查直接在 ${address} 上继续。新代码中此前的步骤必须与原来一致。`,
     restartText:

@@ -1,6 +1,6 @@
-/** Stuck and failed invocations by handler and cause, each group with the action that repairs it. */
+/** Stuck, stranded and failed invocations by handler and cause, each group with the action that repairs it. */
 import { useState } from "preact/hooks";
-import { Badge, Button, Time } from "../../components/basics";
+import { Badge, Button, CopyButton, Time } from "../../components/basics";
 import { useBulkChange } from "../../components/bulk-change";
 import { DeploymentLink, useDeploymentNames } from "../../components/deployment-name";
 import { confirm } from "../../components/dialog";
@@ -50,7 +50,7 @@ function List({ incidents, more, complete }: Incidents) {
     return (
         <ul class="incidents">
             {shown.map((incident) => (
-                <Group key={incident.id ?? `${incident.kind} ${nameOf(incident)}`} incident={incident} />
+                <Group key={keyOf(incident)} incident={incident} />
             ))}
             {shown.length < incidents.length && (
                 <li class="calm">
@@ -65,12 +65,19 @@ function List({ incidents, more, complete }: Incidents) {
 }
 
 const nameOf = ({ service, handler }: Incident) => `${service}/${handler}`;
+const keyOf = (incident: Incident) =>
+    incident.id ?? `${incident.kind} ${nameOf(incident)} ${incident.deployments[0]?.id}`;
 
 function Group({ incident }: { incident: Incident }) {
     const t = messages.value.incidents;
     const { id, kind, service, cause, count, retrying, paused, deployments, advice } = incident;
-    const text = cause ?? (id === null ? t.furtherCauses : t.pausedByHand);
-    const query = { service, incident: id, status: kind === "stuck" ? "attention" : "failed" };
+    const isStranded = kind === "stranded";
+    const text = isStranded ? t.rolledBack : (cause ?? (id === null ? t.furtherCauses : t.pausedByHand));
+    const from = deployments[0]?.id;
+    const query = isStranded
+        ? { service, deployment: from }
+        : { service, incident: id, status: kind === "stuck" ? "attention" : "failed" };
+    const command = incident.move_to && `abide deployments move ${from} --to ${incident.move_to}`;
     return (
         <li class="incident">
             <div>
@@ -80,6 +87,7 @@ function Group({ incident }: { incident: Incident }) {
                     </Link>
                     {paused > 0 && <Badge tone="amber">{t.paused(paused)}</Badge>}
                     {retrying > 0 && <Badge tone="amber">{t.retrying(retrying)}</Badge>}
+                    {isStranded && <Badge tone="amber">{t.stranded(count)}</Badge>}
                     {kind === "failed" && <Badge tone="red">{t.failed(count)}</Badge>}
                     <span class="muted">
                         {t.since} <Time at={parseTime(incident.since)} />
@@ -95,6 +103,11 @@ function Group({ incident }: { incident: Incident }) {
                     {text}
                 </p>
                 {advice && advice !== "resume" && advice !== "restart" && <p class="muted">{t.advice[advice]}</p>}
+                {command && (
+                    <p class="cause">
+                        <code>{command}</code> <CopyButton text={command} />
+                    </p>
+                )}
             </div>
             {id && incident.action && <RepairButton id={id} incident={incident} action={incident.action} />}
         </li>

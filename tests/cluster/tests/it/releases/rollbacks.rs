@@ -1,0 +1,58 @@
+//! Invocations that remain on a release after its rollback.
+
+use abide_test_cluster::observe::require;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_counts_what_remains_and_prints_the_command_that_moves_it() {
+    let shop = Shop::open(1).await;
+    let abide = &shop.abide;
+    let mut ids = vec![shop.order("earlier", "sleep").await];
+    shop.until("it sleeps", || shop.count("suspended") == 1)
+        .await;
+    abide.prints(&["services", "register", &shop.url("buggy")]);
+    for key in ["a", "b", "c"] {
+        ids.push(shop.order(key, "sleep").await);
+    }
+    shop.order("stuck", "nothing").await;
+    let counts = || (shop.count("suspended"), shop.count("paused"));
+    shop.until("all wait", || counts() == (4, 1)).await;
+    assert_eq!(abide.json("incidents").len(), 1);
+
+    let said = abide.run("deployments rollback").stderr;
+    assert!(said.contains("4 unfinished invocations"), "{said}");
+    let incidents = async || {
+        let is_listed = async || {
+            let found = abide.json("incidents");
+            let stranded = found.iter().any(|it| it["kind"] == "stranded");
+            require(stranded, &found).map(|()| found)
+        };
+        eventually("the stranded invocations are listed", is_listed).await
+    };
+    let run = |incident: &Value, more: &str| {
+        let command = incident["command"].as_str().unwrap();
+        abide.prints(&format!(
+            "{}{more}",
+            command.strip_prefix("abide ").unwrap()
+        ))
+    };
+    assert_eq!(run(&incidents().await[0], " --yes"), "1 invocation resumed");
+    shop.until("it completes", || shop.count("succeeded") == 1)
+        .await;
+
+    let found = incidents().await;
+    assert_eq!((found.len(), &found[0]["count"]), (1, &json!(3)));
+    assert!(
+        said.contains(found[0]["command"].as_str().unwrap()),
+        "{said}"
+    );
+    assert!(abide.prints("incidents").contains("Order/run: 3 stranded"));
+    assert_eq!(run(&found[0], ""), "3 of 3 moved");
+    shop.until("no incident is left", || abide.json("incidents").is_empty())
+        .await;
+    for id in &ids {
+        abide.prints(&["invocations", "wake", id]);
+        assert_eq!(shop.result(id).await, "first");
+    }
+}
