@@ -119,6 +119,10 @@ fn signal(leader: &Proposer) -> Option<Kind> {
         // Some signals are meant for an earlier run of the id.
         run: row.run ^ u32::from(leader.since(7) && leader.one_in(5)),
         is_inherited: leader.since(7) && leader.one_in(3),
+        bulk_sender: match leader.since(8) && leader.one_in(2) {
+            true => leader.one_of([row.invoked_by, id.into()]),
+            false => Bytes::new(),
+        },
         ..Default::default()
     }))
 }
@@ -320,6 +324,7 @@ fn restart(leader: &Proposer) -> Option<Kind> {
         new_id: InvocationId::new(id.partition_key(), uuid).into(),
         from: leader.pick(0..row.journal_length)?,
         deployment: row.pinned,
+        force: leader.since(8) && leader.one_in(2),
         ..Default::default()
     }))
 }
