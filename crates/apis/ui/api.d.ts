@@ -9,6 +9,7 @@ export type BatchOperationRequest = {
 };
 export type BatchOperationResult = {
     failed: Array<FailedInvocationOperation>;
+    spared?: Array<string>;
     succeeded: Array<string | {
         new_invocation_id: string;
         old_invocation_id: string;
@@ -242,6 +243,7 @@ export type FoundInvocation = {
     last_failure_error_code: string | null;
     modified_at: string;
     next_retry_at: string | null;
+    restarted?: boolean;
     retry_count: number;
     service: string;
     status: string;
