@@ -205,6 +205,11 @@ impl<'a> Replicas<'a> {
             let gone = match outcast {
                 // Never remove the last replicas before there are others.
                 Some(node) if kept >= self.wanted && kept > 0 => node,
+                // Some successors are missing. Each of the others replaces one replica, because an additional voter would
+                // raise the write quorum.
+                Some(node) if kept > 0 && set.len() > self.cluster.replicas_configured() => {
+                    self.first_to_leave(set).unwrap_or(node)
+                }
                 None if kept > self.wanted && self.wanted > 0 => match self.least_useful(partition)
                 {
                     Some(node) => node,
@@ -214,6 +219,18 @@ impl<'a> Replicas<'a> {
             };
             self.remove(partition, gone);
         }
+    }
+
+    /// Among the replicas that must leave `set`, a lost or dead one, then the one that shares its location with most others.
+    fn first_to_leave(&self, set: &[NodeId]) -> Option<NodeId> {
+        let leaving = (set.iter().copied()).filter(|node| !self.cluster.keeps_replicas(*node));
+        leaving.max_by_key(|node| {
+            let health = self.cluster.health(*node);
+            (
+                health.is_dead().then_some(health),
+                self.neighbours(set, *node),
+            )
+        })
     }
 
     /// The node that improves the distribution most, and the least loaded of several.

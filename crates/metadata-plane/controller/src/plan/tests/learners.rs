@@ -82,6 +82,20 @@ fn a_drain_waits_for_the_only_successor_in_its_zone() {
 }
 
 #[test]
+fn one_of_two_successors_replaces_the_replica_in_its_zone_if_the_other_dies() {
+    let mut test = TestCluster::located(1, &["eu.a", "eu.b", "eu.c", "eu.b", "eu.c"]);
+    test.step();
+    test.member(2).eligible = false;
+    test.member(3).eligible = false;
+    test.step();
+    test.health(5, Health::Dead);
+    test.check(expect![[r#"
+        0 e2 N1:1 of N1 N3 N4
+    "#]]);
+    test.check(expect![""]);
+}
+
+#[test]
 fn a_learner_does_not_lead_when_the_leader_dies() {
     let mut test = draining(1, 2);
     test.health(1, Health::Dead);
