@@ -66,6 +66,13 @@ impl<'a> Work<'a> {
             work.backlog().await;
             work.releases().await;
         }
+        if nodes
+            .has_route("/api/v1/state-entries/{service}/{key}")
+            .await
+        {
+            work.large_values().await;
+            work.sealed_log_file().await;
+        }
         work.script
     }
 
@@ -87,6 +94,41 @@ impl<'a> Work<'a> {
         let resolve = format!("admin POST /api/v1/invocations/{id}/awakeables/{awakeable}/resolve");
         self.later(Request::new(resolve).body("resolved"));
         self.ends("labelled", "before (resolved) after", &["last"]);
+    }
+
+    /// A state and results that share their pieces.
+    async fn large_values(&mut self) {
+        const WORD_BYTES: usize = 1_000_000;
+        let append = Request::new("ingress POST /Account/large/append");
+        for letter in ["a", "b", "c", "d", "e"] {
+            self.now(append.clone().body(letter.repeat(WORD_BYTES)))
+                .await;
+        }
+        // The version is a hash of the whole state, so the script does not have to contain the value.
+        let state = Request::new("admin GET /api/v1/state/Account/large");
+        let version = text(&self.now(state.clone()).await["version"]);
+        self.later(state.returns(json!({ "version": version })));
+        self.later(append.body("z"));
+        let length = r#"select value_length from state where service_key = 'large' and value_utf8 like '"a%ab%bc%cd%de%ez"'"#;
+        // The value is a JSON string: five words, one more letter and two quotes.
+        self.later(Request::rows(
+            length,
+            json!([{ "value_length": 5 * WORD_BYTES + 3 }]),
+        ));
+    }
+
+    /// Fills a file of one log server, which has 32 MiB and is then sealed. The scope keeps the calls in one partition.
+    async fn sealed_log_file(&mut self) {
+        let padding = "p".repeat(6_000_000);
+        for number in 0..6 {
+            let job =
+                json!({ "name": format!("padded{number}"), "wait": "nothing", "padding": padding });
+            let call = Request::new("ingress POST /restate/scope/padded/call/Work/run");
+            self.now(call.body(job)).await;
+        }
+        let results = "select count(*) as calls from sys_invocation where scope = 'padded' and completion_result = 'success'";
+        self.repeat(Request::rows(results, json!([{ "calls": 6 }])))
+            .await;
     }
 
     /// More retries than the two leaders keep in memory.
