@@ -23,6 +23,7 @@ mod server;
 mod transport;
 mod txn;
 mod view;
+mod voters;
 
 pub use client::{Joined, Metadata};
 pub use connector::{Channel, ChannelError, Connector, Http2};
@@ -40,3 +41,4 @@ pub use options::{MetadataOptions, NodeDescription, ProvisionSettings};
 pub use server::{Conflicts, Holdings, LogPosition, ServerState, ServerStatus};
 pub use txn::Txn;
 pub use view::View;
+pub use voters::VoterSelection;

@@ -1,11 +1,15 @@
 //! Updates raft's membership according to the `nodes` document. New servers replicate first and
-//! vote later; removed servers lose their vote first. The votes are spread over regions and zones.
+//! vote later; removed servers lose their vote first. [`VoterSelection`] says which servers should vote.
 //! Runs on the leader. Start at [`next_change`].
+//!
+//! Raft uses a new set of voters as soon as it is in the log, and undoing that needs a majority of the
+//! new set. The leader therefore proposes only sets whose majority answers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::Instant;
 use abide_types::{NodeId, Role};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, EmptyNode};
@@ -13,6 +17,7 @@ use openraft::{ChangeMembers, EmptyNode};
 use super::core::{Core, Raft};
 use super::types::to_node;
 use crate::documents::{NodeState, Nodes};
+use crate::voters::VoterSelection;
 
 /// Maximum number of missing log entries with which a learner can become a voter without delaying
 /// the others.
@@ -29,6 +34,8 @@ pub(crate) struct Members {
     pub(crate) learners: BTreeSet<u64>,
     /// Learners that answer and have nearly all log entries.
     pub(crate) caught_up: BTreeSet<u64>,
+    /// The leader, and the voters and learners that have answered it recently.
+    pub(crate) answering: BTreeSet<u64>,
 }
 
 /// A change of the membership.
@@ -53,11 +60,6 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
             .collect()
     };
     let (active, draining) = (in_state(NodeState::Active), in_state(NodeState::Draining));
-    let mute: BTreeSet<u64> = nodes
-        .with_role(Role::MetadataServer)
-        .filter(|(_, entry)| entry.never_votes)
-        .map(|(node, _)| u64::from(node.0))
-        .collect();
 
     if let Some(new) = active
         .iter()
@@ -66,37 +68,22 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
         return Some(Change::AddLearner(*new));
     }
 
-    let may_vote: BTreeSet<u64> = active.difference(&mute).copied().collect();
-    let staying: BTreeSet<u64> = voters.intersection(&may_vote).copied().collect();
-    let candidates: BTreeSet<u64> = members
-        .caught_up
-        .intersection(&may_vote)
-        .filter(|node| !staying.contains(node))
-        .copied()
-        .collect();
-    // Use an odd number of voters: a second voter would slow down commits without tolerating a
-    // failure. But do not remove existing votes for this.
-    let room = voters_max.min(staying.len() + candidates.len());
-    let odd = if room.is_multiple_of(2) {
-        room.saturating_sub(1)
-    } else {
-        room
+    let ids = |servers: &BTreeSet<u64>| servers.iter().copied().map(to_node).collect();
+    let selection = VoterSelection {
+        nodes,
+        caught_up: &ids(&members.caught_up),
+        leader: to_node(members.leader),
+        voters_max,
     };
-    let wanted = odd.max(staying.len());
-    let mut next = staying.clone();
-    while next.len() < wanted
-        && let Some(node) = least_crowded(nodes, &next, &candidates)
-    {
-        next.insert(node);
+    let wanted = selection.next(&ids(voters)).into_iter();
+    let mut next: BTreeSet<u64> = wanted.map(|node| u64::from(node.0)).collect();
+    // A server that should leave keeps its vote while the majority depends on it.
+    for leaving in &(voters - &next) & &members.answering {
+        if !has_majority(&next, &members.answering) {
+            next.insert(leaving);
+        }
     }
-    if next.is_empty() {
-        // The last voter stays until there is another one, regardless of the document.
-        next = voters.clone();
-    }
-    if next != *voters {
-        return Some(Change::SetVoters(next));
-    }
-    if let Some(next) = spread(nodes, &staying, &candidates, members.leader) {
+    if next != *voters && has_majority(&next, &members.answering) {
         return Some(Change::SetVoters(next));
     }
 
@@ -107,42 +94,9 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
         .map(|node| Change::RemoveLearner(*node))
 }
 
-/// Moves one vote to a location with fewer voters. The leader keeps its vote, so that no election is needed.
-fn spread(
-    nodes: &Nodes,
-    voters: &BTreeSet<u64>,
-    candidates: &BTreeSet<u64>,
-    leader: u64,
-) -> Option<BTreeSet<u64>> {
-    let followers = voters.iter().filter(|node| **node != leader);
-    let moves = followers.filter_map(|from| {
-        let mut next = voters - &BTreeSet::from([*from]);
-        let to = least_crowded(nodes, &next, candidates)?;
-        let (before, after) = (crowd(nodes, &next, *from), crowd(nodes, &next, to));
-        next.insert(to);
-        (after < before).then_some((before, next))
-    });
-    moves.max().map(|(_, next)| next)
-}
-
-/// The candidate that has the fewest of `voters` near it, and is not one of them.
-fn least_crowded(nodes: &Nodes, voters: &BTreeSet<u64>, candidates: &BTreeSet<u64>) -> Option<u64> {
-    let others = candidates.difference(voters).copied();
-    others.min_by_key(|node| crowd(nodes, voters, *node))
-}
-
-/// How many of `voters` are in the region of `node`, and how many in its zone.
-fn crowd(nodes: &Nodes, voters: &BTreeSet<u64>, node: u64) -> (usize, usize) {
-    let place = |node: u64| {
-        let zone = nodes.get(to_node(node)).map_or("", |it| &it.location);
-        (zone.split('.').next(), zone)
-    };
-    let (region, zone) = place(node);
-    let places = || voters.iter().map(|voter| place(*voter));
-    (
-        places().filter(|it| it.0 == region).count(),
-        places().filter(|it| it.1 == zone).count(),
-    )
+/// Whether more than half of `voters` are among `answering`.
+fn has_majority(voters: &BTreeSet<u64>, answering: &BTreeSet<u64>) -> bool {
+    voters.len() / 2 < voters.intersection(answering).count()
 }
 
 /// Updates the membership while this server is the leader. Ends with raft.
@@ -153,15 +107,17 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
     loop {
         applied.borrow_and_update();
         let leads = core.is_leader();
-        let mut waits_for_learners = false;
+        let mut waits_for_answers = false;
         if leads {
             let lock = core.membership_lock.lock().await;
             let members = members(&core, &raft);
-            waits_for_learners = members.learners.len() > members.caught_up.len();
+            let mut voters = members.voter_sets.iter().flatten();
+            waits_for_answers = members.learners.len() > members.caught_up.len()
+                || voters.any(|voter| !members.answering.contains(voter));
             let nodes = core.nodes();
             if let Some(change) = next_change(&nodes, &members, core.options.voters_max) {
                 tracing::info!(?change, "changing the membership of the metadata servers");
-                let is_made = make(&raft, change, core.options.request_timeout).await;
+                let is_made = make(&core, &raft, change).await;
                 drop(lock);
                 if is_made {
                     continue;
@@ -176,7 +132,7 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
         tokio::select! {
             ended = applied.changed() => if ended.is_err() { return },
             ended = server.changed() => if ended.is_err() { return },
-            ended = data.changed(), if waits_for_learners => if ended.is_err() { return },
+            ended = data.changed(), if waits_for_answers => if ended.is_err() { return },
         }
     }
 }
@@ -192,9 +148,8 @@ pub(super) async fn expel(core: &Core, node: NodeId) -> bool {
         return false;
     };
     let others = Change::SetVoters(voters - &BTreeSet::from([node]));
-    let timeout = core.options.request_timeout;
-    (!voters.contains(&node) || make(&raft, others, timeout).await)
-        && make(&raft, Change::RemoveLearner(node), timeout).await
+    (!voters.contains(&node) || make(core, &raft, others).await)
+        && make(core, &raft, Change::RemoveLearner(node)).await
 }
 
 /// The membership known to the leader.
@@ -208,26 +163,56 @@ fn members(core: &Core, raft: &Raft) -> Members {
         let matched = data.replication.as_ref()?.get(node)?.as_ref()?;
         Some(matched.index)
     };
-    // The log grows slowly, so a dead learner can have nearly all entries for a long time.
-    let answers = |node: &&u64| {
-        let heard = data.heartbeat.as_ref().and_then(|all| *all.get(*node)?);
-        let timeout = core.options.election_timeout_max;
-        heard.is_some_and(|at| abide_clock::now() < at.into_inner().0 + timeout)
-    };
+    let (now, timeout) = (abide_clock::now(), core.options.election_timeout_max);
+    let answering = answering(raft, |at| now < at + timeout);
     Members {
         leader: server.id,
         voter_sets: membership.get_joint_config().clone(),
+        // The log grows slowly, so a dead learner can have nearly all entries for a long time.
         caught_up: learners
-            .iter()
-            .filter(answers)
+            .intersection(&answering)
             .filter(|node| matched(node).is_some_and(|matched| matched + LAG_MAX >= last))
             .copied()
             .collect(),
         learners,
+        answering,
     }
 }
 
-async fn make(raft: &Raft, change: Change, timeout: Duration) -> bool {
+/// The leader, and the servers that have acknowledged a message whose time of sending `is_recent`.
+fn answering(raft: &Raft, is_recent: impl Fn(Instant) -> bool) -> BTreeSet<u64> {
+    let own = raft.server_metrics().borrow_watched().id;
+    let heard = raft.data_metrics().borrow_watched().heartbeat.clone();
+    let others = (heard.into_iter().flatten())
+        .filter(|(_, at)| at.is_some_and(|at| is_recent(at.into_inner().0)))
+        .map(|(node, _)| node);
+    others.chain([own]).collect()
+}
+
+/// Waits until a majority of `voters` has answered a new heartbeat. A server that failed a moment ago still counts in
+/// [`Members::answering`].
+async fn confirm_majority(core: &Core, raft: &Raft, voters: &BTreeSet<u64>) -> bool {
+    let (since, mut data) = (abide_clock::now(), raft.data_metrics());
+    let confirmed = async {
+        while !has_majority(voters, &answering(raft, |at| since <= at)) {
+            if data.changed().await.is_err() {
+                return false;
+            }
+        }
+        true
+    };
+    let confirmed = abide_clock::timeout(core.options.election_timeout_max, confirmed);
+    confirmed.await.unwrap_or(false)
+}
+
+async fn make(core: &Core, raft: &Raft, change: Change) -> bool {
+    if let Change::SetVoters(voters) = &change
+        && !confirm_majority(core, raft, voters).await
+    {
+        tracing::warn!(?change, "too few of the new voters answer; retrying");
+        return false;
+    }
+    let timeout = core.options.request_timeout;
     let made = abide_clock::timeout(timeout, async {
         match change.clone() {
             Change::AddLearner(node) => raft.add_learner(node, EmptyNode {}, false).await,
@@ -305,6 +290,22 @@ mod tests {
             voter_sets: vec![voters.iter().copied().collect()],
             learners: learners.iter().copied().collect(),
             caught_up: caught_up.iter().copied().collect(),
+            answering: voters.iter().chain(learners).copied().collect(),
+        };
+        next_change(&nodes(states), &members, 5)
+    }
+
+    /// The change of five voters and any further learners while the servers `down` do not answer.
+    fn change_without(states: &str, down: &[u64]) -> Option<Change> {
+        let all = 1..=states.len() as u64;
+        let answering: BTreeSet<u64> = all.clone().filter(|it| !down.contains(it)).collect();
+        let learners: BTreeSet<u64> = all.skip(5).collect();
+        let members = Members {
+            leader: 1,
+            voter_sets: vec![(1..=5).collect()],
+            caught_up: &learners & &answering,
+            learners,
+            answering,
         };
         next_change(&nodes(states), &members, 5)
     }
@@ -324,6 +325,7 @@ mod tests {
                     leader: 1,
                     voter_sets: vec![voters.clone()],
                     caught_up: learners.clone(),
+                    answering: &voters | &learners,
                     learners,
                 };
                 match next_change(&nodes, &members, 5) {
@@ -418,6 +420,19 @@ mod tests {
     }
 
     #[test]
+    fn a_server_keeps_its_vote_while_the_majority_depends_on_it() {
+        assert_eq!(change_without("aadaa", &[5]), voters(&[1, 2, 4, 5]));
+        assert_eq!(change_without("aadaa", &[4, 5]), None);
+        assert_eq!(change_without("aamaa", &[4, 5]), None);
+        assert_eq!(change_without("addaa", &[4, 5]), None);
+        // Only as many stay as the majority needs.
+        assert_eq!(change_without("addda", &[5]), voters(&[1, 2, 5]));
+        // A successor or the removal of a dead server ends the wait.
+        assert_eq!(change_without("aadaaa", &[4, 5]), voters(&[1, 2, 4, 5, 6]));
+        assert_eq!(change_without("aadar", &[4, 5]), voters(&[1, 2, 4]));
+    }
+
+    #[test]
     fn two_remaining_voters_keep_their_votes() {
         assert_eq!(change("raa", &[2, 3], &[], &[]), None);
         assert_eq!(change("raaa", &[2, 3], &[4], &[4]), voters(&[2, 3, 4]));
@@ -430,6 +445,7 @@ mod tests {
             voter_sets: vec![BTreeSet::from([1]), BTreeSet::from([1, 2, 3])],
             learners: BTreeSet::new(),
             caught_up: BTreeSet::new(),
+            answering: BTreeSet::from([1, 2, 3]),
         };
         assert_eq!(
             next_change(&Nodes::default(), &members, 5),

@@ -99,6 +99,8 @@ pub struct Holdings {
     pub voters: Vec<NodeId>,
     /// The number of voters in a quorum. During a membership change, that of the larger voter set.
     pub quorum: usize,
+    /// One set of voters, or two during a membership change. An election needs a majority of each.
+    pub voter_sets: Vec<Vec<NodeId>>,
     /// The keys and versions of its documents.
     pub documents: Vec<(String, u64)>,
     /// The known addresses of the other servers.
@@ -139,6 +141,9 @@ pub(crate) fn holdings(core: &Core) -> io::Result<Holdings> {
         committed,
         applied,
         quorum: sets.iter().map(|set| set.len() / 2 + 1).max().unwrap_or(0),
+        voter_sets: (sets.iter())
+            .map(|set| set.iter().copied().map(to_node).collect())
+            .collect(),
         voters: voters.into_iter().collect(),
         documents,
         servers: core

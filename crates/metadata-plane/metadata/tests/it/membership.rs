@@ -138,6 +138,32 @@ async fn a_draining_server_regains_its_vote_when_it_is_active() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_draining_server_keeps_its_vote_while_the_majority_depends_on_it() {
+    let mut three = three().await;
+    let leader = three.leader().await;
+    let (dead, draining) = ((leader + 1) % 3, three.joined[(leader + 2) % 3].node);
+    let client = three.clients[leader].clone();
+    let mut nodes = (*client.view().nodes).clone();
+    nodes.nodes.get_mut(&draining).unwrap().state = NodeState::Draining;
+    // The leader has heard from the dead server a moment ago.
+    three.nodes.remove(dead).kill().await;
+    client.commit(Txn::new().replace(&nodes)).await.unwrap();
+    for number in 0..20 {
+        let txn = Txn::new().put("key", number.to_string());
+        soon("a commit", client.commit(txn)).await.unwrap();
+    }
+
+    let (name, seeds) = (format!("n{}", dead + 1), options(&three.addresses));
+    let back = Node::start(&name, three.directories[dead].path(), port().await, seeds).await;
+    back.join().await;
+    three.nodes.push(back);
+    until("the vote leaves", &three.nodes, |status| {
+        status.voters.len() == 2 && status.learners == [draining]
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_founder_with_a_new_directory_does_not_elect_itself_while_it_replays_the_log() {
     let directories = [(); 4].map(|()| TempDir::new().unwrap());
     let ports = ports::<3>().await;
