@@ -1,11 +1,13 @@
 //! `abidectl nodes drain`, `undrain` and `remove`, and the votes of metadata servers.
 //!
-//! Start at [`run`]. It shows the plans of the node, asks for confirmation, and makes the changes.
+//! Start at [`run`]. It shows the plan of the node, asks for confirmation, and makes the change.
 
 use std::time::Duration;
 
 use abide_rpc::proto::operations::change_node::Change;
-use abide_rpc::proto::operations::{ChangeNode, ChangeNodeReply, GetHoldings, Holdings, Obstacle};
+use abide_rpc::proto::operations::{
+    ChangeNode, ChangeNodeReply, GetHoldings, Holdings, NodePlan, Obstacle,
+};
 use abide_terminal::note;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -49,39 +51,37 @@ pub(crate) async fn run(
     request: Request,
     cli: &Cli,
 ) -> Result<String, Failure> {
-    let mut due = Vec::new();
-    for name in names.iter() {
-        let reply = ask(node, name, request, true).await?;
-        let plan = reply.plan.clone().unwrap_or_default();
-        if plan.nothing_to_do {
-            for line in &plan.lines {
-                note!("{line}");
-            }
-        } else {
-            due.push((name, reply, plan.lines));
-        }
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let (parts, effects) = ask(node, &names, request, true).await?;
+    let (unchanged, due): (Vec<_>, Vec<_>) = (parts.into_iter())
+        .partition(|part| part.plan.as_ref().is_some_and(|plan| plan.nothing_to_do));
+    let lines = |part: &NodePlan| part.plan.clone().unwrap_or_default().lines;
+    for line in unchanged.iter().flat_map(lines) {
+        note!("{line}");
     }
     match request.change {
         // A removal cannot be undone, so each node needs its own confirmation.
         Change::Remove => {
-            for (_, reply, lines) in &due {
-                confirm(lines, &Answer::Word(reply.name.clone()), cli.yes)?;
+            let mut effects = effects;
+            for part in &due {
+                let plan = [lines(part), std::mem::take(&mut effects)].concat();
+                confirm(&plan, &Answer::Word(part.name.clone()), cli.yes)?;
             }
         }
         _ if due.is_empty() => {}
         _ => {
-            let lines: Vec<String> = due.iter().flat_map(|(.., lines)| lines.clone()).collect();
-            confirm(&lines, &Answer::Yes, cli.yes)?;
+            let plan: Vec<String> = due.iter().flat_map(lines).chain(effects).collect();
+            confirm(&plan, &Answer::Yes, cli.yes)?;
         }
     }
-    for (name, ..) in &due {
-        ask(node, name, request, false).await?;
+    if !due.is_empty() {
+        ask(node, &names, request, false).await?;
     }
     if request.change == Change::Remove {
-        return Ok(removed(due.iter().map(|(_, reply, _)| reply), cli.json));
+        return Ok(removed(due.iter(), cli.json));
     }
     let mut outcomes = Vec::new();
-    for name in names.iter() {
+    for name in names {
         let holdings = match request.wait {
             Some(limit) => follow(node, name, limit).await?,
             None => holdings(node, name).await?,
@@ -97,19 +97,37 @@ pub(crate) async fn run(
         .collect())
 }
 
+/// Plans or makes the change of all nodes in one request. Returns the part of each node, and the effects of the whole change.
+///
+/// A server of version 0.3 or earlier handles only the first node of a request, so it gets one request for each node.
 async fn ask(
     node: &Node,
-    name: &str,
+    mut names: &[&str],
     request: Request,
     dry_run: bool,
-) -> Result<ChangeNodeReply, Failure> {
-    let message = ChangeNode {
-        node: name.to_owned(),
-        change: request.change.into(),
-        force: request.force,
-        dry_run,
-    };
-    node.reply(node.operations().node(message).await)
+) -> Result<(Vec<NodePlan>, Vec<String>), Failure> {
+    let mut parts = Vec::new();
+    while let [first, further @ ..] = names {
+        let message = ChangeNode {
+            node: (*first).to_owned(),
+            further_nodes: further.iter().map(|name| (*name).to_owned()).collect(),
+            change: request.change.into(),
+            force: request.force,
+            dry_run,
+        };
+        let reply: ChangeNodeReply = node.reply(node.operations().node(message).await)?;
+        if !reply.nodes.is_empty() {
+            parts.extend(reply.nodes);
+            return Ok((parts, reply.effects));
+        }
+        parts.push(NodePlan {
+            node: reply.node,
+            name: reply.name,
+            plan: reply.plan,
+        });
+        names = further;
+    }
+    Ok((parts, Vec::new()))
 }
 
 async fn holdings(node: &Node, name: &str) -> Result<Holdings, Failure> {
@@ -214,7 +232,7 @@ fn object(held: &Holdings) -> Value {
     })
 }
 
-fn removed<'a>(nodes: impl Iterator<Item = &'a ChangeNodeReply>, json: bool) -> String {
+fn removed<'a>(nodes: impl Iterator<Item = &'a NodePlan>, json: bool) -> String {
     if json {
         return json_lines(nodes.map(
             |reply| json!({ "node": node(reply.node), "name": reply.name, "state": "removed" }),

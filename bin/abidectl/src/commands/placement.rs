@@ -75,7 +75,7 @@ pub(crate) async fn placement(
                 named(&request.partitions),
                 replicas.join(" ")
             );
-            confirm(&[plan], &Answer::Yes, cli.yes)?;
+            confirm_reassignment(asked, &request, plan, cli).await?;
             reassign(asked, request).await?;
             which.numbers()
         }
@@ -130,9 +130,24 @@ pub(crate) async fn reconfigure(
         plan.push_str(&format!(", led by {}", request.leader));
     }
     plan.push('.');
-    confirm(&[plan], &Answer::Yes, cli.yes)?;
+    confirm_reassignment(asked, &request, plan, cli).await?;
     let done = reassign(asked, request).await?;
     Ok(show_reassigned(&done, cli.json))
+}
+
+/// Shows `plan` with the warnings of the server, and asks for confirmation.
+async fn confirm_reassignment(
+    asked: &Node,
+    request: &Reassign,
+    plan: String,
+    cli: &Cli,
+) -> Result<(), Failure> {
+    let warnings = match asked.operations().plan_reassignment(request.clone()).await {
+        // A server of version 0.3 or earlier checks the request only when it makes the change.
+        Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
+        answer => asked.reply(answer)?.lines,
+    };
+    confirm(&[vec![plan], warnings].concat(), &Answer::Yes, cli.yes)
 }
 
 fn named(partitions: &[u32]) -> String {

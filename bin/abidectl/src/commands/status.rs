@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use abide_input::duration;
-use abide_rpc::proto::cluster::{ClusterStatus, Moves, Problem};
+use abide_rpc::proto::cluster::{ClusterStatus, Moves, Problem, Tolerance};
 use serde_json::{Value, json};
 
 use crate::cli::Sort;
@@ -81,6 +81,9 @@ fn objects(cluster: &ClusterStatus, extra: bool) -> Vec<Value> {
     if let Some(age) = cluster.last_backup_age_ms {
         object["last_backup_age_ms"] = age.into();
     }
+    if let Some(Tolerance { nodes, zones, .. }) = cluster.tolerance {
+        object["tolerance"] = json!({ "nodes": nodes, "zones": zones });
+    }
     if let Some(moves) = &cluster.moves {
         object["moves"] = json!({
             "replicas_copying": moves.replicas_copying,
@@ -125,6 +128,7 @@ fn page(cluster: &ClusterStatus, extra: bool) -> String {
         cluster.nodes.len(),
         or_dash(leader),
     );
+    text.extend(cluster.tolerance.map(tolerance));
     text.extend(cluster.moves.as_ref().and_then(progress));
     if let Some(age) = cluster.last_backup_age_ms {
         let age = duration::format(Duration::from_secs(age / 1000));
@@ -152,6 +156,19 @@ fn page(cluster: &ClusterStatus, extra: bool) -> String {
         text.push_str(&partitions::replicas(cluster, Sort::Partition, false));
     }
     text
+}
+
+/// The line that says how many nodes and zones can fail now.
+fn tolerance(Tolerance { nodes, zones, .. }: Tolerance) -> String {
+    let (nodes, zones) = match (nodes as usize, zones.map(|zones| zones as usize)) {
+        (0, _) => return "no node and no zone can fail now\n".to_owned(),
+        (nodes, zones) => (count(nodes, "node"), zones),
+    };
+    match zones {
+        None => format!("{nodes} can fail now; the zones are unknown\n"),
+        Some(0) => format!("{nodes} can fail now, but no zone\n"),
+        Some(zones) => format!("{nodes} or {} can fail now\n", count(zones, "zone")),
+    }
 }
 
 /// The line about growing and shrinking, unless the cluster is balanced.
@@ -275,6 +292,36 @@ mod tests {
         .assert_eq(&lines.concat());
         let object: Value = serde_json::from_str(&shown(8, 40, 15, true)).unwrap();
         assert_eq!(object["moves"]["replicas_waiting"], 40);
+    }
+
+    #[test]
+    fn one_line_says_how_many_nodes_and_zones_can_fail() {
+        let shown = |nodes, zones, json| {
+            let tolerance = Some(Tolerance {
+                serves: true,
+                nodes,
+                zones,
+            });
+            text(show(
+                &ClusterStatus {
+                    tolerance,
+                    ..judged()
+                },
+                false,
+                json,
+            ))
+        };
+        let lines = [(0, None), (1, None), (2, Some(0)), (2, Some(1))].map(|(nodes, zones)| {
+            format!("{}\n", shown(nodes, zones, false).lines().nth(2).unwrap())
+        });
+        expect![[r#"
+            no node and no zone can fail now
+            1 node can fail now; the zones are unknown
+            2 nodes can fail now, but no zone
+            2 nodes or 1 zone can fail now
+        "#]]
+        .assert_eq(&lines.concat());
+        assert!(shown(1, None, true).contains(r#""tolerance":{"nodes":1,"zones":null}"#));
     }
 
     #[test]

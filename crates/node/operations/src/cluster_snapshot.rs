@@ -1,16 +1,18 @@
 //! A copy of the cluster's metadata and health, on which operators' requests are checked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::Pin;
 use std::sync::Arc;
 
 use abide_controller::Health;
-use abide_log::LogChain;
 use abide_metadata::{
     ClusterDocument, NodeEntry, NodeState as MembershipState, Nodes, PartitionRules,
-    PartitionTable, View, keys,
+    PartitionTable, View,
 };
+use abide_node_status::outline::outline;
+use abide_node_status::peer_calls::{NodeStatuses, describe_members};
 use abide_node_status::state::{Member, NodeState};
+use abide_node_status::survival::{self, Chains, Forecast, ForecastInput, Layout};
+use abide_rpc::proto::cluster::ClusterStatus;
 use abide_types::{NodeId, PartitionId, Role};
 
 use super::error::OperationError;
@@ -22,40 +24,78 @@ pub(crate) struct ClusterSnapshot {
     pub(crate) nodes: Arc<Nodes>,
     pub(crate) table: Arc<PartitionTable>,
     pub(crate) rules: Arc<PartitionRules>,
-    pub(crate) chains: BTreeMap<PartitionId, LogChain>,
+    pub(crate) chains: Arc<Chains>,
     pub(crate) health: BTreeMap<NodeId, Health>,
-    /// The voting metadata servers.
-    pub(crate) voters: BTreeSet<NodeId>,
+    /// What the nodes have answered a moment ago. A node that has just failed is still healthy, but has no answer here.
+    pub(crate) statuses: Arc<NodeStatuses>,
+    /// The maximum number of metadata voters, as this node is configured.
+    pub(crate) voters_max: usize,
 }
 
 impl ClusterSnapshot {
-    /// Copies this node's current view.
+    /// Asks all nodes for their status, and copies this node's view.
     pub(crate) async fn take(state: &NodeState, member: &Member) -> Self {
-        let voters = voters(state, member).await;
-        Self::of(
-            &member.metadata.view(),
-            member.controller.health().borrow().as_ref().clone(),
-            voters,
-        )
+        let statuses = Arc::new(describe_members(member, false).await);
+        Self {
+            statuses,
+            ..Self::without_statuses(state, member)
+        }
     }
 
-    fn of(view: &View, health: BTreeMap<NodeId, Health>, voters: BTreeSet<NodeId>) -> Self {
-        let partitions = view.partition_table.partitions.keys();
-        let chain = |partition: &PartitionId| {
-            let stored = view.raw(&keys::log(*partition))?;
-            // An invalid chain is logged by the status of logs.
-            let chain = LogChain::from_json(&stored.value).ok()?;
-            Some((*partition, chain))
+    /// Copies this node's view, for requests that do not depend on what the cluster survives.
+    pub(crate) fn without_statuses(state: &NodeState, member: &Member) -> Self {
+        let observed = Self {
+            health: member.controller.health().borrow().as_ref().clone(),
+            voters_max: state.config.metadata_server.max_voters.into(),
+            ..Self::default()
         };
+        observed.with_view(&member.metadata.view())
+    }
+
+    /// The same observations with the documents of `view`.
+    pub(crate) fn with_view(&self, view: &View) -> Self {
         Self {
             document: view.cluster.clone().unwrap_or_default(),
             nodes: Arc::clone(&view.nodes),
             table: Arc::clone(&view.partition_table),
             rules: Arc::clone(&view.partition_rules),
-            chains: partitions.filter_map(chain).collect(),
-            health,
-            voters,
+            chains: Arc::new(survival::chains(view)),
+            ..self.clone()
         }
+    }
+
+    /// The input of the function that says what the cluster survives now.
+    pub(crate) fn layout(&self) -> Layout {
+        Layout::of(&self.status(), &self.chains)
+    }
+
+    /// Where the cluster ends up with these documents, according to [`Forecast::of`] or [`Forecast::of_voters`].
+    pub(crate) fn forecast(&self, predict: fn(ForecastInput<'_>) -> Forecast) -> Forecast {
+        predict(ForecastInput {
+            status: &self.status(),
+            chains: &self.chains,
+            nodes: &self.nodes,
+            rules: &self.rules,
+            health: &self.health,
+            voters_max: self.voters_max,
+        })
+    }
+
+    fn status(&self) -> ClusterStatus {
+        let statuses = NodeStatuses::clone(&self.statuses);
+        outline(
+            &self.document,
+            &self.nodes,
+            &self.table,
+            &self.health,
+            statuses,
+        )
+    }
+
+    /// The metadata servers that vote. During a change of the voters, these are the old and the new ones.
+    pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
+        let sets = survival::voter_sets(self.statuses.values().flatten());
+        sets.into_iter().flat_map(|set| set.nodes).collect()
     }
 
     /// Finds a node by id (`N1`, `1`) or by name.
@@ -144,21 +184,4 @@ pub(crate) fn can_hold_replicas(entry: &NodeEntry) -> bool {
     [Role::Worker, Role::LogServer]
         .iter()
         .all(|role| entry.roles.contains(role))
-}
-
-/// The voters that the local metadata server knows. Without one, the voters that the server with the latest term names.
-async fn voters(state: &NodeState, member: &Member) -> BTreeSet<NodeId> {
-    if let Some(server) = state.server.get() {
-        return server.status().voters.into_iter().collect();
-    }
-    // Boxed, because the futures of the metadata client nest too deeply for the compiler.
-    let servers: Pin<Box<dyn Future<Output = _> + Send + '_>> = Box::pin(member.metadata.servers());
-    let latest = servers
-        .await
-        .into_iter()
-        .filter_map(|(_, status)| status.ok())
-        .max_by_key(|status| status.term);
-    latest
-        .map(|status| status.voters.into_iter().collect())
-        .unwrap_or_default()
 }

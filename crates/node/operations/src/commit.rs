@@ -1,13 +1,15 @@
 //! Reads and changes documents of the metadata. Changes use compare-and-set.
 //!
-//! Start at [`change`]. Changes of several documents repeat [`commit`] up to [`MAX_ATTEMPTS`] times.
+//! Start at [`change`] for one document, and at `apply` for a change that depends on the state of the cluster.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_metadata::{CommitError, Document, Metadata, Txn, Versioned};
 use abide_types::NodeId;
 
+use super::cluster_snapshot::ClusterSnapshot;
 use super::error::OperationError;
 
 /// How often a change is tried before an operator has to repeat it.
@@ -53,23 +55,79 @@ pub async fn change<D: Document>(
     Err(OperationError::Contended)
 }
 
-/// Commits a transaction. Returns `false` if a document has another version than the transaction expects.
-pub async fn commit(metadata: &Metadata, txn: Txn) -> Result<bool, OperationError> {
-    let commit: Boxed<'_, _> = Box::pin(metadata.commit(txn));
-    match commit.await {
-        Ok(version) => {
-            let visible: Boxed<'_, _> = Box::pin(metadata.view_at_least(version, VIEW_TIMEOUT));
-            // The change is committed even if this node's view is late.
-            let _ = visible.await;
-            Ok(true)
-        }
-        Err(CommitError::Conflict { .. }) => Ok(false),
-        Err(error) => Err(OperationError::Commit(error)),
-    }
+/// The result of planning a command.
+pub(crate) struct Planned<T> {
+    pub(crate) reply: T,
+    /// The snapshot with the changed documents. `None` for a dry run, and if there is nothing to change.
+    pub(crate) after: Option<ClusterSnapshot>,
 }
 
-/// Removes a node from the voters, then from the cluster.
-pub(crate) async fn remove_node(metadata: &Metadata, node: NodeId) -> Result<(), OperationError> {
+/// Plans a command and commits all documents that it has changed in one transaction.
+///
+/// The transaction requires that the nodes and the replication are still those that `plan` has judged. Otherwise two
+/// operators could each drain one of the last two spare nodes. After a conflict, `plan` runs again with the new documents.
+pub(crate) async fn apply<T>(
+    cluster: &ClusterSnapshot,
+    metadata: &Metadata,
+    plan: impl Fn(&ClusterSnapshot) -> Result<Planned<T>, OperationError>,
+) -> Result<T, OperationError> {
+    let mut before = cluster.clone();
+    for _ in 0..MAX_ATTEMPTS {
+        let Planned { reply, after } = plan(&before)?;
+        let Some(after) = after else {
+            return Ok(reply);
+        };
+        if commit(metadata, transaction(&before, &after)).await? {
+            return Ok(reply);
+        }
+        before = before.with_view(&metadata.view());
+    }
+    Err(OperationError::Contended)
+}
+
+/// The controller changes the partition table all the time during moves, so its version counts only if the command writes it.
+fn transaction(before: &ClusterSnapshot, after: &ClusterSnapshot) -> Txn {
+    fn write<D: Document + PartialEq>(txn: Txn, before: &Arc<D>, after: &Arc<D>) -> Txn {
+        match before == after {
+            true => txn,
+            false => txn.replace(&**after),
+        }
+    }
+    fn require<D: Document + PartialEq>(txn: Txn, before: &Arc<D>, after: &Arc<D>) -> Txn {
+        match before == after {
+            true => txn.expect(D::KEY, before.version()),
+            false => txn.replace(&**after),
+        }
+    }
+    let txn = require(Txn::new(), &before.nodes, &after.nodes);
+    let txn = require(txn, &before.document, &after.document);
+    let txn = write(txn, &before.table, &after.table);
+    write(txn, &before.rules, &after.rules)
+}
+
+/// Commits a transaction. Returns `false` if a document has another version than the transaction expects. In both cases, it
+/// waits until this node's view has the version that decided.
+pub async fn commit(metadata: &Metadata, txn: Txn) -> Result<bool, OperationError> {
+    let commit: Boxed<'_, _> = Box::pin(metadata.commit(txn));
+    let (version, is_committed) = match commit.await {
+        Ok(version) => (version, true),
+        Err(CommitError::Conflict { actual, .. }) => (actual, false),
+        Err(error) => return Err(OperationError::Commit(error)),
+    };
+    wait_for_view(metadata, version).await;
+    Ok(is_committed)
+}
+
+/// Waits a few seconds until this node's view has `version`. A late view is harmless, because transactions check versions.
+pub(crate) async fn wait_for_view(metadata: &Metadata, version: u64) {
+    let visible: Boxed<'_, _> = Box::pin(metadata.view_at_least(version, VIEW_TIMEOUT));
+    let _ = visible.await;
+}
+
+/// Waits until a removed node has lost its metadata vote. The leader of the metadata plane takes the vote in any case.
+pub(crate) async fn wait_for_vote_removal(metadata: &Metadata, node: NodeId) {
     let removal: Boxed<'_, _> = Box::pin(metadata.remove_node(node));
-    removal.await.map_err(OperationError::Remove)
+    if let Err(error) = removal.await {
+        tracing::warn!(%node, %error, "a removed node still has its metadata vote");
+    }
 }

@@ -1,34 +1,39 @@
 //! Shows and changes the cluster's replication settings.
 //!
-//! Start at [`show`] and [`change`]. Both list the partitions that do not match the settings yet.
+//! Start at [`show`] and [`change`]. Both list the partitions that do not survive yet what the settings promise.
+//! `abidectl config set --wait` returns when that list is empty.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use abide_metadata::{ClusterDocument, Metadata, PartitionTable, Replication, Txn};
+use abide_metadata::{Metadata, Replication};
+use abide_node_status::survival::{Forecast, Layout};
 use abide_rpc::proto::operations::{self as wire, ClusterConfig, SetConfig, SetConfigReply};
 use abide_types::PartitionId;
 
 use super::cluster_snapshot::ClusterSnapshot;
-use super::commit;
+use super::commit::{self, Planned};
+use super::effects::Effects;
 use super::error::OperationError;
+use super::wording::{list_nodes, list_partitions};
 
 /// The maximum number of replicas. More cost throughput without a practical gain in safety.
 const MAX_REPLICAS: u32 = 17;
 
 /// The settings, the partitions that do not match them yet, and the reasons.
 pub(crate) fn show(cluster: &ClusterSnapshot) -> ClusterConfig {
-    describe(cluster, &cluster.document)
-}
-
-fn describe(cluster: &ClusterSnapshot, document: &ClusterDocument) -> ClusterConfig {
+    let (document, layout) = (&cluster.document, cluster.layout());
+    let unreconciled = unreconciled(cluster, &layout);
+    let mut problems = problems(cluster, &layout);
+    problems.extend(missing_nodes(cluster, &layout, &unreconciled));
     ClusterConfig {
         cluster_name: document.name.clone(),
         partitions: document.partitions.into(),
         replication: Some(to_wire(document.replication)),
         state_machine: document.state_machine_in_force(),
         features: document.features.iter().cloned().collect(),
-        unreconciled: unreconciled(cluster, document.replication),
-        problems: problems(cluster, document.replication),
+        unreconciled: unreconciled.iter().map(|it| it.0.into()).collect(),
+        problems,
         version: document.version,
     }
 }
@@ -39,55 +44,48 @@ pub(crate) async fn change(
     metadata: &Metadata,
     request: &SetConfig,
 ) -> Result<SetConfigReply, OperationError> {
-    let wanted = request
-        .replication
-        .as_ref()
-        .ok_or(OperationError::Missing("a change"))?;
-    let wanted = from_wire(wanted)?;
-    check(cluster, wanted)?;
-    let before = ClusterDocument::clone(&cluster.document);
-    let mut after = before.clone();
-    after.replication = wanted;
+    // The client may have read the expected version from a node whose view is ahead of this one.
+    commit::wait_for_view(metadata, request.expected_version).await;
+    let cluster = &cluster.with_view(&metadata.view());
+    let mut reply = commit::apply(cluster, metadata, |cluster| plan(cluster, request)).await?;
     if !request.dry_run {
-        after = replace(metadata, wanted, request.expected_version).await?;
+        // The committed document has a new version.
+        reply.after = Some(show(&cluster.with_view(&metadata.view())));
     }
-    Ok(SetConfigReply {
-        before: Some(describe(cluster, &before)),
-        after: Some(describe(cluster, &after)),
-        notes: notes(before.replication, wanted),
-    })
+    Ok(reply)
 }
 
-async fn replace(
-    metadata: &Metadata,
-    wanted: Replication,
-    expected: u64,
-) -> Result<ClusterDocument, OperationError> {
-    for _ in 0..commit::MAX_ATTEMPTS {
-        let mut document: ClusterDocument = commit::load(metadata).await?;
-        if expected != 0 && document.version != expected {
-            return Err(OperationError::Version {
-                key: "cluster".to_owned(),
-                expected,
-                actual: document.version,
-            });
-        }
-        if document.replication == wanted {
-            return Ok(document);
-        }
-        let mut table: PartitionTable = commit::load(metadata).await?;
-        // Entries of earlier versions use the configured quorum. Store the old value in them before it changes.
-        for entry in table.partitions.values_mut() {
-            let quorum = entry.quorum(document.replication);
-            entry.write_quorum = u8::try_from(quorum).unwrap_or(u8::MAX);
-        }
-        document.replication = wanted;
-        let txn = Txn::new().replace(&document).replace(&table);
-        if commit::commit(metadata, txn).await? {
-            return commit::load(metadata).await;
-        }
+fn plan(
+    cluster: &ClusterSnapshot,
+    request: &SetConfig,
+) -> Result<Planned<SetConfigReply>, OperationError> {
+    let wanted = request.replication.as_ref();
+    let wanted = from_wire(wanted.ok_or(OperationError::Missing("a change"))?)?;
+    check(cluster, wanted)?;
+    let (expected, actual) = (request.expected_version, cluster.document.version);
+    if !request.dry_run && expected != 0 && expected != actual {
+        let key = "cluster".to_owned();
+        return Err(OperationError::Version {
+            key,
+            expected,
+            actual,
+        });
     }
-    Err(OperationError::Contended)
+    let (current, mut after) = (cluster.document.replication, cluster.clone());
+    Arc::make_mut(&mut after.document).replication = wanted;
+    // Entries of earlier versions use the configured quorum. Store the old value in them before it changes.
+    for entry in Arc::make_mut(&mut after.table).partitions.values_mut() {
+        entry.write_quorum = u8::try_from(entry.quorum(current)).unwrap_or(u8::MAX);
+    }
+    let mut notes = notes(current, wanted);
+    notes.extend(Effects::of(cluster, &after).check()?);
+    let reply = SetConfigReply {
+        before: Some(show(cluster)),
+        after: Some(show(&after)),
+        notes,
+    };
+    let after = (!request.dry_run && current != wanted).then_some(after);
+    Ok(Planned { reply, after })
 }
 
 fn check(cluster: &ClusterSnapshot, wanted: Replication) -> Result<(), OperationError> {
@@ -159,43 +157,63 @@ fn replica_counts(cluster: &ClusterSnapshot, replication: Replication) -> (usize
     (wanted, wanted.min(nodes))
 }
 
-/// The partitions that do not match the settings yet.
-fn unreconciled(cluster: &ClusterSnapshot, replication: Replication) -> Vec<u32> {
+/// The partitions that do not survive yet what the settings promise.
+///
+/// The placement alone does not show that. Each replica must have a complete copy on its disk, the segment with the new write
+/// quorum must exist, and the metadata plane must have the voters that a failover needs.
+fn unreconciled(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<PartitionId> {
+    let replication = cluster.document.replication;
     let (_, count) = replica_counts(cluster, replication);
-    let quorum = replication.quorum_of(count);
-    let partitions = (0..cluster.document.partitions).map(PartitionId);
-    let open = partitions.filter(|partition| {
-        let Some(entry) = cluster.table.partitions.get(partition) else {
-            return true;
-        };
-        let settled = entry.next.is_empty()
-            && entry.replicas.len() == count
-            && entry.quorum(replication) == quorum;
-        !settled || spread_problem(cluster, replication, entry.replicas.iter().copied()).is_some()
-    });
-    open.map(|partition| partition.0.into()).collect()
-}
-
-/// Whether the replicas of a partition are in too few regions or zones.
-fn spread_problem(
-    cluster: &ClusterSnapshot,
-    replication: Replication,
-    replicas: impl Iterator<Item = abide_types::NodeId> + Clone,
-) -> Option<&'static str> {
-    let places = |place: fn(&str) -> &str| {
-        let located = replicas.clone().filter_map(|node| {
-            let location = cluster.nodes.get(node)?.location.as_str();
-            (!location.is_empty()).then(|| place(location))
-        });
-        located.collect::<BTreeSet<_>>().len()
+    let survival = layout.survival();
+    let possible = cluster.forecast(Forecast::of_voters).layout.survival();
+    let (metadata, possible) = (survival.metadata.tolerance, possible.metadata.tolerance);
+    let is_reconciled = |id: &PartitionId| {
+        let (entry, judged) = (
+            cluster.table.partitions.get(id)?,
+            survival.partitions.get(id)?,
+        );
+        let spread = layout.spread(entry.replicas.iter().copied());
+        let promised = judged.verdict.tolerance.and(possible);
+        Some(
+            entry.next.is_empty()
+                && entry.replicas.len() == count
+                && entry.quorum(replication) == replication.quorum_of(count)
+                && usize::from(replication.zones) <= spread.zones
+                && usize::from(replication.regions) <= spread.regions
+                && cluster.chains.get(id)?.epoch() == entry.epoch
+                && judged.flushed_copies == count
+                && promised.and(metadata) == promised,
+        )
     };
-    if places(region) < usize::from(replication.regions) {
-        return Some("regions");
-    }
-    (places(zone) < usize::from(replication.zones)).then_some("zones")
+    let partitions = (0..cluster.document.partitions).map(PartitionId);
+    partitions
+        .filter(|id| is_reconciled(id) != Some(true))
+        .collect()
 }
 
-fn problems(cluster: &ClusterSnapshot, replication: Replication) -> Vec<String> {
+/// Names the nodes whose return the `unreconciled` partitions wait for.
+fn missing_nodes(
+    cluster: &ClusterSnapshot,
+    layout: &Layout,
+    unreconciled: &[PartitionId],
+) -> Option<String> {
+    let (mut nodes, mut partitions) = (BTreeSet::new(), BTreeSet::new());
+    for id in unreconciled {
+        let entry = cluster.table.partitions.get(id).into_iter();
+        let replicas = entry.flat_map(|entry| entry.replicas.iter().chain(&entry.next));
+        for node in replicas.filter(|node| !layout.answers(**node)) {
+            nodes.insert(*node);
+            partitions.insert(*id);
+        }
+    }
+    (!nodes.is_empty()).then(|| {
+        let (partitions, nodes) = (list_partitions(partitions), list_nodes(nodes));
+        format!("Replicas of {partitions} are on nodes that do not answer: {nodes}. Start or remove these nodes.")
+    })
+}
+
+fn problems(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<String> {
+    let replication = cluster.document.replication;
     let mut problems = Vec::new();
     let (wanted, count) = replica_counts(cluster, replication);
     if replication.replicas > 0 && count < wanted {
@@ -203,16 +221,14 @@ fn problems(cluster: &ClusterSnapshot, replication: Replication) -> Vec<String> 
             "Only {count} nodes can hold replicas, so each partition has {count} replicas instead of {wanted}. Start more nodes with the roles worker and log-server."
         ));
     }
-    let places = |place: fn(&str) -> &str| {
-        let located = cluster
-            .replica_nodes()
-            .map(|(_, entry)| entry.location.as_str())
-            .filter(|location| !location.is_empty());
-        located.map(place).collect::<BTreeSet<_>>().len()
-    };
+    let available = layout.spread(cluster.replica_nodes().map(|(node, _)| node));
     let spreads = [
-        ("regions", usize::from(replication.regions), places(region)),
-        ("zones", usize::from(replication.zones), places(zone)),
+        (
+            "regions",
+            usize::from(replication.regions),
+            available.regions,
+        ),
+        ("zones", usize::from(replication.zones), available.zones),
     ];
     for (what, wanted, there) in spreads {
         if there < wanted {
@@ -243,18 +259,77 @@ fn notes(before: Replication, after: Replication) -> Vec<String> {
     notes
 }
 
-fn region(location: &str) -> &str {
-    location.split('.').next().unwrap_or_default()
-}
-
-fn zone(location: &str) -> &str {
-    location
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use crate::samples::{cluster, kill, place, set_progress, set_replication, set_voters};
+
+    /// The notes or the error of a change to `replicas` and `write_quorum`.
+    fn set(cluster: &ClusterSnapshot, replicas: u32, write_quorum: u32) -> String {
+        let request = SetConfig {
+            replication: Some(wire::Replication {
+                replicas,
+                write_quorum,
+                ..wire::Replication::default()
+            }),
+            ..SetConfig::default()
+        };
+        plan(cluster, &request)
+            .map_or_else(|error| error.to_string(), |it| it.reply.notes.join("\n"))
+    }
+
+    #[test]
+    fn a_partition_is_reconciled_when_all_copies_are_on_their_disks() {
+        let mut cluster = cluster(3);
+        place(&mut cluster, &[1, 2, 3], &[(1, &[1]), (2, &[1, 2, 3])]);
+        assert_eq!(show(&cluster).unreconciled, [0; 0]);
+        // The records up to 19 are only in the log of N1.
+        for (applied, durable, left) in [(12, 12, 1), (999, 12, 1), (999, 19, 0)] {
+            set_progress(&mut cluster, 3, applied, durable);
+            assert_eq!(
+                show(&cluster).unreconciled.len(),
+                left,
+                "{applied} {durable}"
+            );
+        }
+        kill(&mut cluster, 2);
+        let shown = show(&cluster);
+        assert_eq!(shown.unreconciled, [0]);
+        assert!(shown.problems[0].contains("nodes that do not answer: N2."));
+    }
+
+    #[test]
+    fn a_partition_is_not_reconciled_before_its_new_segment_and_the_metadata_voters_exist() {
+        let mut cluster = cluster(3);
+        set_voters(&mut cluster, &[1]);
+        assert_eq!(show(&cluster).unreconciled, [0]);
+        cluster.voters_max = 1;
+        assert_eq!(show(&cluster).unreconciled, [0; 0]);
+        for entry in Arc::make_mut(&mut cluster.table).partitions.values_mut() {
+            entry.epoch = entry.epoch.next();
+        }
+        assert_eq!(show(&cluster).unreconciled, [0]);
+    }
+
+    #[test]
+    fn a_change_warns_before_it_lowers_the_tolerance_and_never_stops_a_partition() {
+        let mut cluster = cluster(3);
+        let warning = "Warning: partition 0 will survive the failure of 0 nodes instead of 1.";
+        assert_eq!(set(&cluster, 3, 3), warning);
+        // With a quorum of one, a takeover needs all replicas.
+        assert!(set(&cluster, 3, 1).ends_with(warning));
+        kill(&mut cluster, 3);
+        assert!(set(&cluster, 3, 3).starts_with("the change would stop partition 0,"));
+    }
+
+    #[test]
+    fn more_replicas_need_no_warning() {
+        let mut cluster = cluster(3);
+        set_replication(&mut cluster, 1, 1);
+        place(&mut cluster, &[1], &[(1, &[1])]);
+        assert!(set(&cluster, 3, 2).ends_with("shows the progress."));
+    }
 
     fn parsed(numbers: [u32; 4]) -> Result<Replication, String> {
         let [replicas, write_quorum, zones, regions] = numbers;

@@ -47,7 +47,7 @@ impl Drain<'_> {
         let Some(entry) = self.cluster.table.partitions.get(&partition) else {
             return obstacle("the partition is not placed on any node yet");
         };
-        if !entry.replicas.contains(&self.node) {
+        if !entry.replicas.contains(&self.node) && !entry.next.contains(&self.node) {
             return self.segment_obstacles(partition, &entry.replicas);
         }
         let rule = self.cluster.rules.partitions.get(&partition);
@@ -96,7 +96,11 @@ impl Drain<'_> {
             return obstacle(behind, format!("{node} is {behind} records behind"));
         }
         let open = self.cluster.chains.get(&partition)?.last()?;
-        if open.storage(node).is_none() {
+        let votes = (self.cluster.table.partitions.get(&partition)?.replicas).contains(&node);
+        if !votes && status.stalled_ms.is_some() {
+            return obstacle(behind, format!("{node} is still copying the partition"));
+        }
+        if votes && open.storage(node).is_none() {
             let what = format!("the log server of {node} does not store the open segment yet");
             return obstacle(0, what);
         }

@@ -1,6 +1,6 @@
 //! Why an operator's request is rejected, and what the operator can do about it.
 
-use abide_metadata::{CommitError, DocumentError, MetadataError, RemoveError};
+use abide_metadata::{CommitError, DocumentError, MetadataError};
 use abide_partition_client::api::RouteError;
 use abide_types::{NodeId, PartitionId, error_chain};
 use tonic::metadata::MetadataValue;
@@ -22,9 +22,11 @@ pub enum OperationError {
     UnknownPartition { partition: u32, partitions: u16 },
     #[error("the request lacks {0}")]
     Missing(&'static str),
-    #[error("without {node}, only {left} nodes can hold replicas, but a write requires {quorum}")]
+    #[error("the change would stop {what}, because too few of the remaining nodes work")]
+    WouldStop { what: String },
+    #[error("without {nodes}, only {left} nodes can hold replicas, but a write requires {quorum}")]
     TooFewNodes {
-        node: NodeId,
+        nodes: String,
         left: usize,
         quorum: usize,
         forcible: bool,
@@ -38,15 +40,11 @@ pub enum OperationError {
         alive: bool,
     },
     #[error(
-        "removing {node} could lose records of log {partition}: {gone} of the {replicas} replicas of its segment of epoch {epoch} would be gone, and some records may be on only {quorum}"
+        "removing {nodes} could lose records of log {partition}: the other nodes that answer may not have all of them"
     )]
-    QuorumAtRisk {
-        node: NodeId,
+    RecordsAtRisk {
+        nodes: String,
         partition: PartitionId,
-        epoch: u64,
-        gone: usize,
-        replicas: usize,
-        quorum: usize,
     },
     #[error("{node} is the only voting metadata server")]
     LastVoter { node: NodeId },
@@ -129,8 +127,6 @@ pub enum OperationError {
     Metadata(#[from] MetadataError),
     #[error("cannot commit the change")]
     Commit(#[source] CommitError),
-    #[error("cannot remove the node")]
-    Remove(#[source] RemoveError),
 }
 
 impl OperationError {
@@ -146,7 +142,8 @@ impl OperationError {
             | Self::TooFewNodes { .. }
             | Self::NotDrained { .. }
             | Self::StillHolds { .. }
-            | Self::QuorumAtRisk { .. }
+            | Self::WouldStop { .. }
+            | Self::RecordsAtRisk { .. }
             | Self::LastVoter { .. }
             | Self::NoMetadataServer { .. }
             | Self::NotPlaced { .. }
@@ -162,9 +159,7 @@ impl OperationError {
             | Self::TooFewNodesForQuorum { .. } => Code::FailedPrecondition,
             Self::Version { .. } | Self::Contended => Code::Aborted,
             Self::Document(_) => Code::DataLoss,
-            Self::NoLeader { .. } | Self::Metadata(_) | Self::Commit(_) | Self::Remove(_) => {
-                Code::Unavailable
-            }
+            Self::NoLeader { .. } | Self::Metadata(_) | Self::Commit(_) => Code::Unavailable,
         }
     }
 
@@ -195,7 +190,10 @@ impl OperationError {
             Self::StillHolds { node, .. } => format!(
                 "run `abidectl nodes drain {node} --wait` to replace its replicas first, or use `--force` to remove it now and replace them afterwards; other nodes have every record"
             ),
-            Self::QuorumAtRisk { .. } => {
+            Self::WouldStop { .. } => {
+                "run `abidectl status`; start or remove the nodes that are down, or add a node, and repeat the command".into()
+            }
+            Self::RecordsAtRisk { .. } => {
                 "start a lost node again with its disk; `abidectl logs describe` shows what each node stores".into()
             }
             Self::LastVoter { .. } => "start another metadata server first".into(),
@@ -232,7 +230,7 @@ impl OperationError {
             | Self::Invalid { .. }
             | Self::InvalidDocument { .. }
             | Self::Fixed { .. } => "see `--help`".into(),
-            Self::Contended | Self::Metadata(_) | Self::Commit(_) | Self::Remove(_) => {
+            Self::Contended | Self::Metadata(_) | Self::Commit(_) => {
                 "try again; `abidectl status` shows whether the metadata servers have a leader".into()
             }
             Self::Document(error) => format!("run `abidectl metadata get {}` to see the document", error.key),

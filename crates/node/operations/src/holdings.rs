@@ -3,26 +3,22 @@
 use std::collections::BTreeSet;
 
 use abide_metadata::NodeState;
-use abide_node_status::peer_calls::NodeStatuses;
 use abide_rpc::proto::operations::Holdings;
 use abide_types::{NodeId, PartitionId};
 
 use super::cluster_snapshot::{ClusterSnapshot, state_name};
 use super::drain_obstacles;
 use super::error::OperationError;
+use super::wording::counted;
 
 /// The reply to an operator. For a draining node it also names what the drain waits for.
-pub(crate) fn describe(
-    cluster: &ClusterSnapshot,
-    statuses: &NodeStatuses,
-    node: &str,
-) -> Result<Holdings, OperationError> {
+pub(crate) fn describe(cluster: &ClusterSnapshot, node: &str) -> Result<Holdings, OperationError> {
     let (node, entry) = cluster.node(node)?;
     let held = Held::of(cluster, node);
     let waits = match entry.state {
         NodeState::Draining => {
             let partitions: BTreeSet<_> = held.replicas.union(&held.logs).copied().collect();
-            drain_obstacles::find(cluster, statuses, node, &partitions)
+            drain_obstacles::find(cluster, &cluster.statuses, node, &partitions)
         }
         NodeState::Active | NodeState::Removed => Vec::new(),
     };
@@ -58,14 +54,14 @@ pub(crate) struct Held {
 impl Held {
     pub(crate) fn of(cluster: &ClusterSnapshot, node: NodeId) -> Self {
         let mut held = Self {
-            votes: cluster.voters.contains(&node),
+            votes: cluster.voters().contains(&node),
             ..Self::default()
         };
         for (partition, entry) in &cluster.table.partitions {
             if entry.leader.is_some_and(|leader| leader.node == node) {
                 held.leads.insert(*partition);
             }
-            if entry.replicas.contains(&node) {
+            if entry.replicas.contains(&node) || entry.next.contains(&node) {
                 held.replicas.insert(*partition);
                 let rule = cluster.rules.partitions.get(partition);
                 if rule.is_some_and(|rule| rule.placement_frozen.is_some()) {
@@ -73,7 +69,7 @@ impl Held {
                 }
             }
         }
-        for (partition, chain) in &cluster.chains {
+        for (partition, chain) in cluster.chains.iter() {
             let mut nodes = chain.segments().iter().flat_map(|segment| segment.nodes());
             if nodes.any(|at| at == node) {
                 held.logs.insert(*partition);
@@ -89,18 +85,15 @@ impl Held {
 
 impl std::fmt::Display for Held {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let counted = [
+        let counts = [
             (self.leads.len(), "leader"),
             (self.replicas.len(), "replica"),
             (self.logs.len(), "log"),
         ];
-        let mut parts: Vec<String> = counted
+        let mut parts: Vec<String> = counts
             .into_iter()
             .filter(|(count, _)| *count > 0)
-            .map(|(count, thing)| match count {
-                1 => format!("1 {thing}"),
-                _ => format!("{count} {thing}s"),
-            })
+            .map(|(count, thing)| counted(count, thing))
             .collect();
         if self.votes {
             parts.push("a metadata vote".to_owned());

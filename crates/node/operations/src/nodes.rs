@@ -1,16 +1,22 @@
 //! Drains, activates and removes nodes, and gives or takes their metadata votes.
 //!
-//! Start at [`change`]. It makes a plan, which is also the reply to a dry run, and then carries it out.
+//! Start at [`change`]. It plans the change of all nodes of a request, judges the result, and commits it in one transaction.
+//! The plan is also the reply to a dry run.
 
-use abide_metadata::{Metadata, NodeEntry, NodeState, Nodes};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use abide_metadata::{Metadata, NodeEntry, NodeState};
 use abide_rpc::proto::operations::change_node::Change;
-use abide_rpc::proto::operations::{ChangeNode, ChangeNodeReply, Plan};
+use abide_rpc::proto::operations::{ChangeNode, ChangeNodeReply, NodePlan, Plan};
 use abide_types::{NodeId, PartitionId, Role};
 
-use super::cluster_snapshot::{ClusterSnapshot, can_hold_replicas};
-use super::commit;
+use super::cluster_snapshot::ClusterSnapshot;
+use super::commit::{self, Planned};
+use super::effects::Effects;
 use super::error::OperationError;
 use super::holdings::Held;
+use super::wording::list_nodes;
 
 /// Checks and makes a change. A dry run only returns the plan.
 pub(crate) async fn change(
@@ -18,77 +24,181 @@ pub(crate) async fn change(
     metadata: &Metadata,
     request: &ChangeNode,
 ) -> Result<ChangeNodeReply, OperationError> {
-    let (node, entry) = cluster.node(&request.node)?;
-    let force = request.force;
-    let plan = match request.change() {
-        Change::Drain => plan_drain(cluster, node, entry, force)?,
+    let reply = commit::apply(cluster, metadata, |cluster| plan(cluster, request)).await?;
+    if request.change() == Change::Remove && !request.dry_run {
+        let removed = reply.nodes.iter().map(|part| NodeId(part.node)).collect();
+        for node in &cluster.voters() & &removed {
+            commit::wait_for_vote_removal(metadata, node).await;
+        }
+    }
+    Ok(reply)
+}
+
+fn plan(
+    cluster: &ClusterSnapshot,
+    request: &ChangeNode,
+) -> Result<Planned<ChangeNodeReply>, OperationError> {
+    let mut after = cluster.clone();
+    let (mut parts, mut changed) = (Vec::<NodePlan>::new(), BTreeSet::new());
+    for name in [&request.node].into_iter().chain(&request.further_nodes) {
+        let (node, entry) = cluster.node(name)?;
+        if parts.iter().any(|part| part.node == node.0) {
+            continue;
+        }
+        let mut next = entry.clone();
+        let plan = plan_part(cluster, request.change(), node, &mut next)?;
+        if !plan.nothing_to_do {
+            Arc::make_mut(&mut after.nodes).nodes.insert(node, next);
+            changed.insert(node);
+        }
+        parts.push(NodePlan {
+            node: node.0,
+            name: entry.name.clone(),
+            plan: Some(plan),
+        });
+    }
+    let effects = match changed.is_empty() {
+        true => Vec::new(),
+        false => judge(cluster, &after, request, &changed)?,
+    };
+    let plans = parts.iter().flat_map(|part| &part.plan);
+    let lines = plans.flat_map(|plan| &plan.lines).chain(&effects);
+    let reply = ChangeNodeReply {
+        plan: Some(Plan {
+            lines: lines.cloned().collect(),
+            nothing_to_do: changed.is_empty(),
+        }),
+        node: parts[0].node,
+        name: parts[0].name.clone(),
+        nodes: parts,
+        effects,
+    };
+    let after = (!request.dry_run && !changed.is_empty()).then_some(after);
+    Ok(Planned { reply, after })
+}
+
+/// Describes the change of one node, and applies it to `entry`.
+fn plan_part(
+    cluster: &ClusterSnapshot,
+    change: Change,
+    node: NodeId,
+    entry: &mut NodeEntry,
+) -> Result<Plan, OperationError> {
+    let plan = match change {
+        Change::Drain => plan_drain(cluster, node, entry),
         Change::Activate => plan_activation(node, entry),
-        Change::Remove => plan_removal(cluster, node, entry, force)?,
+        Change::Remove => plan_removal(cluster, node, entry)?,
         Change::TakeVote => plan_vote(cluster, node, entry, false)?,
         Change::GiveVote => plan_vote(cluster, node, entry, true)?,
         Change::Unknown => return Err(OperationError::Missing("a change")),
     };
-    if !request.dry_run && !plan.nothing_to_do {
-        let state = |state: NodeState| move |entry: &mut NodeEntry| entry.state = state;
-        match request.change() {
-            Change::Drain => set(metadata, node, state(NodeState::Draining)).await?,
-            Change::Activate => set(metadata, node, state(NodeState::Active)).await?,
-            Change::TakeVote => set(metadata, node, |entry| entry.never_votes = true).await?,
-            Change::GiveVote => set(metadata, node, |entry| entry.never_votes = false).await?,
-            Change::Remove => commit::remove_node(metadata, node).await?,
-            Change::Unknown => {}
-        }
+    match change {
+        Change::Drain => entry.state = NodeState::Draining,
+        Change::Activate => entry.state = NodeState::Active,
+        Change::Remove => entry.state = NodeState::Removed,
+        Change::TakeVote | Change::GiveVote => entry.never_votes = change == Change::TakeVote,
+        Change::Unknown => {}
     }
-    Ok(ChangeNodeReply {
-        plan: Some(plan),
-        node: node.0,
-        name: entry.name.clone(),
-    })
+    Ok(plan)
 }
 
-async fn set(
-    metadata: &Metadata,
-    node: NodeId,
-    change: impl Fn(&mut NodeEntry),
-) -> Result<(), OperationError> {
-    commit::change(metadata, |nodes: &mut Nodes| {
-        let entry = nodes
-            .nodes
-            .get_mut(&node)
-            .ok_or_else(|| OperationError::UnknownNode(node.to_string()))?;
-        if entry.state == NodeState::Removed {
-            return Err(OperationError::Removed { node });
-        }
-        let before = entry.clone();
-        change(entry);
-        Ok(*entry != before)
-    })
-    .await
+/// Refuses the change of `nodes`, or returns the lines about its effects.
+fn judge(
+    before: &ClusterSnapshot,
+    after: &ClusterSnapshot,
+    request: &ChangeNode,
+    nodes: &BTreeSet<NodeId>,
+) -> Result<Vec<String>, OperationError> {
+    if request.change() == Change::Remove {
+        check_removal(before, after, nodes, request.force)?;
+    }
+    let effects = Effects::of(before, after);
+    let mut lines = Vec::new();
+    if request.change() == Change::Drain {
+        lines.extend(check_replicas_left(after, &effects, nodes, request.force)?);
+    }
+    if matches!(request.change(), Change::Drain | Change::TakeVote) {
+        let voters = effects.layout().voter_sets().iter();
+        let kept = voters.flat_map(|set| set.nodes.intersection(nodes));
+        lines.extend(kept.map(|node| {
+            format!("{node} keeps its metadata vote, because no other metadata server can take it.")
+        }));
+    }
+    lines.extend(effects.check()?);
+    Ok(lines)
 }
 
-fn plan_drain(
+/// Refuses a drain that leaves a partition with fewer replicas than the configured write quorum. The controller would lower
+/// the quorum, which needs `force`. Returns a line if partitions get fewer replicas than configured.
+fn check_replicas_left(
     cluster: &ClusterSnapshot,
-    node: NodeId,
-    entry: &NodeEntry,
+    effects: &Effects,
+    nodes: &BTreeSet<NodeId>,
     force: bool,
-) -> Result<Plan, OperationError> {
-    if entry.state == NodeState::Draining {
-        return Ok(nothing(format!("{node} is already draining.")));
-    }
-    let left = cluster
-        .replica_nodes()
-        .filter(|(other, _)| *other != node && cluster.is_alive(*other))
-        .count();
+) -> Result<Option<String>, OperationError> {
+    let moving = nodes.iter().flat_map(|node| {
+        let held = Held::of(cluster, *node);
+        &held.replicas - &held.frozen
+    });
+    let active: BTreeSet<NodeId> = cluster.replica_nodes().map(|(node, _)| node).collect();
+    let left = moving.filter_map(|partition| {
+        let left = (&effects.layout().live_voters(partition) & &active).len();
+        // A partition that has stopped cannot move, however many nodes there are.
+        let has_stopped = effects.existing_outage().partitions.contains(&partition);
+        (!has_stopped || active.is_empty()).then_some(left)
+    });
+    let Some(left) = left.min() else {
+        return Ok(None);
+    };
     let replication = cluster.document.replication;
     let quorum = usize::from(replication.write_quorum).max(1);
-    let forcible = left > 0;
-    if can_hold_replicas(entry) && left < quorum && !(force && forcible) {
+    let forcible = 0 < left;
+    if left < quorum && !(force && forcible) {
         return Err(OperationError::TooFewNodes {
-            node,
+            nodes: list_nodes(nodes.iter().copied()),
             left,
             quorum,
             forcible,
         });
+    }
+    let (count, (wanted, _)) = (active.len(), replication.effective(active.len()));
+    Ok((count < usize::from(wanted)).then(|| {
+        format!(
+            "Only {count} other nodes can hold replicas, so each partition will have {count} replicas instead of {wanted}."
+        )
+    }))
+}
+
+/// Checks that the nodes that answer have every record of the partitions on `nodes`. `force` cannot override that.
+fn check_removal(
+    before: &ClusterSnapshot,
+    after: &ClusterSnapshot,
+    nodes: &BTreeSet<NodeId>,
+    force: bool,
+) -> Result<(), OperationError> {
+    let survival = after.layout().survival();
+    let held = Vec::from_iter(nodes.iter().map(|node| (*node, Held::of(before, *node))));
+    let stored = || held.iter().map(|(_, held)| &held.replicas | &held.logs);
+    let is_at_risk =
+        |id: &PartitionId| (survival.partitions.get(id)).is_some_and(|it| !it.has_all_records);
+    if let Some(partition) = stored().flatten().find(is_at_risk) {
+        let nodes = list_nodes(nodes.iter().copied());
+        return Err(OperationError::RecordsAtRisk { nodes, partition });
+    }
+    let mut with_data = (held.iter().zip(stored())).filter(|(_, stored)| !stored.is_empty());
+    match with_data.next() {
+        Some(((node, held), _)) if !force => Err(OperationError::StillHolds {
+            node: *node,
+            what: held.to_string(),
+            alive: false,
+        }),
+        _ => Ok(()),
+    }
+}
+
+fn plan_drain(cluster: &ClusterSnapshot, node: NodeId, entry: &NodeEntry) -> Plan {
+    if entry.state == NodeState::Draining {
+        return nothing(format!("{node} is already draining."));
     }
     let held = Held::of(cluster, node);
     let name = &entry.name;
@@ -98,12 +208,6 @@ fn plan_drain(
             format!("{node} ({name}) will be drained. Its data moves to other nodes: {held}.")
         }
     }];
-    let (wanted, _) = replication.effective(left);
-    if can_hold_replicas(entry) && left < usize::from(wanted) {
-        lines.push(format!(
-            "Only {left} other nodes can hold replicas, so each partition will have {left} replicas instead of {wanted}."
-        ));
-    }
     if !held.frozen.is_empty() {
         let frozen: Vec<String> = held.frozen.iter().map(PartitionId::to_string).collect();
         lines.push(format!(
@@ -111,19 +215,10 @@ fn plan_drain(
             frozen.join(", ")
         ));
     }
-    let others = cluster.nodes.with_role(Role::MetadataServer);
-    let mut others = others.filter(|(other, entry)| {
-        *other != node && entry.state == NodeState::Active && !entry.never_votes
-    });
-    if held.votes && others.next().is_none() {
-        lines.push(
-            "It keeps its metadata vote, because there is no other metadata server.".to_owned(),
-        );
-    }
-    Ok(Plan {
+    Plan {
         lines,
         nothing_to_do: false,
-    })
+    }
 }
 
 fn plan_activation(node: NodeId, entry: &NodeEntry) -> Plan {
@@ -143,14 +238,13 @@ fn plan_removal(
     cluster: &ClusterSnapshot,
     node: NodeId,
     entry: &NodeEntry,
-    force: bool,
 ) -> Result<Plan, OperationError> {
     let alive = cluster.is_alive(node);
     if alive && entry.state != NodeState::Draining {
         return Err(OperationError::NotDrained { node });
     }
     let held = Held::of(cluster, node);
-    let only_voter = held.votes && cluster.voters.len() == 1;
+    let only_voter = held.votes && cluster.voters().len() == 1;
     if only_voter {
         return Err(OperationError::LastVoter { node });
     }
@@ -161,15 +255,7 @@ fn plan_removal(
             alive,
         });
     }
-    check_quorums(cluster, node)?;
     let has_data = !held.replicas.is_empty() || !held.logs.is_empty();
-    if has_data && !force {
-        return Err(OperationError::StillHolds {
-            node,
-            what: held.to_string(),
-            alive,
-        });
-    }
     let mut lines = vec![format!(
         "{node} ({}) will be removed permanently. It cannot rejoin with its current data, and its id is not reused.",
         entry.name
@@ -186,31 +272,6 @@ fn plan_removal(
         lines,
         nothing_to_do: false,
     })
-}
-
-/// Checks that every record stays on a living node. A record is on at least a write quorum of its segment's replicas,
-/// so fewer replicas than that may be gone.
-fn check_quorums(cluster: &ClusterSnapshot, node: NodeId) -> Result<(), OperationError> {
-    let gone = |other: NodeId| other == node || !cluster.is_alive(other);
-    for (partition, chain) in &cluster.chains {
-        for segment in chain.segments() {
-            if !segment.nodes().any(|other| other == node) {
-                continue;
-            }
-            let gone = segment.nodes().filter(|other| gone(*other)).count();
-            if segment.write_quorum() <= gone {
-                return Err(OperationError::QuorumAtRisk {
-                    node,
-                    partition: *partition,
-                    epoch: segment.epoch().0,
-                    gone,
-                    replicas: segment.members().len(),
-                    quorum: segment.write_quorum(),
-                });
-            }
-        }
-    }
-    Ok(())
 }
 
 fn plan_vote(
@@ -237,7 +298,7 @@ fn plan_vote(
     if entry.never_votes {
         return Ok(nothing(format!("{node} already has no vote.")));
     }
-    if cluster.voters.contains(&node) && cluster.voters.len() == 1 {
+    if cluster.voters() == BTreeSet::from([node]) {
         return Err(OperationError::LastVoter { node });
     }
     Ok(Plan {

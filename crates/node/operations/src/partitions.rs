@@ -3,22 +3,23 @@
 //! Start at [`change_rules`] and [`reassign`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use abide_metadata::{
-    Metadata, NodeState, PartitionEntry, PartitionRule, PartitionRules, PartitionTable,
-    Replication, Txn,
+    ClusterDocument, Metadata, NodeState, PartitionEntry, PartitionRule, PartitionRules,
+    PartitionTable,
 };
-use abide_node_status::peer_calls::NodeStatuses;
 use abide_node_status::replicas::MAX_SETTLED_LAG_RECORDS;
 use abide_rpc::proto::cluster::ReplicaStatus;
 use abide_rpc::proto::operations::change_rules::Change;
 use abide_rpc::proto::operations::{
-    ChangeRules, ChangeRulesReply, Reassign, ReassignReply, Reassigned, Rule, RulesReply,
+    ChangeRules, ChangeRulesReply, Plan, Reassign, ReassignReply, Reassigned, Rule, RulesReply,
 };
 use abide_types::{NodeId, NodeIncarnation, PartitionId};
 
 use super::cluster_snapshot::{ClusterSnapshot, can_hold_replicas, state_name};
-use super::commit;
+use super::commit::{self, Planned};
+use super::effects::Effects;
 use super::error::OperationError;
 
 /// All rules.
@@ -99,9 +100,34 @@ fn edit(
 pub(crate) async fn reassign(
     cluster: &ClusterSnapshot,
     metadata: &Metadata,
-    statuses: &NodeStatuses,
-    request: Reassign,
+    request: &Reassign,
 ) -> Result<ReassignReply, OperationError> {
+    let plan = |cluster: &ClusterSnapshot| {
+        let (reply, after) = plan_reassignment(cluster, request)?;
+        Effects::of(cluster, &after).check()?;
+        let after = Some(after);
+        Ok(Planned { reply, after })
+    };
+    commit::apply(cluster, metadata, plan).await
+}
+
+/// Checks a reassignment without making it. The plan has a line for each tolerance that it would lower.
+pub(crate) fn warnings(
+    cluster: &ClusterSnapshot,
+    request: &Reassign,
+) -> Result<Plan, OperationError> {
+    let (_, after) = plan_reassignment(cluster, request)?;
+    Ok(Plan {
+        lines: Effects::of(cluster, &after).check()?,
+        nothing_to_do: false,
+    })
+}
+
+/// The reply, and the snapshot with the new epochs.
+fn plan_reassignment(
+    cluster: &ClusterSnapshot,
+    request: &Reassign,
+) -> Result<(ReassignReply, ClusterSnapshot), OperationError> {
     let partitions = cluster.partitions(&request.partitions)?;
     let leader = match request.leader.as_str() {
         "" => None,
@@ -121,44 +147,35 @@ pub(crate) async fn reassign(
         });
     }
     for partition in &partitions {
-        check(cluster, statuses, *partition, leader)?;
+        check(cluster, *partition, leader)?;
     }
     let placement = PlacementRequest {
         leader: leader.and_then(|node| incarnation(cluster, node)),
         replicas: replicas.into_iter().collect(),
-        replication: cluster.document.replication,
+        cluster: &cluster.document,
     };
-    for _ in 0..commit::MAX_ATTEMPTS {
-        let mut table: PartitionTable = commit::load(metadata).await?;
-        let changed = placement.apply_to_all(&partitions, &mut table)?;
-        let mut txn = Txn::new().replace(&table);
-        if !request.freeze.is_empty() {
-            let mut rules: PartitionRules = commit::load(metadata).await?;
-            for partition in &partitions {
-                let rule = rules.partitions.entry(*partition).or_default();
-                rule.placement_frozen = Some(request.freeze.clone());
-            }
-            // In the same transaction, because the controller could move the partition again before the freeze.
-            txn = txn.replace(&rules);
-        }
-        if commit::commit(metadata, txn).await? {
-            return Ok(ReassignReply {
-                partitions: changed.into_iter().map(reassigned).collect(),
-            });
+    let mut after = cluster.clone();
+    let changed = placement.apply_to_all(&partitions, Arc::make_mut(&mut after.table))?;
+    // In the same transaction, because the controller could move the partition again before the freeze.
+    if !request.freeze.is_empty() {
+        let rules = &mut Arc::make_mut(&mut after.rules).partitions;
+        for partition in &partitions {
+            rules.entry(*partition).or_default().placement_frozen = Some(request.freeze.clone());
         }
     }
-    Err(OperationError::Contended)
+    let partitions = changed.into_iter().map(reassigned).collect();
+    Ok((ReassignReply { partitions }, after))
 }
 
 /// The requested placement, which applies to each partition of the request.
-struct PlacementRequest {
+struct PlacementRequest<'a> {
     leader: Option<NodeIncarnation>,
     /// Empty if the replicas do not change.
     replicas: Vec<NodeId>,
-    replication: Replication,
+    cluster: &'a ClusterDocument,
 }
 
-impl PlacementRequest {
+impl PlacementRequest<'_> {
     /// Starts the next epoch of each partition.
     fn apply_to_all(
         &self,
@@ -185,20 +202,7 @@ impl PlacementRequest {
         entry: &mut PartitionEntry,
     ) -> Result<(), OperationError> {
         if !self.replicas.is_empty() {
-            let both: BTreeSet<NodeId> = entry
-                .replicas
-                .iter()
-                .chain(&self.replicas)
-                .copied()
-                .collect();
-            entry.replicas = both.into_iter().collect();
-            entry.next = if entry.replicas == self.replicas {
-                Vec::new()
-            } else {
-                self.replicas.clone()
-            };
-            let quorum = self.replication.quorum_of(self.replicas.len());
-            entry.write_quorum = u8::try_from(quorum).unwrap_or(u8::MAX);
+            entry.begin_move(&self.replicas, self.cluster);
         }
         if let Some(leader) = self.leader {
             if !target_replicas(entry).contains(&leader.node) {
@@ -215,7 +219,6 @@ impl PlacementRequest {
 /// Checks that the partition can get this leader.
 fn check(
     cluster: &ClusterSnapshot,
-    statuses: &NodeStatuses,
     partition: PartitionId,
     leader: Option<NodeId>,
 ) -> Result<(), OperationError> {
@@ -233,7 +236,7 @@ fn check(
         let node = other;
         return Err(OperationError::Pinned { partition, node });
     }
-    let Some(Ok(status)) = statuses.get(&node) else {
+    let Some(Ok(status)) = cluster.statuses.get(&node) else {
         return Err(OperationError::Unreachable { node });
     };
     let of_partition = |replica: &&ReplicaStatus| replica.partition == u32::from(partition.0);
@@ -320,6 +323,7 @@ mod tests {
     use abide_types::{Epoch, Generation};
 
     use super::*;
+    use crate::samples::{cluster, kill, place, set_replication};
 
     fn nodes(nodes: &[u32]) -> Vec<NodeId> {
         nodes.iter().copied().map(NodeId).collect()
@@ -339,7 +343,7 @@ mod tests {
         let placement = PlacementRequest {
             leader: leader.map(incarnation),
             replicas: nodes(replicas),
-            replication: Replication::default(),
+            cluster: &ClusterDocument::default(),
         };
         placement.apply(PartitionId(0), &mut entry).map(|()| entry)
     }
@@ -354,6 +358,31 @@ mod tests {
         let grown = placed(None, &[1, 2, 3, 4, 5]).unwrap();
         assert_eq!(grown.next, nodes(&[]));
         assert_eq!(grown.write_quorum, 3);
+    }
+
+    #[test]
+    fn a_new_epoch_is_refused_while_no_takeover_could_succeed() {
+        let mut cluster = cluster(3);
+        set_replication(&mut cluster, 2, 1);
+        place(&mut cluster, &[1, 2], &[(1, &[1, 2])]);
+        let seal = Reassign::default();
+        assert_eq!(warnings(&cluster, &seal).unwrap().lines, [""; 0]);
+        kill(&mut cluster, 2);
+        let refused = warnings(&cluster, &seal);
+        assert!(matches!(refused, Err(OperationError::WouldStop { .. })));
+    }
+
+    #[test]
+    fn a_frozen_placement_on_fewer_nodes_warns() {
+        let request = Reassign {
+            replicas: vec!["N1".to_owned(), "N4".to_owned()],
+            freeze: "audit".to_owned(),
+            ..Reassign::default()
+        };
+        assert_eq!(
+            warnings(&cluster(4), &request).unwrap().lines,
+            ["Warning: partition 0 will survive the failure of 0 nodes instead of 1."]
+        );
     }
 
     #[test]

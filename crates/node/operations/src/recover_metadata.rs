@@ -10,11 +10,13 @@ use abide_metadata::{Channel, Holdings, LogPosition, NodeDescription};
 use abide_node_status::joining::{self, host_and_port};
 use abide_node_status::node_order::NodeOrder;
 use abide_node_status::state::NodeState;
+use abide_node_status::survival::Quorum;
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{
     DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyMetadata,
+    VoterSet,
 };
-use abide_types::Role;
+use abide_types::{NodeId, Role};
 
 /// Time that a server has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -124,6 +126,11 @@ fn holding_of(holdings: Holdings, address: String) -> MetadataHolding {
         committed: holdings.committed,
         applied: holdings.applied,
         voters: holdings.voters.iter().map(|voter| voter.0).collect(),
+        voter_sets: (holdings.voter_sets.iter())
+            .map(|set| VoterSet {
+                voters: set.iter().map(|voter| voter.0).collect(),
+            })
+            .collect(),
         quorum: u32::try_from(holdings.quorum).unwrap_or(u32::MAX),
         documents: holdings
             .documents
@@ -161,11 +168,19 @@ fn best(servers: &[MetadataHolding]) -> Option<&MetadataHolding> {
 
 /// Whether enough voters answer to elect a leader. `best` knows the current voters.
 fn has_quorum(best: &MetadataHolding, servers: &[MetadataHolding]) -> bool {
-    let votes = |found: &&MetadataHolding| {
-        found.fingerprint == best.fingerprint && best.voters.contains(&found.node)
-    };
-    let answering = servers.iter().filter(votes).count();
-    0 < best.quorum && best.quorum as usize <= answering
+    let ids = |voters: &[u32]| voters.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
+    let sets = best.voter_sets.iter();
+    let mut quorums: Vec<Quorum> = sets.map(|set| Quorum::majority(ids(&set.voters))).collect();
+    // Older versions report only the union of the sets.
+    if quorums.is_empty() && 0 < best.quorum {
+        quorums.push(Quorum {
+            nodes: ids(&best.voters),
+            needed: best.quorum as usize,
+        });
+    }
+    Quorum::all_met(&quorums, |node| {
+        (servers.iter()).any(|found| found.node == node.0 && found.fingerprint == best.fingerprint)
+    })
 }
 
 #[cfg(test)]
@@ -215,6 +230,20 @@ mod tests {
             judge(&[holding(1, 8, 1, 1), holding(3, 7, 2, 9), empty]),
             (3, false)
         );
+    }
+
+    #[test]
+    fn a_change_of_the_voters_needs_a_majority_of_both_sets() {
+        let changing = |node| MetadataHolding {
+            voters: vec![1, 2, 3, 4, 5],
+            quorum: 3,
+            voter_sets: Vec::from(
+                [vec![1, 2, 3, 4, 5], vec![1, 2, 4, 5]].map(|voters| VoterSet { voters }),
+            ),
+            ..holding(node, 7, 2, 9)
+        };
+        assert_eq!(judge(&[1, 2, 3].map(changing)), (1, false));
+        assert_eq!(judge(&[1, 2, 4].map(changing)), (1, true));
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! What the parts of a node share, and what the node reports to operators and load balancers.
 //!
-//! [`state`] holds the parts. [`node`] describes this node, [`cluster`] combines the descriptions of all nodes, and `problems`
-//! explains what is wrong. [`health`], [`metrics`] and [`observer`] serve the results.
+//! [`state`] holds the parts. [`node`] describes this node, [`cluster`] combines the descriptions of all nodes, [`survival`]
+//! says which failures the cluster survives, and `problems` explains what is wrong. [`health`], [`metrics`] and [`observer`]
+//! serve the results.
 
 pub mod backup_schedule;
 pub mod cluster;
@@ -21,6 +22,7 @@ mod moves;
 pub mod node;
 pub mod node_order;
 pub mod observer;
+pub mod outline;
 pub mod peer_calls;
 pub mod ports;
 pub mod problem_log;
@@ -29,3 +31,4 @@ mod process;
 mod ready;
 pub mod replicas;
 pub mod state;
+pub mod survival;

@@ -5,7 +5,7 @@ use abide_metadata::{MetadataServer, ServerState};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{
     ClockStatus, DiskStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage,
-    PanicStatus, outage,
+    PanicStatus, VoterSet, outage,
 };
 use abide_types::{NodeId, PartitionId};
 
@@ -122,6 +122,9 @@ fn disk(state: &NodeState, member: &Member) -> Option<DiskStatus> {
 fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
     let (status, conflicts) = (server.status(), server.conflicts());
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
+    // Reads the log of the server, which is needed only during a change.
+    let changing = status.changing.then(|| server.holdings().ok()).flatten();
+    let sets = changing.map_or_else(|| vec![status.voters.clone()], |it| it.voter_sets);
     MetadataServerStatus {
         state: metadata_server_state(status.state).to_owned(),
         term: status.term,
@@ -130,6 +133,7 @@ fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
         applied: status.applied,
         snapshot: status.snapshot,
         voters: ids(&status.voters),
+        voter_sets: (sets.iter().map(|set| VoterSet { voters: ids(set) })).collect(),
         learners: ids(&status.learners),
         diverged_from: ids(&conflicts.diverged_from),
         foreign_addresses: conflicts.foreign_addresses,

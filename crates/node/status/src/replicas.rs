@@ -104,6 +104,7 @@ fn replica(
         snapshots: status.snapshots.map(snapshots),
         tail: tail.0,
         problem: status.stopped.unwrap_or_default(),
+        damage: status.damage.unwrap_or_default(),
         restore_failure: status.restore_failure.unwrap_or_default(),
         rule_book_version: status.rule_book_version,
         uncommitted_ms: (status.load.oldest_uncommitted).map_or(0, |since| millis(now() - since)),

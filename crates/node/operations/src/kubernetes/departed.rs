@@ -79,7 +79,7 @@ async fn remove_one(state: &NodeState, member: &Member, set: &StatefulSet) {
             change: Change::Remove.into(),
             // It may have stopped without a drain. The removal still checks that others have all records.
             force: true,
-            dry_run: false,
+            ..ChangeNode::default()
         };
         match nodes::change(&cluster, &member.metadata, &request).await {
             Ok(_) => {

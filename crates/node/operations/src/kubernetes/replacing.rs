@@ -53,7 +53,7 @@ pub async fn remove(state: &NodeState, former: NodeId) -> Result<(), String> {
                 change: Change::Remove.into(),
                 // The removal still checks that others have all records.
                 force: true,
-                dry_run: false,
+                ..ChangeNode::default()
             };
             let mut client = OperationsClient::new(connector.connect(&address).await?);
             let removed = client.node(request).await;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use abide_node_status::state::{Member, NodeState};
+use abide_node_status::survival::{Layout, Liveness};
 use abide_rpc::proto::operations::ChangeNode;
 use abide_rpc::proto::operations::change_node::Change;
 use abide_types::{NodeId, error_chain};
@@ -78,7 +79,8 @@ async fn is_needed(
         .zip(ordinals)
         .is_none_or(|(ordinal, ordinals)| ordinals.contains(&ordinal))
     {
-        return is_last_of_a_quorum(&cluster, own).then(|| "another node is down".to_owned());
+        return is_indispensable(&cluster, own)
+            .then(|| "another node is down or still copies its data".to_owned());
     }
     let held = Held::of(&cluster, own);
     if held.is_empty() && !cluster.replica_nodes().any(|(node, _)| node == own) {
@@ -93,20 +95,12 @@ async fn is_needed(
     )
 }
 
-/// Whether a quorum that works would be lost with `own`, and the return of another node would prevent that.
-fn is_last_of_a_quorum(cluster: &ClusterSnapshot, own: NodeId) -> bool {
-    let is_last = |members: &[NodeId], quorum: usize| {
-        let alive = members
-            .iter()
-            .filter(|node| cluster.is_alive(**node))
-            .count();
-        members.contains(&own) && alive == quorum && alive < members.len()
-    };
-    let voters = Vec::from_iter(cluster.voters.iter().copied());
-    let mut partitions = cluster.table.partitions.values();
-    is_last(&voters, voters.len() / 2 + 1)
-        || partitions
-            .any(|entry| is_last(&entry.replicas, entry.quorum(cluster.document.replication)))
+/// Whether something stops without `own` that would not stop once the other nodes have returned and caught up.
+fn is_indispensable(cluster: &ClusterSnapshot, own: NodeId) -> bool {
+    let layout = cluster.layout();
+    let without_own = |layout: Layout| layout.with(own, Liveness::Down).survival().outage();
+    let stopped = without_own(layout.clone()).beyond(&layout.survival().outage());
+    !stopped.beyond(&without_own(layout.healed())).is_empty()
 }
 
 /// Ends the drain of a pod for which the set has a place again. A drain by an operator continues.
@@ -133,8 +127,35 @@ async fn change(cluster: &ClusterSnapshot, member: &Member, change: Change) -> R
         change: change.into(),
         // Fewer nodes than the write quorum are what the user has asked for.
         force: true,
-        dry_run: false,
+        ..ChangeNode::default()
     };
     let changed = nodes::change(cluster, &member.metadata, &request).await;
     changed.map(drop).map_err(|error| error_chain(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::{cluster, kill, place, set_progress, set_replication};
+
+    #[test]
+    fn a_pod_waits_for_a_node_that_is_down_or_incomplete() {
+        let mut cluster = cluster(3);
+        place(&mut cluster, &[1, 2, 3], &[(1, &[1]), (2, &[1, 2, 3])]);
+        assert!(!is_indispensable(&cluster, NodeId(1)));
+        set_progress(&mut cluster, 2, 12, 12);
+        set_progress(&mut cluster, 3, 12, 12);
+        assert!(is_indispensable(&cluster, NodeId(1)));
+        assert!(!is_indispensable(&cluster, NodeId(2)));
+        kill(&mut cluster, 3);
+        assert!(is_indispensable(&cluster, NodeId(2)));
+    }
+
+    #[test]
+    fn a_pod_does_not_wait_if_waiting_cannot_help() {
+        let mut cluster = cluster(3);
+        set_replication(&mut cluster, 1, 1);
+        place(&mut cluster, &[1], &[(1, &[1])]);
+        assert!(!is_indispensable(&cluster, NodeId(1)));
+    }
 }

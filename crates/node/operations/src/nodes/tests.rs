@@ -1,119 +1,44 @@
 //! Checks of drains and removals on constructed clusters.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use abide_controller::Health;
-use abide_log::{LogChain, Member, Segment, StorageId};
-use abide_metadata::{
-    ClusterDocument, PartitionEntry, PartitionRule, PartitionRules, PartitionTable, Replication,
-    Supports,
-};
+use abide_metadata::{PartitionRule, PartitionRules};
 use abide_node_status::peer_calls::NodeStatuses;
 use abide_rpc::proto::cluster::{NodeStatus, ReplicaStatus};
-use abide_types::{Epoch, Generation, Lsn, NodeIncarnation};
 
 use super::*;
 use crate::holdings;
-
-/// Active, living and voting nodes. Partition 0 is on the first three.
-fn cluster(nodes: u32) -> ClusterSnapshot {
-    let mut cluster = ClusterSnapshot {
-        document: Arc::new(ClusterDocument {
-            partitions: 1,
-            replication: Replication {
-                replicas: 3,
-                write_quorum: 2,
-                ..Replication::default()
-            },
-            ..ClusterDocument::default()
-        }),
-        ..ClusterSnapshot::default()
-    };
-    let mut members = Nodes::default();
-    for node in 1..=nodes {
-        let entry = NodeEntry {
-            name: format!("node{node}"),
-            generation: Generation(1),
-            address: String::new(),
-            ingress_address: None,
-            admin_address: None,
-            roles: Role::ALL.to_vec(),
-            location: String::new(),
-            state: NodeState::Active,
-            directory: 0,
-            never_votes: false,
-            supports: Supports::default(),
-        };
-        members.nodes.insert(NodeId(node), entry);
-        cluster.health.insert(NodeId(node), Health::Stable);
-        cluster.voters.insert(NodeId(node));
-    }
-    cluster.nodes = Arc::new(members);
-    placed(&mut cluster, &[1, 2, 3], &[(1, &[1, 2, 3])]);
-    cluster
-}
-
-/// Places partition 0 on `replicas` and its log on the nodes of `segments`, oldest first.
-fn placed(cluster: &mut ClusterSnapshot, replicas: &[u32], segments: &[(u64, &[u32])]) {
-    let mut table = PartitionTable::default();
-    let ids: Vec<NodeId> = replicas.iter().copied().map(NodeId).collect();
-    table.partitions.insert(
-        PartitionId(0),
-        PartitionEntry {
-            epoch: Epoch(9),
-            leader: ids.first().map(|node| NodeIncarnation {
-                node: *node,
-                generation: Generation(1),
-            }),
-            replicas: ids,
-            ..PartitionEntry::default()
-        },
-    );
-    cluster.table = Arc::new(table);
-    let mut chain = LogChain::default();
-    for (epoch, nodes) in segments {
-        let member = |node: &u32| Member {
-            node: NodeId(*node),
-            storage: Some(StorageId(1)),
-        };
-        let members = nodes.iter().map(member).collect();
-        let segment = Segment::open(Epoch(*epoch), Lsn(*epoch * 10), members, 2).unwrap();
-        chain = chain.extended(segment);
-    }
-    cluster.chains = BTreeMap::from([(PartitionId(0), chain)]);
-}
+use crate::samples::{cluster, entry, kill, place, set_progress, set_voters, status};
 
 fn set_state(cluster: &mut ClusterSnapshot, node: u32, state: NodeState) {
-    let nodes = Arc::make_mut(&mut cluster.nodes);
-    nodes.nodes.get_mut(&NodeId(node)).unwrap().state = state;
+    entry(cluster, node).state = state;
+}
+
+fn request(change: Change, nodes: &[u32], force: bool) -> ChangeNode {
+    ChangeNode {
+        node: nodes[0].to_string(),
+        further_nodes: nodes[1..].iter().map(u32::to_string).collect(),
+        change: change.into(),
+        force,
+        dry_run: false,
+    }
 }
 
 /// The plan or the error as text.
-fn text(outcome: Result<Plan, OperationError>) -> String {
-    let mut text = String::new();
-    match outcome {
-        Ok(plan) => {
-            for line in plan.lines {
-                let _ = writeln!(text, "{line}");
-            }
-        }
-        Err(error) => {
-            let _ = writeln!(text, "error: {error}");
-        }
+fn run(cluster: &ClusterSnapshot, change: Change, nodes: &[u32], force: bool) -> String {
+    match plan(cluster, &request(change, nodes, force)) {
+        Ok(planned) => planned.reply.plan.unwrap().lines.join("\n") + "\n",
+        Err(error) => format!("error: {error}\n"),
     }
-    text
 }
 
 fn drain(cluster: &ClusterSnapshot, node: u32, force: bool) -> String {
-    let entry = &cluster.nodes.nodes[&NodeId(node)];
-    text(plan_drain(cluster, NodeId(node), entry, force))
+    run(cluster, Change::Drain, &[node], force)
 }
 
 fn remove(cluster: &ClusterSnapshot, node: u32, force: bool) -> String {
-    let entry = &cluster.nodes.nodes[&NodeId(node)];
-    text(plan_removal(cluster, NodeId(node), entry, force))
+    run(cluster, Change::Remove, &[node], force)
 }
 
 #[test]
@@ -172,7 +97,9 @@ fn a_drain_plan_lists_the_data_and_the_lost_redundancy() {
     assert_eq!(
         drain(&cluster(3), 2, false),
         "N2 (node2) will be drained. Its data moves to other nodes: 1 replica, 1 log, a metadata vote.\n\
-         Only 2 other nodes can hold replicas, so each partition will have 2 replicas instead of 3.\n"
+         Only 2 other nodes can hold replicas, so each partition will have 2 replicas instead of 3.\n\
+         Warning: partition 0 will survive the failure of 0 nodes instead of 1.\n\
+         Warning: the metadata plane will survive the failure of 0 nodes instead of 1.\n"
     );
 }
 
@@ -182,11 +109,53 @@ fn a_drain_never_goes_below_the_write_quorum_unless_forced() {
     assert_eq!(drain(&cluster(2), 1, false), expected);
     assert!(drain(&cluster(2), 1, true).starts_with("N1 (node1) will be drained"));
     let mut dying = cluster(3);
-    dying.health.insert(NodeId(3), Health::Dead);
+    kill(&mut dying, 3);
     assert_eq!(drain(&dying, 1, false), expected);
     assert!(drain(&dying, 3, false).starts_with("N3 (node3) will be drained"));
     let alone = "error: without N1, only 0 nodes can hold replicas, but a write requires 2\n";
     assert_eq!(drain(&cluster(1), 1, true), alone);
+}
+
+#[test]
+fn a_drain_of_several_nodes_is_judged_and_written_as_one_change() {
+    assert_eq!(
+        run(&cluster(3), Change::Drain, &[2, 3], false),
+        "error: without N2, N3, only 1 nodes can hold replicas, but a write requires 2\n"
+    );
+    assert_eq!(
+        run(&cluster(5), Change::Drain, &[2, 9], false),
+        "error: node '9' does not exist\n"
+    );
+    let planned = plan(&cluster(5), &request(Change::Drain, &[2, 3, 2], false)).unwrap();
+    let after = planned.after.unwrap();
+    let draining = (after.nodes.members()).filter(|(_, it)| it.state == NodeState::Draining);
+    assert_eq!(Vec::from_iter(draining.map(|(node, _)| node.0)), [2, 3]);
+    assert_eq!(planned.reply.nodes.len(), 2);
+}
+
+#[test]
+fn a_vote_is_not_taken_while_the_majority_depends_on_it() {
+    let expected = "error: the change would stop the metadata plane, because too few of the remaining nodes work\n";
+    let mut cluster = cluster(5);
+    kill(&mut cluster, 5);
+    assert!(drain(&cluster, 3, false).starts_with("N3 (node3) will be drained"));
+    kill(&mut cluster, 4);
+    // The failure detector has not noticed the second failure yet.
+    cluster.health.insert(NodeId(4), Health::Stable);
+    assert_eq!(drain(&cluster, 3, true), expected);
+    assert_eq!(run(&cluster, Change::TakeVote, &[3], false), expected);
+    assert!(drain(&cluster, 5, false).starts_with("N5 (node5) will be drained"));
+}
+
+#[test]
+fn a_drain_that_leaves_a_zone_warns() {
+    let mut cluster = cluster(4);
+    for (node, zone) in (1..).zip(["a", "b", "c", "a"]) {
+        entry(&mut cluster, node).location = format!("eu.{zone}");
+    }
+    let warning = "Warning: partition 0 will survive the failure of 0 zones instead of 1.\n";
+    assert!(drain(&cluster, 3, false).contains(warning));
+    assert!(!drain(&cluster, 1, false).contains("Warning"));
 }
 
 #[test]
@@ -202,7 +171,7 @@ fn a_drain_plan_lists_frozen_partitions() {
     });
     let text = drain(&cluster, 1, false);
     assert!(
-        text.ends_with(
+        text.contains(
             "The placement of partitions 0 is frozen: their replicas stay on this node until you unfreeze it.\n"
         ),
         "{text}"
@@ -217,7 +186,7 @@ fn a_living_node_must_be_drained_before_its_removal() {
         "error: N1 is alive and not drained\n"
     );
     set_state(&mut cluster, 1, NodeState::Draining);
-    placed(
+    place(
         &mut cluster,
         &[2, 3, 4],
         &[(1, &[1, 2, 3]), (2, &[2, 3, 4])],
@@ -226,8 +195,8 @@ fn a_living_node_must_be_drained_before_its_removal() {
         remove(&cluster, 1, true),
         "error: N1 still has 1 log, a metadata vote\n"
     );
-    placed(&mut cluster, &[2, 3, 4], &[(2, &[2, 3, 4])]);
-    cluster.voters.remove(&NodeId(1));
+    place(&mut cluster, &[2, 3, 4], &[(2, &[2, 3, 4])]);
+    set_voters(&mut cluster, &[2, 3, 4]);
     assert_eq!(
         remove(&cluster, 1, false),
         "N1 (node1) will be removed permanently. It cannot rejoin with its current data, and its id is not reused.\n\
@@ -238,34 +207,67 @@ fn a_living_node_must_be_drained_before_its_removal() {
 #[test]
 fn a_dead_node_is_removed_only_if_other_nodes_have_every_record() {
     let mut cluster = cluster(4);
-    cluster.health.insert(NodeId(1), Health::Dead);
+    kill(&mut cluster, 1);
     assert_eq!(
         remove(&cluster, 1, false),
         "error: N1 still has 1 leader, 1 replica, 1 log, a metadata vote\n"
     );
     assert!(remove(&cluster, 1, true).contains("Other nodes have every record"));
-    cluster.health.insert(NodeId(3), Health::Dead);
-    assert_eq!(
-        remove(&cluster, 1, true),
-        "error: removing N1 could lose records of log 0: 2 of the 3 replicas of its segment of epoch 1 would be gone, and some records may be on only 2\n"
+    kill(&mut cluster, 3);
+    assert_eq!(remove(&cluster, 1, true), RECORDS_AT_RISK);
+}
+
+const RECORDS_AT_RISK: &str = "error: removing N1 could lose records of log 0: the other nodes that answer may not have all of them\n";
+
+#[test]
+fn a_removal_judges_what_the_live_nodes_store() {
+    // N4 has replaced N3, but the log still has a segment that was written to N3.
+    let mut cluster = cluster(4);
+    place(
+        &mut cluster,
+        &[2, 1, 4],
+        &[(1, &[1, 2, 3]), (2, &[1, 2, 4])],
     );
+    set_voters(&mut cluster, &[1, 2, 4]);
+    set_state(&mut cluster, 3, NodeState::Removed);
+    kill(&mut cluster, 3);
+    kill(&mut cluster, 1);
+    set_progress(&mut cluster, 2, 15, 15);
+    set_progress(&mut cluster, 4, 15, 15);
+    let is_accepted = |cluster: &ClusterSnapshot| {
+        remove(cluster, 1, true).starts_with("N1 (node1) will be removed")
+    };
+    assert!(is_accepted(&cluster), "N2 stores the old segment");
+    status(&mut cluster, 2).logs[0].segments[0].tail = 16;
+    assert_eq!(remove(&cluster, 1, true), RECORDS_AT_RISK);
+    set_progress(&mut cluster, 4, 999, 15);
+    assert_eq!(remove(&cluster, 1, true), RECORDS_AT_RISK);
+    set_progress(&mut cluster, 4, 999, 19);
+    assert!(is_accepted(&cluster), "N4 has flushed its effects");
+}
+
+#[test]
+fn the_node_with_the_only_store_is_not_removed() {
+    let mut cluster = cluster(3);
+    kill(&mut cluster, 1);
+    for node in [2, 3] {
+        status(&mut cluster, node).replicas[0].state = "rebuilding".to_owned();
+    }
+    assert_eq!(remove(&cluster, 1, true), RECORDS_AT_RISK);
 }
 
 #[test]
 fn the_last_voter_keeps_its_vote() {
-    let mut cluster = cluster(2);
-    set_state(&mut cluster, 1, NodeState::Draining);
-    placed(&mut cluster, &[2], &[(1, &[2, 3])]);
-    cluster.voters = BTreeSet::from([NodeId(1)]);
+    let mut cluster = cluster(3);
+    set_voters(&mut cluster, &[1]);
     let expected = "error: N1 is the only voting metadata server\n";
-    assert_eq!(remove(&cluster, 1, true), expected);
-    let entry = &cluster.nodes.nodes[&NodeId(1)];
-    assert_eq!(text(plan_vote(&cluster, NodeId(1), entry, false)), expected);
-    assert!(
-        plan_vote(&cluster, NodeId(1), entry, true)
-            .unwrap()
-            .nothing_to_do
+    assert_eq!(run(&cluster, Change::TakeVote, &[1], false), expected);
+    assert_eq!(
+        run(&cluster, Change::GiveVote, &[1], false),
+        "N1 can already vote.\n"
     );
+    set_state(&mut cluster, 1, NodeState::Draining);
+    assert_eq!(remove(&cluster, 1, true), expected);
 }
 
 /// The status of each replica of partition 0: node, state, applied, durable. The log ends at 999.
@@ -292,7 +294,11 @@ fn statuses(replicas: &[(u32, &str, u64, u64)]) -> NodeStatuses {
 
 /// The obstacles of the drain of N1, one per line.
 fn waits(cluster: &ClusterSnapshot, statuses: &NodeStatuses) -> String {
-    let held = holdings::describe(cluster, statuses, "N1").unwrap();
+    let cluster = ClusterSnapshot {
+        statuses: Arc::new(statuses.clone()),
+        ..cluster.clone()
+    };
+    let held = holdings::describe(&cluster, "N1").unwrap();
     let lines = held.waits.iter().map(|wait| {
         format!(
             "{} N{} {}: {}\n",
@@ -317,7 +323,7 @@ fn a_drain_lists_its_obstacles() {
         "0 N0 0: the controller has not started to move the replica\n"
     );
 
-    placed(&mut cluster, &[1, 2, 3, 4], &[(1, &[1, 2, 3])]);
+    place(&mut cluster, &[1, 2, 3, 4], &[(1, &[1, 2, 3])]);
     let table = Arc::make_mut(&mut cluster.table);
     let entry = table.partitions.get_mut(&PartitionId(0)).unwrap();
     entry.next = [2, 3, 4].map(NodeId).to_vec();
@@ -347,7 +353,7 @@ fn a_drain_lists_its_obstacles() {
     );
 
     // The replica has moved. The log's old segment stays until all other replicas have its effects on disk.
-    placed(
+    place(
         &mut cluster,
         &[2, 3, 4],
         &[(1, &[1, 2, 3]), (9, &[2, 3, 4])],

@@ -17,13 +17,14 @@ const SERVICES: [&str; 3] = [
     "abide.snapshots.Snapshots",
 ];
 /// Their methods that only read.
-const READS: [&str; 9] = [
+const READS: [&str; 10] = [
     "Config",
     "List",
     "ListBackups",
     "Logs",
     "Metadata",
     "NodeHoldings",
+    "PlanReassignment",
     "PlanRestore",
     "Rules",
     "VerifyBackup",

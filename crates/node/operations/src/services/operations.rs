@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use abide_node_status::peer_calls::describe_members;
 use abide_node_status::state::{Member, NodeState};
 use abide_rpc::proto::operations::operations_server::Operations;
 use abide_rpc::proto::operations::{
     ChangeNode, ChangeNodeReply, ChangeRules, ChangeRulesReply, ClusterConfig, GetConfig,
-    GetHoldings, GetRules, Holdings, PutDocument, PutDocumentReply, Reassign, ReassignReply,
+    GetHoldings, GetRules, Holdings, Plan, PutDocument, PutDocumentReply, Reassign, ReassignReply,
     RulesReply, SetConfig, SetConfigReply, TrimPartition, TrimReply,
 };
 use tonic::{Request, Response, Status};
@@ -27,6 +26,15 @@ impl OperationsService {
         let cluster = ClusterSnapshot::take(&self.state, member).await;
         Ok((member, cluster))
     }
+
+    /// The same without asking the other nodes.
+    fn documents(&self) -> Result<(&Member, ClusterSnapshot), Status> {
+        let member = self.state.joined()?;
+        Ok((
+            member,
+            ClusterSnapshot::without_statuses(&self.state, member),
+        ))
+    }
 }
 
 #[tonic::async_trait]
@@ -39,7 +47,9 @@ impl Operations for OperationsService {
         let request = request.into_inner();
         let reply = nodes::change(&cluster, &member.metadata, &request).await?;
         if !request.dry_run {
-            tracing::info!(node = reply.name, change = ?request.change(), force = request.force, "an operator changed a node");
+            for part in &reply.nodes {
+                tracing::info!(node = part.name, change = ?request.change(), force = request.force, "an operator changed a node");
+            }
         }
         Ok(Response::new(reply))
     }
@@ -48,14 +58,13 @@ impl Operations for OperationsService {
         &self,
         request: Request<GetHoldings>,
     ) -> Result<Response<Holdings>, Status> {
-        let (member, cluster) = self.cluster().await?;
-        let statuses = describe_members(member, false).await;
-        let holdings = holdings::describe(&cluster, &statuses, &request.into_inner().node)?;
+        let (_, cluster) = self.cluster().await?;
+        let holdings = holdings::describe(&cluster, &request.into_inner().node)?;
         Ok(Response::new(holdings))
     }
 
     async fn rules(&self, _: Request<GetRules>) -> Result<Response<RulesReply>, Status> {
-        let (_, cluster) = self.cluster().await?;
+        let (_, cluster) = self.documents()?;
         Ok(Response::new(partitions::rules(&cluster)))
     }
 
@@ -63,7 +72,7 @@ impl Operations for OperationsService {
         &self,
         request: Request<ChangeRules>,
     ) -> Result<Response<ChangeRulesReply>, Status> {
-        let (member, cluster) = self.cluster().await?;
+        let (member, cluster) = self.documents()?;
         let request = request.into_inner();
         tracing::info!(?request, "an operator changes partition rules");
         let reply = partitions::change_rules(&cluster, &member.metadata, request).await?;
@@ -75,18 +84,28 @@ impl Operations for OperationsService {
         request: Request<Reassign>,
     ) -> Result<Response<ReassignReply>, Status> {
         let (member, cluster) = self.cluster().await?;
-        let statuses = describe_members(member, false).await;
         let request = request.into_inner();
         tracing::info!(?request, "an operator reassigns partitions");
-        let reply = partitions::reassign(&cluster, &member.metadata, &statuses, request).await?;
+        let reply = partitions::reassign(&cluster, &member.metadata, &request).await?;
         Ok(Response::new(reply))
+    }
+
+    async fn plan_reassignment(
+        &self,
+        request: Request<Reassign>,
+    ) -> Result<Response<Plan>, Status> {
+        let (_, cluster) = self.cluster().await?;
+        Ok(Response::new(partitions::warnings(
+            &cluster,
+            request.get_ref(),
+        )?))
     }
 
     async fn trim_log(
         &self,
         request: Request<TrimPartition>,
     ) -> Result<Response<TrimReply>, Status> {
-        let (member, cluster) = self.cluster().await?;
+        let (member, cluster) = self.documents()?;
         let processors = member.processors.get();
         let processors = processors.ok_or_else(|| Status::unavailable("the node is starting"))?;
         let request = request.into_inner();

@@ -4,21 +4,27 @@ use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 
 use super::report::Report;
 use super::{
-    backups, disks, expiry, exposure, log_copies, metadata, moves, nodes, partitions, replicas,
-    snapshots, spread, surroundings,
+    backups, disks, expiry, exposure, locations, log_copies, metadata, moves, nodes, partitions,
+    replicas, snapshots, spread, surroundings,
 };
+use crate::survival::{Layout, Survival};
 
 /// All problems, the most severe first.
-pub(crate) fn all(cluster: &ClusterStatus) -> Vec<Problem> {
+pub(crate) fn problems(
+    cluster: &ClusterStatus,
+    layout: &Layout,
+    survival: &Survival,
+) -> Vec<Problem> {
     let mut report = Report::default();
-    metadata::check(cluster, &mut report);
+    metadata::check(cluster, layout, survival, &mut report);
     metadata::check_conflicts(cluster, &mut report);
-    partitions::check(cluster, &mut report);
+    partitions::check(cluster, layout, survival, &mut report);
     log_copies::check_commits(cluster, &mut report);
     replicas::check(cluster, &mut report);
     log_copies::check(cluster, &mut report);
     surroundings::check(cluster, &mut report);
-    nodes::check(cluster, &mut report);
+    nodes::check(cluster, survival, &mut report);
+    locations::check(cluster, layout, &mut report);
     moves::check(cluster, &mut report);
     disks::check(cluster, &mut report);
     expiry::check(cluster, &mut report);
@@ -28,4 +34,11 @@ pub(crate) fn all(cluster: &ClusterStatus) -> Vec<Problem> {
     exposure::check(cluster, &mut report);
     spread::check(cluster, &mut report);
     report.into_problems()
+}
+
+/// The problems of a cluster whose logs are all where the partition table says.
+#[cfg(test)]
+pub(super) fn all(cluster: &ClusterStatus) -> Vec<Problem> {
+    let layout = Layout::of(cluster, &crate::survival::Chains::new());
+    problems(cluster, &layout, &layout.survival())
 }

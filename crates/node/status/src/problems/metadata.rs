@@ -1,27 +1,30 @@
 //! Checks the quorum and the leader of the metadata servers, and that they have one history.
 
-use abide_rpc::proto::cluster::{ClusterStatus, MetadataServerStatus};
+use abide_rpc::proto::cluster::ClusterStatus;
 
-use super::report::{Report, Severity, is_reachable, name_of, node_name, node_subject};
+use super::report::{Report, Severity, name_of, node_name, node_subject};
+use crate::survival::{Layout, Quorum, Survival};
 
-pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
-    let servers = cluster.nodes.iter().filter_map(|node| {
-        let status = node.status.as_ref()?;
-        status.metadata_server.as_ref()
-    });
-    // The server with the latest term knows the current voters.
-    let latest: Option<&MetadataServerStatus> = servers.max_by_key(|server| server.term);
-    let voters: &[u32] = latest.map_or(&[], |server| &server.voters);
-    let is_missing = |id: &&u32| {
-        let mut nodes = cluster.nodes.iter();
-        !nodes.any(|node| node.node == **id && is_reachable(node))
+pub(super) fn check(
+    cluster: &ClusterStatus,
+    layout: &Layout,
+    survival: &Survival,
+    report: &mut Report,
+) {
+    let missing = |set: &Quorum| {
+        let missing = set.nodes.iter().filter(|node| !layout.answers(**node));
+        Vec::from_iter(missing.map(|node| node_subject(node.0)))
     };
-    let missing = voters.iter().filter(is_missing);
-    let missing: Vec<String> = missing.copied().map(node_subject).collect();
-    let (total, reachable) = (voters.len(), voters.len() - missing.len());
-    let majority = total / 2 + 1;
-    let names = missing.join(", ");
-    if 0 < total && reachable < majority {
+    // During a change of the voters, the messages describe the set that is closer to losing its majority.
+    let sets = layout.voter_sets().iter();
+    let weakest = sets.max_by_key(|set| {
+        (missing(set).len() + set.needed).cast_signed() - set.nodes.len().cast_signed()
+    });
+    let weakest = weakest.cloned().unwrap_or_default();
+    let missing = missing(&weakest);
+    let (total, majority) = (weakest.nodes.len(), weakest.needed);
+    let (reachable, names) = (total - missing.len(), missing.join(", "));
+    if 0 < total && !survival.metadata.serves {
         report.add(
             Severity::Critical,
             "metadata-quorum-lost",
@@ -41,7 +44,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             "the metadata servers have no known leader".to_owned(),
             "wait a few seconds for an election; if the problem persists, check the logs of the nodes with the role metadata-server and the network between them",
         );
-    } else if !missing.is_empty() && reachable == majority {
+    } else if !missing.is_empty() && survival.metadata.tolerance.nodes == 0 {
         report.add(
             Severity::Warning,
             "metadata-at-risk",

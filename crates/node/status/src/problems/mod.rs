@@ -1,6 +1,6 @@
 //! The problems of a cluster and what an operator can do about them, as a function of the cluster's status.
 //!
-//! `abidectl status`, `GET /api/v1/cluster/stats` and `abide_cluster_problems` all use [`find::all`], so that they
+//! `abidectl status`, `GET /api/v1/cluster/stats` and `abide_cluster_problems` all use [`find::problems`], so that they
 //! never disagree. Each problem is reported once and lists everything that it affects.
 
 mod backups;
@@ -8,6 +8,7 @@ mod disks;
 mod expiry;
 mod exposure;
 pub(crate) mod find;
+mod locations;
 mod log_copies;
 mod metadata;
 mod moves;

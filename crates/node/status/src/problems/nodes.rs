@@ -3,17 +3,27 @@
 use std::collections::BTreeSet;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeStatus};
+use abide_types::PartitionId;
 
 use super::report::{Report, Severity, duration, is_reachable, node_name, node_subject};
+use crate::survival::Survival;
 
 /// How long a panic is reported. After that, an operator should not have to restart the node to hide it.
 const PANIC_REPORTED_MS: u64 = 3_600_000;
 /// How long a failure of a node is reported after its restart.
 const FAILURE_REPORTED_MS: u64 = 3_600_000;
 
-pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
+pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut Report) {
+    // A partition that was never placed has no records to lose.
+    let mut placed = (cluster.partitions.iter()).filter_map(|entry| {
+        survival
+            .partitions
+            .get(&PartitionId(entry.partition as u16))
+    });
+    let allows_removal = survival.metadata.serves && placed.all(|it| it.has_all_records);
     for node in &cluster.nodes {
-        check_reachability(node, report);
+        let advice = restart_or_remove(node, allows_removal);
+        check_reachability(node, &advice, report);
         let status = node.status.as_ref().filter(|_| node.liveness != "dead");
         // Nodes that are not ready because of a partition are covered by the partition's problem.
         if let Some(status) = status
@@ -29,7 +39,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             );
         }
         if node.state == "draining" {
-            report_drain(node, status, report);
+            report_drain(node, status, advice, report);
         }
     }
     for node in &cluster.nodes {
@@ -38,13 +48,12 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     }
 }
 
-fn check_reachability(node: &NodeEntry, report: &mut Report) {
+fn check_reachability(node: &NodeEntry, advice: &str, report: &mut Report) {
     if node.liveness == "dead" {
         let message = match &node.failure {
             Some(failure) => format!("{} is dead: {}", node_name(node), failure.reason),
             None => format!("{} is dead", node_name(node)),
         };
-        let advice = restart_or_remove(node, report);
         report
             .add(
                 Severity::Warning,
@@ -65,12 +74,9 @@ fn check_reachability(node: &NodeEntry, report: &mut Report) {
     }
 }
 
-/// The advice for a node that does not answer. The quorums must have been checked before.
-fn restart_or_remove(node: &NodeEntry, report: &Report) -> String {
-    let lacks_quorum =
-        report.has("metadata-quorum-lost") || report.has("partitions-without-quorum");
-    match node.liveness == "dead" && !lacks_quorum {
-        // The removal still checks that other nodes have all records.
+/// The advice for a node that does not answer. It names a removal only if that would be accepted.
+fn restart_or_remove(node: &NodeEntry, allows_removal: bool) -> String {
+    match node.liveness == "dead" && allows_removal {
         true => format!(
             "start it again, or run `abidectl nodes remove N{} --force` if it is lost for good",
             node.node
@@ -79,7 +85,12 @@ fn restart_or_remove(node: &NodeEntry, report: &Report) -> String {
     }
 }
 
-fn report_drain(node: &NodeEntry, status: Option<&NodeStatus>, report: &mut Report) {
+fn report_drain(
+    node: &NodeEntry,
+    status: Option<&NodeStatus>,
+    advice_if_down: String,
+    report: &mut Report,
+) {
     let (name, id) = (node_name(node), node.node);
     let (message, advice) = match status.map(|status| status.replicas.len()) {
         Some(0) => (
@@ -93,7 +104,7 @@ fn report_drain(node: &NodeEntry, status: Option<&NodeStatus>, report: &mut Repo
         ),
         None => (
             format!("{name} is draining but does not answer"),
-            restart_or_remove(node, report),
+            advice_if_down,
         ),
     };
     report.add(

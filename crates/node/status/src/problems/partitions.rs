@@ -1,37 +1,54 @@
-//! Checks that each partition has enough replicas and a leader.
+//! Checks that each partition has a quorum, a leader and enough complete copies.
 
-use std::collections::BTreeSet;
-
-use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry};
+use abide_rpc::proto::cluster::{ClusterStatus, PartitionEntry};
+use abide_types::{NodeId, PartitionId};
 
 use super::moves::is_handover;
-use super::report::{Report, Severity, can_hold_replicas, is_reachable, reachable_leader, replica};
+use super::report::{Report, Severity, can_hold_replicas, reachable_leader, replica};
+use crate::survival::{Layout, Survival};
 
+/// After a takeover, a follower may need this long to read the end of the closed segment from other nodes.
+const BORROWING_MS_MAX: u64 = 2000;
 /// Replicas of a partition if the configuration does not set a number.
 const DEFAULT_REPLICAS: usize = 3;
 
-/// Changes the state of leaders that cannot commit from `active` to `no-quorum`.
+/// Corrects the state `active` where a replica cannot know better.
 ///
-/// A leader notices the lost quorum only when it tries to commit a record, so an idle one reports itself as active.
-pub(crate) fn mark_without_quorum(cluster: &mut ClusterStatus) {
-    let stuck = cluster.partitions.iter().filter(|entry| {
-        let is_placed = !entry.replicas.is_empty();
-        is_placed && reachable_replicas(cluster, entry) < quorum(cluster, entry)
-    });
-    let stuck: BTreeSet<u32> = stuck.map(|entry| entry.partition).collect();
-    let nodes = cluster.nodes.iter_mut();
-    let statuses = nodes.filter_map(|node| node.status.as_mut());
-    for replica in statuses.flat_map(|status| &mut status.replicas) {
-        let is_leader = replica.role == "leader" && replica.state == "active";
-        if is_leader && stuck.contains(&replica.partition) {
-            "no-quorum".clone_into(&mut replica.state);
+/// A leader notices a lost quorum only when it tries to commit a record, so an idle one reports itself as active. A follower
+/// counts the records that it lacks, and a few large ones can be most of the partition.
+pub(crate) fn correct_states(cluster: &mut ClusterStatus, layout: &Layout, survival: &Survival) {
+    for entry in &cluster.partitions {
+        let id = PartitionId(entry.partition as u16);
+        let has_quorum = survival.partitions.get(&id).is_none_or(|it| it.has_quorum);
+        let borrowers = layout.borrowers(id);
+        for node in &mut cluster.nodes {
+            let mut replicas = node.status.iter_mut().flat_map(|it| &mut it.replicas);
+            let active =
+                replicas.find(|it| it.partition == entry.partition && it.state == "active");
+            let Some(replica) = active else {
+                continue;
+            };
+            if replica.role == "leader" && !has_quorum {
+                "no-quorum".clone_into(&mut replica.state);
+            } else if replica.role == "follower"
+                && borrowers.contains(&NodeId(node.node))
+                && replica.epoch == entry.epoch
+                && Some(BORROWING_MS_MAX) < replica.epoch_age_ms
+            {
+                "catching-up".clone_into(&mut replica.state);
+            }
         }
     }
 }
 
-pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
+pub(super) fn check(
+    cluster: &ClusterStatus,
+    layout: &Layout,
+    survival: &Survival,
+    report: &mut Report,
+) {
     let target = ReplicaTarget::of(cluster);
-    let partitions = Partitions::group(cluster, target.possible);
+    let partitions = Partitions::group(cluster, layout, survival, target.possible);
     partitions.report_unavailable(report);
     partitions.report_redundancy(report, target.possible);
     if target.possible < target.configured && 0 < target.possible {
@@ -57,21 +74,21 @@ struct Partitions {
     failing_over: Vec<u32>,
     at_risk: Vec<u32>,
     under_replicated: Vec<u32>,
+    on_removed_nodes: Vec<u32>,
 }
 
 impl Partitions {
-    fn group(cluster: &ClusterStatus, target: usize) -> Self {
+    fn group(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, target: usize) -> Self {
         let mut groups = Self::default();
-        for partition in 0..cluster.partitions_count {
+        for (id, judged) in &survival.partitions {
+            let partition = u32::from(id.0);
             let mut entries = cluster.partitions.iter();
             let entry = entries.find(|entry| entry.partition == partition);
             let Some(entry) = entry.filter(|entry| !entry.replicas.is_empty()) else {
                 groups.unplaced.push(partition);
                 continue;
             };
-            let reachable = reachable_replicas(cluster, entry);
-            let quorum = quorum(cluster, entry);
-            if reachable < quorum {
+            if !judged.has_quorum {
                 // Without a quorum there is no leader either. One problem is enough.
                 groups.without_quorum.push(partition);
                 continue;
@@ -81,10 +98,14 @@ impl Partitions {
                 Leadership::FailingOver => groups.failing_over.push(partition),
                 Leadership::None => groups.without_leader.push(partition),
             }
-            if reachable < entry.replicas.len() && reachable == quorum {
+            let voters = entry.replicas.iter();
+            let reachable = voters.filter(|it| layout.answers(NodeId(**it))).count();
+            if reachable < entry.replicas.len() && judged.verdict.tolerance.nodes == 0 {
                 groups.at_risk.push(partition);
             } else if reachable < target {
                 groups.under_replicated.push(partition);
+            } else if layout.depends_on_removed_node(*id) {
+                groups.on_removed_nodes.push(partition);
             }
         }
         groups
@@ -136,6 +157,15 @@ impl Partitions {
             |partitions| format!("fewer than {target} reachable replicas: {partitions}"),
             "start the dead nodes again; the cluster adds replicas on its own where nodes are available",
         );
+        report.add_partitions(
+            Severity::Warning,
+            "copies-not-replaced",
+            &self.on_removed_nodes,
+            |partitions| {
+                format!("the copy of a removed node is not completely replaced yet: {partitions}")
+            },
+            "wait before you stop or replace another node; if the problem persists, check the logs of the nodes with the new replicas",
+        );
     }
 }
 
@@ -159,21 +189,6 @@ impl ReplicaTarget {
             possible: configured.min(nodes),
         }
     }
-}
-
-/// The number of replicas that have to store a record.
-fn quorum(cluster: &ClusterStatus, entry: &PartitionEntry) -> usize {
-    let replicas = entry.replicas.len();
-    match cluster.write_quorum as usize {
-        0 => replicas / 2 + 1,
-        quorum => quorum.min(replicas),
-    }
-}
-
-fn reachable_replicas(cluster: &ClusterStatus, entry: &PartitionEntry) -> usize {
-    let nodes = cluster.nodes.iter();
-    let holds = |node: &&NodeEntry| entry.replicas.contains(&node.node) && is_reachable(node);
-    nodes.filter(holds).count()
 }
 
 enum Leadership {

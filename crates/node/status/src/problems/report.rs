@@ -71,11 +71,6 @@ impl Report {
         }
     }
 
-    /// Whether a problem with this code was found.
-    pub(super) fn has(&self, code: &str) -> bool {
-        self.0.iter().any(|(_, problem)| problem.code == code)
-    }
-
     /// The most severe first.
     pub(super) fn into_problems(mut self) -> Vec<Problem> {
         self.0.sort_by_key(|(severity, _)| *severity);

@@ -1,6 +1,7 @@
 //! Each test breaks a healthy cluster in one way.
 
 mod scaling;
+mod survival;
 
 use abide_rpc::proto::cluster::{
     BrokenLink, ClockStatus, ClusterStatus, DiskStatus, LogCopy, MetadataServerStatus, NodeEntry,
@@ -9,7 +10,8 @@ use abide_rpc::proto::cluster::{
 };
 
 use super::find;
-use super::partitions::mark_without_quorum;
+use super::partitions::correct_states;
+use crate::survival::{Chains, Layout};
 
 const GIB: u64 = 1 << 30;
 
@@ -46,6 +48,7 @@ fn node(id: u32) -> NodeEntry {
     NodeEntry {
         node: id,
         name: format!("n{id}"),
+        location: format!("eu.z{id}"),
         roles: ["worker", "log-server", "metadata-server"]
             .map(str::to_owned)
             .to_vec(),
@@ -155,6 +158,10 @@ fn a_leader_without_a_quorum_is_not_active() {
         let status = cluster.nodes[0].status.as_ref().unwrap();
         let states = status.replicas.iter().map(|replica| replica.state.clone());
         states.collect::<Vec<_>>()
+    };
+    let mark_without_quorum = |cluster: &mut ClusterStatus| {
+        let layout = Layout::of(cluster, &Chains::new());
+        correct_states(cluster, &layout, &layout.survival());
     };
     let mut cluster = healthy();
     kill(&mut cluster, 3);

@@ -9,6 +9,7 @@ mod logs;
 mod metadata;
 mod nodes;
 mod partitions;
+mod survival;
 
 use std::collections::BTreeMap;
 

@@ -1,0 +1,82 @@
+//! Judges a change before it is made: what it stops, and where it lowers the number of failures that the cluster survives.
+//!
+//! Both sides of the comparison are forecasts, so that a move or a failure that is already under way is not blamed on the
+//! change. Start at [`Effects::of`].
+
+use std::collections::BTreeMap;
+
+use abide_node_status::survival::{Forecast, Layout, Outage, Tolerance};
+use abide_types::PartitionId;
+
+use super::cluster_snapshot::ClusterSnapshot;
+use super::error::OperationError;
+use super::wording::{counted, list_partitions};
+
+/// The forecasts without and with a change.
+pub(crate) struct Effects {
+    without: Forecast,
+    with: Forecast,
+}
+
+impl Effects {
+    /// `after` is `before` with the change applied to its documents.
+    pub(crate) fn of(before: &ClusterSnapshot, after: &ClusterSnapshot) -> Self {
+        Self {
+            without: before.forecast(Forecast::of),
+            with: after.forecast(Forecast::of),
+        }
+    }
+
+    /// The cluster when the change is complete.
+    pub(crate) fn layout(&self) -> &Layout {
+        &self.with.layout
+    }
+
+    /// The parts that do not serve, even without the change.
+    pub(crate) fn existing_outage(&self) -> &Outage {
+        &self.without.outage
+    }
+
+    /// Refuses a change that stops something. Otherwise returns a warning for each tolerance that it lowers.
+    pub(crate) fn check(&self) -> Result<Vec<String>, OperationError> {
+        let outage = self.with.outage.beyond(&self.without.outage);
+        if outage.is_empty() {
+            return Ok(self.warnings());
+        }
+        let metadata = outage.metadata.then(|| "the metadata plane".to_owned());
+        let partitions = (!outage.partitions.is_empty())
+            .then(|| list_partitions(outage.partitions.iter().copied()));
+        let parts: Vec<String> = metadata.into_iter().chain(partitions).collect();
+        Err(OperationError::WouldStop {
+            what: parts.join(" and "),
+        })
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let (before, after) = (self.without.layout.survival(), self.with.layout.survival());
+        let mut lowered: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
+        for ((id, before), after) in before.partitions.iter().zip(after.partitions.values()) {
+            if let Some(loss) = loss(before.verdict.tolerance, after.verdict.tolerance) {
+                lowered.entry(loss).or_default().push(*id);
+            }
+        }
+        let partitions = (lowered.into_iter()).map(|(loss, ids)| (list_partitions(ids), loss));
+        let metadata = loss(before.metadata.tolerance, after.metadata.tolerance);
+        let metadata = metadata.map(|loss| ("the metadata plane".to_owned(), loss));
+        let parts = partitions.chain(metadata);
+        parts
+            .map(|(part, loss)| format!("Warning: {part} will survive the failure of {loss}."))
+            .collect()
+    }
+}
+
+/// `0 nodes instead of 1, and of 0 zones instead of 1`. `None` if nothing is lowered.
+fn loss(before: Tolerance, after: Tolerance) -> Option<String> {
+    let nodes = Some((before.nodes, after.nodes, "node"));
+    let zones = (before.zones.zip(after.zones)).map(|(before, after)| (before, after, "zone"));
+    let lowered: Vec<String> = (nodes.into_iter().chain(zones))
+        .filter(|(before, after, _)| after < before)
+        .map(|(before, after, noun)| format!("{} instead of {before}", counted(after, noun)))
+        .collect();
+    (!lowered.is_empty()).then(|| lowered.join(", and of "))
+}

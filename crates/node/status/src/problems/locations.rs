@@ -1,0 +1,83 @@
+//! Checks that the nodes have locations, and that replicas are in as many zones and regions as the replication requires.
+
+use std::net::IpAddr;
+
+use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry};
+use abide_types::NodeId;
+
+use super::report::{Report, Severity, can_hold_replicas, node_name, node_subject};
+use crate::joining::host_and_port;
+use crate::survival::Layout;
+
+/// The number of nodes that a message lists. Longer lists become a count.
+const MAX_LISTED: usize = 4;
+
+pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
+    check_spread(cluster, layout, report);
+    check_known(cluster, report);
+}
+
+/// Judges the replicas after the current move, so that a move that repairs the spread ends the problem.
+fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
+    let (zones, regions) = (cluster.zones as usize, cluster.regions as usize);
+    let crowded = cluster.partitions.iter().filter(|entry| {
+        let goal = match entry.next.is_empty() {
+            true => &entry.replicas,
+            false => &entry.next,
+        };
+        let spread = layout.spread(goal.iter().copied().map(NodeId));
+        spread.zones < zones || spread.regions < regions
+    });
+    let crowded: Vec<u32> = crowded.map(|entry| entry.partition).collect();
+    let required = [(zones, "zone"), (regions, "region")].into_iter();
+    let required: Vec<String> = required
+        .filter(|(count, _)| 0 < *count)
+        .map(|(count, noun)| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }))
+        .collect();
+    let required = required.join(" and ");
+    report.add_partitions(
+        Severity::Warning,
+        "too-few-zones",
+        &crowded,
+        |partitions| format!("the replicas are in fewer than the required {required}: {partitions}"),
+        "start or undrain a node in the missing location, set `location` on each node, or require fewer locations; the replicas then move unless their placement is frozen",
+    );
+}
+
+fn check_known(cluster: &ClusterStatus, report: &mut Report) {
+    let stores_data = |node: &&NodeEntry| {
+        can_hold_replicas(node) || node.roles.iter().any(|role| role == "metadata-server")
+    };
+    let nodes: Vec<&NodeEntry> = cluster.nodes.iter().filter(stores_data).collect();
+    let unknown = nodes.iter().copied().filter(|it| it.location.is_empty());
+    let unknown: Vec<&NodeEntry> = unknown.collect();
+    // Up to three nodes on one machine are a trial. Each of them has all data, so locations would change nothing.
+    let is_trial = nodes.len() <= 3
+        && unknown.len() == nodes.len()
+        && nodes.iter().all(|node| is_loopback(&node.address));
+    if unknown.is_empty() || nodes.len() == 1 || is_trial {
+        return;
+    }
+    let names: Vec<String> = unknown.iter().copied().map(node_name).collect();
+    let named = match names.len() {
+        1 => format!("{} has", names[0]),
+        count if count <= MAX_LISTED => format!("{} have", names.join(", ")),
+        count => format!("{count} nodes have"),
+    };
+    report
+        .add(
+            Severity::Notice,
+            "locations-unknown",
+            unknown.iter().map(|it| node_subject(it.node)).collect(),
+            format!("{named} no location, so the loss of one zone can stop the cluster"),
+            "set `location` to region.zone on each node and restart it; if all nodes are in one zone, give them the same location",
+        )
+        .with("count", &unknown.len().to_string());
+}
+
+fn is_loopback(address: &str) -> bool {
+    let address = host_and_port(address);
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+}

@@ -1,0 +1,131 @@
+//! Problems that follow from the voters, the chains and the locations.
+
+use abide_log::{LogChain, Member, Segment, StorageId};
+use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, SegmentStatus, VoterSet};
+use abide_types::{Epoch, Lsn, NodeId, PartitionId};
+
+use super::{correct_states, find, found, healthy, kill, messages, node, status};
+use crate::survival::Layout;
+
+#[test]
+fn a_joint_membership_without_its_new_majority_has_lost_the_quorum() {
+    let mut cluster = healthy();
+    cluster.nodes.extend([node(4), node(5)]);
+    for id in 1..=3 {
+        let server = status(&mut cluster, id).metadata_server.as_mut().unwrap();
+        server.voters = vec![1, 2, 3, 4, 5];
+        let sets = [vec![1, 2, 3, 4, 5], vec![1, 2, 4, 5]];
+        server.voter_sets = Vec::from(sets.map(|voters| VoterSet { voters }));
+    }
+    kill(&mut cluster, 4);
+    kill(&mut cluster, 5);
+    assert_eq!(found(&cluster)[0], "critical metadata-quorum-lost: N4, N5");
+    assert!(
+        messages(&cluster)[0].starts_with("2 of 4 voting metadata servers are reachable, but 3")
+    );
+}
+
+/// The problems and the complete copies if the records below 20 of partition 0 were written to the nodes `old`. N3 was not
+/// among them, and has applied and flushed records up to `progress`.
+fn with_old_segment(old: &[u32], progress: (u64, u64)) -> (Vec<String>, usize) {
+    let segment = |epoch, base, nodes: &[u32]| {
+        let member = |node: &u32| Member {
+            node: NodeId(*node),
+            storage: Some(StorageId(0)),
+        };
+        Segment::open(
+            Epoch(epoch),
+            Lsn(base),
+            nodes.iter().map(member).collect(),
+            2,
+        )
+        .unwrap()
+    };
+    let chain = LogChain::default().extended(segment(2, 1, old));
+    let chains = [(PartitionId(0), chain.extended(segment(3, 20, &[1, 2, 3])))].into();
+    let mut cluster = healthy();
+    for id in [1, 2] {
+        let stored = SegmentStatus {
+            epoch: 2,
+            tail: 20,
+            ..SegmentStatus::default()
+        };
+        status(&mut cluster, id).logs = vec![LogStatus {
+            segments: vec![stored],
+            ..LogStatus::default()
+        }];
+    }
+    let new = &mut status(&mut cluster, 3).replicas[0];
+    ((new.applied, new.durable), new.epoch, new.epoch_age_ms) = (progress, 3, Some(5000));
+    let layout = Layout::of(&cluster, &chains);
+    let survival = layout.survival();
+    correct_states(&mut cluster, &layout, &survival);
+    let problems = find::problems(&cluster, &layout, &survival).into_iter();
+    let warnings = problems.filter(|it| it.severity != "notice");
+    let copies = survival.partitions[&PartitionId(0)].verdict.copies;
+    (warnings.map(|it| it.code).collect(), copies)
+}
+
+#[test]
+fn a_replica_that_lacks_a_few_old_records_is_incomplete() {
+    let behind = vec!["replicas-behind".to_owned()];
+    assert_eq!(with_old_segment(&[1, 2], (18, 18)), (behind, 2));
+    assert_eq!(with_old_segment(&[1, 2], (19, 0)), (Vec::new(), 3));
+}
+
+#[test]
+fn a_cluster_is_healthy_only_when_no_segment_depends_on_a_removed_node() {
+    let waiting = vec!["copies-not-replaced".to_owned()];
+    assert_eq!(with_old_segment(&[1, 2, 7], (25, 18)), (waiting, 3));
+    assert_eq!(with_old_segment(&[1, 2, 7], (25, 19)), (Vec::new(), 3));
+}
+
+#[test]
+fn a_damaged_copy_is_not_complete() {
+    let copies = |cluster: &ClusterStatus| {
+        let survival = Layout::of(cluster, &[].into()).survival();
+        let verdict = survival.partitions[&PartitionId(0)].verdict;
+        (verdict.copies, verdict.tolerance.nodes)
+    };
+    let mut cluster = healthy();
+    status(&mut cluster, 2).replicas[0].damage = "a checksum differs".to_owned();
+    assert_eq!(copies(&cluster), (2, 1));
+    status(&mut cluster, 3).logs = vec![LogStatus {
+        damaged_records: 1,
+        ..LogStatus::default()
+    }];
+    assert_eq!(copies(&cluster), (1, 0));
+}
+
+#[test]
+fn replicas_in_fewer_zones_than_required_are_reported() {
+    let mut cluster = healthy();
+    cluster.zones = 3;
+    assert_eq!(found(&cluster), [""; 0]);
+    cluster.nodes[2].location = "eu.z1".to_owned();
+    assert_eq!(
+        found(&cluster),
+        ["warning too-few-zones: partition 0, partition 1"]
+    );
+}
+
+#[test]
+fn nodes_without_a_location_are_a_notice_unless_they_are_a_trial_on_one_machine() {
+    let unlocated = |count, host: &str| {
+        let mut cluster = healthy();
+        cluster.nodes = (1..=count).map(node).collect();
+        for node in &mut cluster.nodes {
+            (node.location, node.address) = (String::new(), format!("http://{host}:5122"));
+        }
+        found(&cluster)
+    };
+    assert_eq!(unlocated(3, "[::1]"), [""; 0]);
+    assert_eq!(
+        unlocated(3, "abide-0"),
+        ["notice locations-unknown: N1, N2, N3"]
+    );
+    assert_eq!(
+        unlocated(4, "127.0.0.1"),
+        ["notice locations-unknown: N1, N2, N3, N4"]
+    );
+}
