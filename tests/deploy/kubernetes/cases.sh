@@ -72,11 +72,13 @@ upgrades() {
     local release
     for release in released/*; do
         step "from ${release#*/}"
+        set_zone a
         helm install abide "$release" --values small.yaml --set "image.tag=${release#*/}" >/dev/null
         eventually has_pods 3
         start_load
         upgrade_chart --set image.tag=current --wait
         settles_with 3
+        eventually is_located abide-0 eu.a
         stop_load
         helm uninstall abide --wait >/dev/null
         kubectl delete pvc --all >/dev/null
@@ -84,11 +86,13 @@ upgrades() {
 }
 
 manifests() {
+    set_zone a
     mkdir -p overlay
     cp manifests.yaml overlay/kustomization.yaml
     kubectl apply --kustomize overlay >/dev/null
     settles_with 3
     start_load
+    eventually is_located abide-0 eu.a
     step "they are applied again, with their Job"
     kubectl wait job/abide-provision --for condition=Complete --timeout 4m >/dev/null
     kubectl delete job abide-provision >/dev/null
@@ -97,6 +101,33 @@ manifests() {
     step "they shrink"
     kubectl scale statefulset abide --replicas 2 >/dev/null
     eventually prints "2 of 2 nodes alive" ctl status
+    stop_load
+}
+
+# The only machine moves to another zone before each pod starts.
+zones() {
+    install_chart --wait
+    settles_with 3
+    start_load
+    step "a pod without labels reads the zone of its machine, as on Kubernetes before 1.35"
+    kubectl create clusterrole abide-zones --verb get --resource nodes >/dev/null
+    kubectl create clusterrolebinding abide-zones --clusterrole abide-zones --serviceaccount zones:abide >/dev/null
+    set_zone a
+    restart_container abide-0
+    eventually is_located abide-0 eu.a
+    settles_with 3
+    # The Service keeps sending calls to a pod whose container restarts, until a probe has failed.
+    check_load --allow-failures
+    step "new pods get the labels of their machine, and need no permission"
+    kubectl delete clusterrolebinding,clusterrole abide-zones >/dev/null
+    local pod
+    for pod in abide-1 abide-2; do
+        set_zone "of-$pod"
+        kubectl delete pod "$pod" >/dev/null
+        eventually is_located "$pod" "eu.of-$pod"
+        eventually has_pods 3
+    done
+    settles_with 3
     stop_load
 }
 
@@ -161,7 +192,7 @@ secure() {
 }
 
 bin/abide-example --listen "$host:9080" >example.log 2>&1 &
-(($# > 0)) || set -- chart stuck_pod upgrades manifests secure
+(($# > 0)) || set -- chart zones stuck_pod upgrades manifests secure
 for name in "$@"; do
     step "=== $name"
     kubectl create namespace "${name/_/-}" >/dev/null
@@ -169,5 +200,6 @@ for name in "$@"; do
     # In a subshell, so that its variables end with it.
     ("$name")
     kubectl delete statefulset abide --ignore-not-found --cascade=foreground >/dev/null
+    kubectl label node kube topology.kubernetes.io/region- topology.kubernetes.io/zone- >/dev/null 2>&1
 done
 step passed

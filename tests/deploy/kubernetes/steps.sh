@@ -105,3 +105,15 @@ lose_volume() {
     kubectl delete pvc "data-$1" --wait=false >/dev/null
     kubectl delete pod "$1" >/dev/null
 }
+
+# Moves the machine to a zone of the region `eu`. Pods that exist keep their labels.
+set_zone() { kubectl label node kube topology.kubernetes.io/region=eu "topology.kubernetes.io/zone=$1" --overwrite >/dev/null; }
+
+is_located() { [[ $(ctl nodes list --json | grep "\"name\":\"$1\"") == *"\"location\":\"$2\""* ]]; }
+
+# Stops the node of a pod with SIGTERM. Kubernetes starts it again in the same pod.
+restart_container() {
+    local id
+    id=$(kubectl get pod "$1" --output jsonpath='{.status.containerStatuses[0].containerID}')
+    ctr --namespace k8s.io tasks kill "${id#*://}"
+}

@@ -26,6 +26,9 @@ use crate::storage::{data_dir, node_name, outdated};
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time to send the last notice.
 const NOTICE_TIME: Duration = Duration::from_millis(20);
+/// How long a pod keeps serving after its signal. Kubernetes sends the signal at the same time as it begins to remove the pod
+/// from its Services, so new connections still arrive for a moment.
+const SERVICE_UPDATE_TIME: Duration = Duration::from_secs(5);
 /// The share of `shutdown-timeout` that the hand-over may take.
 const HAND_OVER_SHARE: f64 = 0.5;
 
@@ -143,9 +146,13 @@ fn report_to_others(running: &Running, failure: &NodeError) {
 
 /// Hands the leadership over while everything still works, then stops the parts from the clients inwards.
 async fn stop(running: Running, timeout: Duration) {
+    let set = StatefulSet::of(&running.state.config);
+    if set.is_some() {
+        tokio::time::sleep(SERVICE_UPDATE_TIME).await;
+    }
     running.state.enter(Phase::Stopping);
     let member = running.member();
-    if let Some(set) = StatefulSet::of(&running.state.config) {
+    if let Some(set) = set {
         Box::pin(wait_until_dispensable(&running.state, member, &set)).await;
     }
     let started = Instant::now();
