@@ -11,7 +11,7 @@ use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleRespons
 use abide_input::time::{self, Context, Direction};
 use serde_json::{Map, Value, json};
 
-use self::requests::{Request, Schedule, all, delete, get, post, put};
+use self::requests::{Request, Schedule, all, delete, get, post};
 use crate::call::{check_json, name_and_value, parts, text_or_stdin};
 use crate::cli::{Cli, Schedules, SchedulesCommand as Command, SetSchedule};
 use crate::failure::{Failure, confirm};
@@ -28,8 +28,7 @@ pub(crate) async fn run(
         Command::List => Ok(show::list(all(server).await?, cli.json)),
         Command::Show { name } => details(server, name, cli.json).await,
         Command::Set(options) => {
-            let body = definition(options)?;
-            put(server, &options.name, &body).await?;
+            apply::replace(server, &options.name, &definition(options)?).await?;
             details(server, &options.name, cli.json).await
         }
         Command::Pause { name, note } => {
