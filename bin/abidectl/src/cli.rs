@@ -29,7 +29,7 @@ pub(crate) use self::logs::{Dump, Logs};
 pub(crate) use self::metadata::{Document, Metadata};
 pub(crate) use self::partitions::{Leadership, Partitions, Placement, Sort};
 pub(crate) use self::snapshots::{Backup, BackupSchedule, Snapshots};
-pub(crate) use self::storage::{Compact, Recover, Storage};
+pub(crate) use self::storage::{Compact, Recover, Salvage, Storage};
 
 /// Manage Abide clusters.
 #[derive(Debug, Parser)]
@@ -163,7 +163,7 @@ pub(crate) enum Command {
     /// List metadata servers, and control which of them vote
     #[command(subcommand)]
     MetadataServer(MetadataServer),
-    /// Compact the databases of nodes
+    /// Compact and salvage the databases of nodes
     #[command(subcommand)]
     Storage(Storage),
     /// Generate shell completions

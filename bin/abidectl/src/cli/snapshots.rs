@@ -60,7 +60,7 @@ pub(crate) enum Backup {
     },
     /// Create a cluster from a backup
     Restore {
-        /// Id of the backup [default: the latest]
+        /// Id of the backup [default: the latest, unless the history of the backups has forked]
         #[arg(value_name = "BACKUP")]
         id: Option<String>,
         /// Location of the backups
@@ -97,9 +97,9 @@ pub(crate) struct BackupSchedule {
     /// Create a backup at this interval, such as `5m`
     #[arg(long, value_name = "DURATION", requires = "to", value_parser = duration::explained)]
     pub(crate) every: Option<Duration>,
-    /// Keep this many intact scheduled backups, and delete older ones
-    #[arg(long, value_name = "COUNT", requires = "to", default_value = "48", value_parser = number::parse::<NonZeroU32>)]
-    pub(crate) keep: NonZeroU32,
+    /// Keep this many intact scheduled backups, and delete older ones [default: as before, or 48]
+    #[arg(long, value_name = "COUNT", requires = "to", value_parser = number::parse::<NonZeroU32>)]
+    pub(crate) keep: Option<NonZeroU32>,
     /// Destination, as for `create`
     #[arg(long, value_name = "URL", requires = "every", value_parser = address::store)]
     pub(crate) to: Option<String>,

@@ -22,6 +22,18 @@ pub(crate) enum Recover {
 pub(crate) enum Storage {
     /// Compact databases to free the disk space of deleted data immediately
     Compact(Compact),
+    /// Keep the readable rows of a partition whose last copy is damaged, and list what is lost
+    Salvage(Salvage),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Salvage {
+    /// Id of the partition
+    #[arg(value_name = "PARTITION", value_parser = abide_input::number::parse::<u16>)]
+    pub(crate) partition: u16,
+    /// List what would be lost without changing the store
+    #[arg(long)]
+    pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]

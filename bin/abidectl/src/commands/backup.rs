@@ -70,7 +70,10 @@ async fn send_delete(
 }
 
 pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Failure> {
-    let request = ListBackupsRequest { url: at.to_owned() };
+    let request = ListBackupsRequest {
+        url: at.to_owned(),
+        manifests_only: false,
+    };
     let answer = node.snapshots().list_backups(request).await;
     let found = node.reply(answer)?.backups;
     if json {
@@ -207,5 +210,6 @@ fn object(backup: &Backup) -> Value {
         "version": backup.version,
         "has_secrets": backup.has_secrets,
         "scheduled": backup.scheduled,
+        "restored_from": backup.restored_from.as_ref().map(|it| &it.backup),
     })
 }

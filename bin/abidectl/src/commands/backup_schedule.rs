@@ -4,34 +4,65 @@ use std::time::Duration;
 
 use abide_input::duration;
 use abide_rpc::proto::cluster::BackupSchedule;
-use abide_rpc::proto::snapshots::SetBackupScheduleRequest;
+use abide_rpc::proto::snapshots::{SetBackupScheduleReply, SetBackupScheduleRequest};
 use serde_json::json;
 
 use crate::cli;
 use crate::client::Node;
 use crate::failure::Failure;
-use crate::output::json_lines;
+use crate::output::{count, json_lines};
+
+/// The number of backups that the first schedule of a cluster keeps, unless the operator names one.
+const DEFAULT_KEEP: u32 = 48;
 
 pub(crate) async fn run(
     node: &Node,
     wanted: &cli::BackupSchedule,
     json: bool,
 ) -> Result<String, Failure> {
+    let mut change = None;
     if wanted.off || wanted.to.is_some() {
-        let request = SetBackupScheduleRequest {
-            url: wanted.to.clone().unwrap_or_default(),
-            every_ms: u64::try_from(wanted.every.unwrap_or_default().as_millis())
-                .unwrap_or(u64::MAX),
-            keep: wanted.keep.get(),
-        };
-        node.reply(node.snapshots().set_backup_schedule(request).await)?;
+        change = Some(set(node, wanted).await?);
     }
     Ok(match (node.describe().await?.backups, json) {
-        (Some(schedule), true) => json_lines([object(&schedule)]),
-        (Some(schedule), false) => text(&schedule),
+        (Some(schedule), true) => {
+            let mut object = object(&schedule);
+            if let Some(change) = change {
+                object["existing_backups"] = change.existing.into();
+                object["surplus_backups"] = change.surplus.into();
+            }
+            json_lines([object])
+        }
+        (Some(schedule), false) => text(&schedule) + &change.map(deletions).unwrap_or_default(),
         (None, true) => String::new(),
         (None, false) => "no backups are scheduled\n".to_owned(),
     })
+}
+
+async fn set(node: &Node, wanted: &cli::BackupSchedule) -> Result<SetBackupScheduleReply, Failure> {
+    let keep = match wanted.keep {
+        Some(keep) => keep.get(),
+        None if wanted.off => DEFAULT_KEEP,
+        // A node of version 0.3.0 does not fill in an omitted number.
+        None => (node.describe().await?.backups).map_or(DEFAULT_KEEP, |stored| stored.keep),
+    };
+    let request = SetBackupScheduleRequest {
+        url: wanted.to.clone().unwrap_or_default(),
+        every_ms: u64::try_from(wanted.every.unwrap_or_default().as_millis()).unwrap_or(u64::MAX),
+        keep,
+        is_keep_omitted: wanted.keep.is_none(),
+    };
+    node.reply(node.snapshots().set_backup_schedule(request).await)
+}
+
+/// What a change does to the existing backups.
+fn deletions(SetBackupScheduleReply { existing, surplus }: SetBackupScheduleReply) -> String {
+    let all = count(existing as usize, "scheduled backup");
+    match (existing, surplus) {
+        (0, _) => String::new(),
+        (_, 0) => format!("this change deletes none of {all}\n"),
+        _ => format!("this change deletes {surplus} of {all}\n"),
+    }
 }
 
 fn object(schedule: &BackupSchedule) -> serde_json::Value {

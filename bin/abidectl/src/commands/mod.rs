@@ -23,6 +23,7 @@ mod provision;
 mod recover;
 mod replication;
 mod restore;
+mod salvage;
 mod snapshots;
 mod sql;
 mod status;
@@ -69,6 +70,7 @@ pub(crate) async fn run(cli: &Cli) -> Result<String, Failure> {
         Command::Metadata(command) => metadata(&node, command, cli).await,
         Command::MetadataServer(command) => metadata_server(&node, command, cli).await,
         Command::Storage(cli::Storage::Compact(wanted)) => compact::run(&node, wanted, json).await,
+        Command::Storage(cli::Storage::Salvage(wanted)) => salvage::run(&node, wanted, cli).await,
         Command::Recover(command) => recover(&node, command, cli).await,
         Command::Snapshots(command) => snapshots(&node, command, cli).await,
         Command::Backup(command) => backup(&node, command, cli).await,

@@ -1,5 +1,7 @@
 //! `abidectl backup restore` and `resume`: create a cluster from a backup.
 
+mod lineage;
+
 use abide_input::text::shell_word;
 use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
 use abide_rpc::proto::operations::Replication;
@@ -10,6 +12,7 @@ use abide_terminal::note;
 use abide_types::ReplicationSpec;
 use serde_json::json;
 
+use self::lineage::Lineage;
 use crate::client::Node;
 use crate::commands::{backup, replication};
 use crate::confirm::{Answer, confirm};
@@ -125,28 +128,12 @@ pub(crate) async fn restore(
 async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Failure> {
     let mut request = PlanRestoreRequest {
         url: from.url.to_owned(),
-        id: from.id.unwrap_or_default().to_owned(),
+        id: match from.id {
+            Some(id) => id.to_owned(),
+            None => latest(node, from).await?,
+        },
         paused: from.is_paused,
     };
-    if let Some(before) = from.before {
-        note!("looking for the latest backup before {before:.0}");
-        let url = from.url.to_owned();
-        let listed = node
-            .snapshots()
-            .list_backups(ListBackupsRequest { url })
-            .await;
-        let backups = node.reply(listed)?.backups;
-        let is_earlier =
-            |backup: &Backup| i128::from(backup.created_at) < before.as_millisecond().into();
-        let found = backups.into_iter().rfind(is_earlier);
-        let missing = || {
-            node.refused(format!(
-                "{} has no backup from before {before:.0}",
-                from.url
-            ))
-        };
-        request.id = found.ok_or_else(missing)?.id;
-    }
     if from.verifies {
         // A cluster that was created from a damaged backup has to be wiped before the next attempt.
         let options = from.options();
@@ -161,9 +148,80 @@ async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Fail
     }
 }
 
+/// The id of the latest backup, before `from.before` if that is set. It is empty if there is no backup at all.
+async fn latest(node: &Node, from: &Restored<'_>) -> Result<String, Failure> {
+    let request = ListBackupsRequest {
+        url: from.url.to_owned(),
+        manifests_only: true,
+    };
+    let mut backups = node
+        .reply(node.snapshots().list_backups(request).await)?
+        .backups;
+    if let Some(before) = from.before {
+        note!("looking for the latest backup before {before:.0}");
+        backups.retain(|backup| i128::from(backup.created_at) < before.as_millisecond().into());
+        if backups.is_empty() {
+            return Err(node.refused(format!(
+                "{} has no backup from before {before:.0}",
+                from.url
+            )));
+        }
+    }
+    // A backup with an unreadable manifest has no cluster. It is still chosen, so that its damage is reported.
+    if let Some(readable) = backups.iter().rfind(|it| !it.fingerprint.is_empty()) {
+        let Lineage { forks, strangers } = Lineage::of(readable, &backups);
+        if !forks.is_empty() {
+            return Err(forked(from, [readable].into_iter().chain(forks)));
+        }
+        for other in strangers {
+            note!(
+                "warning: another cluster has backups here as well; its latest is {}",
+                described(other)
+            );
+        }
+        if let Some(origin) = &readable.restored_from {
+            note!(
+                "the latest backup belongs to a cluster that was restored from backup {0}; if that was a test, restore {0} instead",
+                origin.backup
+            );
+        }
+    }
+    Ok(backups.pop().map(|backup| backup.id).unwrap_or_default())
+}
+
+/// Asks the operator to choose among the latest backups of several clusters.
+fn forked<'a>(from: &Restored<'_>, candidates: impl Iterator<Item = &'a Backup>) -> Failure {
+    let candidates: Vec<_> = candidates.map(described).collect();
+    Failure::Operation {
+        detail: format!(
+            "cannot choose the latest backup: the history has forked, for example because of a test restore. Each of these backups lacks changes that another has:\n  {}",
+            candidates.join("\n  ")
+        ),
+        hint: format!(
+            "name the backup of the cluster that has served your clients: run `abidectl backup restore BACKUP --from {}{}`",
+            shell_word(from.url),
+            from.options()
+        ),
+        misused: false,
+    }
+}
+
+fn described(backup: &Backup) -> String {
+    let Backup {
+        id,
+        cluster,
+        fingerprint,
+        ..
+    } = backup;
+    let origin = (backup.restored_from.as_ref())
+        .map(|it| format!("; that cluster was restored from backup {}", it.backup));
+    let (created_at, origin) = (time(backup.created_at), origin.unwrap_or_default());
+    format!("{id} of cluster {cluster} ({fingerprint}), created at {created_at}{origin}")
+}
+
 fn remind_of_schedule(url: &str) {
     note!(
-        "no backups are scheduled; to schedule them, run `abidectl backup schedule --every 1h --to {}`",
+        "no backups are scheduled; unless this cluster is a test, run `abidectl backup schedule --every 1h --to {}`",
         shell_word(url)
     );
 }

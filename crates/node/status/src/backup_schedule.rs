@@ -46,6 +46,8 @@ pub struct Schedule {
     /// The id and the time of the last backup of an operator or of a former schedule.
     unscheduled: Option<(String, u64)>,
     is_turned_off: bool,
+    /// The number of backups that the last schedule kept. It applies again if the next one does not name a number.
+    former_keep: Option<u32>,
 }
 
 /// What an operator has ordered.
@@ -119,11 +121,17 @@ impl Schedule {
                 claim: self.claim.take(),
                 good_at: now.0,
                 unscheduled: self.last_backup(),
+                former_keep: self.keep(),
                 ..Self::default()
             };
         }
         (self.is_run_wanted, self.is_turned_off) = (true, settings.is_none());
         self.settings = settings;
+    }
+
+    /// The number of backups that the schedule keeps, or kept before it was turned off.
+    pub fn keep(&self) -> Option<u32> {
+        (self.settings.as_ref().map(|it| it.keep)).or(self.former_keep)
     }
 
     /// Notes what an operator has done with a backup at `url`. Returns whether the document has changed.
@@ -311,6 +319,16 @@ mod tests {
         schedule.begin("interrupted", "a");
         schedule.backed_up(2 * HOUR);
         assert_eq!(next(&schedule, 2 * HOUR + 1), (true, false));
+    }
+
+    #[test]
+    fn the_number_of_backups_outlasts_a_schedule_that_is_turned_off() {
+        let mut schedule = Schedule::default();
+        assert_eq!(schedule.keep(), None);
+        for settings in [hourly("a"), None, None] {
+            schedule.set(settings, Timestamp(0));
+            assert_eq!(schedule.keep(), Some(2));
+        }
     }
 
     #[test]

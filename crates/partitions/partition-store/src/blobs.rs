@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use rocksdb::{AsColumnFamilyRef, DB};
+use rocksdb::AsColumnFamilyRef;
 
 use crate::engine::Db;
 
@@ -42,16 +42,19 @@ impl Blobs {
     }
 }
 
-/// The names of the blob files of a column family. The C API lists them only in this text.
-pub(crate) fn blob_files(
-    db: &DB,
-    family: &impl AsColumnFamilyRef,
-) -> Result<BTreeSet<String>, rocksdb::Error> {
-    let text = db.property_value_cf(family, "rocksdb.sstables")?;
+/// The property of a column family that describes its files. The C API lists the blob files only in this text.
+pub(crate) const FILES_PROPERTY: &str = "rocksdb.sstables";
+
+/// The names of the blob files in the value of [`FILES_PROPERTY`].
+pub(crate) fn blob_files(property: Option<String>) -> BTreeSet<String> {
     let name = |line: &str| {
         let rest = line.trim_start().strip_prefix("blob_file_number: ")?;
         let number: u64 = rest.split(' ').next()?.parse().ok()?;
         Some(format!("{number:06}.blob"))
     };
-    Ok(text.unwrap_or_default().lines().filter_map(name).collect())
+    property
+        .unwrap_or_default()
+        .lines()
+        .filter_map(name)
+        .collect()
 }

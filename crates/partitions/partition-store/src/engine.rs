@@ -2,7 +2,7 @@
 
 use rocksdb::{
     BlockBasedOptions, Cache, DBCompressionType, DBWithThreadMode, LogLevel, LruCacheOptions,
-    MultiThreaded, Options, WriteBufferManager,
+    MultiThreaded, Options, WriteBufferManager, WriteOptions,
 };
 
 /// The type of the database.
@@ -119,6 +119,13 @@ impl Settings {
     }
 }
 
+/// The options of all writes. The replicated log takes the place of a write-ahead log.
+pub(crate) fn without_wal() -> WriteOptions {
+    let mut options = WriteOptions::default();
+    options.disable_wal(true);
+    options
+}
+
 fn shard_bits(shards: usize) -> i32 {
     shards.max(1).ilog2().cast_signed()
 }
@@ -168,6 +175,7 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     table.set_cache_index_and_filter_blocks(true);
     table.set_cache_index_and_filter_blocks_with_high_priority(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // `files::table` reads this format, with the default checksum and with LZ4 or no compression.
     table.set_format_version(6);
 
     let mut options = Options::default();

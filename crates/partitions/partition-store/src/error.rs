@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use abide_state_machine::{Damaged, StoreError};
+use abide_state_machine::StoreError;
 use abide_types::PartitionId;
 
 /// Why a store cannot be opened.
@@ -20,8 +20,8 @@ pub enum OpenError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The files are damaged. Destroy the store and open it again: it is then rebuilt from the log
-    /// or from another replica.
+    /// The files that all partitions share are damaged. Move the directory away and open the stores again: they are then
+    /// rebuilt from the log or from other replicas.
     #[error("the partition stores in {dir} are damaged")]
     Corrupt {
         /// The directory.
@@ -29,13 +29,13 @@ pub enum OpenError {
         /// The error of RocksDB, which names the file.
         source: rocksdb::Error,
     },
-    /// A previous process marked the files as damaged, because opening them does not detect the
-    /// damage.
+    /// The files are damaged in a way that RocksDB does not detect when it opens them. For example, a previous process has
+    /// marked them.
     #[error("the partition stores in {dir} are damaged: {reason}")]
     Condemned {
         /// The directory.
         dir: PathBuf,
-        /// The reason that the process recorded.
+        /// What is wrong with them.
         reason: String,
     },
     /// RocksDB cannot open the directory for another reason.
@@ -76,11 +76,11 @@ impl OpenError {
     }
 }
 
-/// Whether an error of an open store means that its files are damaged. A retry cannot succeed then;
-/// destroy and rebuild the partition.
+/// Whether an error of an open store means that its files are damaged. A retry cannot succeed then, but another copy helps.
+///
+/// Rows that contradict each other do not count: they have passed their checksums, so all replicas have them.
 pub fn is_corruption(error: &StoreError) -> bool {
-    let is_contradiction = (error.source.as_ref()).is_some_and(|source| source.is::<Damaged>());
-    is_contradiction || source(error).is_some_and(is_damage)
+    source(error).is_some_and(is_damage)
 }
 
 /// Whether the partition can continue only after the stores of the node were opened again.
@@ -107,6 +107,11 @@ pub(crate) fn is_no_space(error: &rocksdb::Error) -> bool {
 /// Whether the process or the machine has no file descriptors left.
 pub(crate) fn is_out_of_files(error: &rocksdb::Error) -> bool {
     error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("Too many open files")
+}
+
+/// Whether a read has failed because of damage or an unreadable sector.
+pub(crate) fn is_unreadable(error: &rocksdb::Error) -> bool {
+    is_damage(error) || error.as_ref().contains("Input/output error")
 }
 
 /// Whether files are damaged or missing.

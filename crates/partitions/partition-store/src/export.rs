@@ -17,7 +17,8 @@ use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME, Options};
 
-use crate::blobs::blob_files;
+use crate::blobs::{FILES_PROPERTY, blob_files};
+use crate::health::Health;
 use crate::layout::{APPLIED_KEY, FORMAT, ROWS_START, decode_applied};
 use crate::partition::PartitionStore;
 use crate::shared::Shared;
@@ -29,10 +30,22 @@ use crate::writers::Write;
 pub struct Export {
     /// The directory.
     pub dir: PathBuf,
+    /// The partition.
+    pub partition: PartitionId,
     /// The last record that is included.
     pub applied: Lsn,
     /// The names of the files.
     pub files: Vec<String>,
+    health: Health,
+}
+
+impl Export {
+    /// Whether no damage is known, and the files that are new since the last export have the right checksums. Blocks.
+    ///
+    /// If not, only reading all rows shows whether the export can be restored: the damage may be in a deleted value.
+    pub fn is_intact(&self) -> bool {
+        self.health.check_export(&self.dir, &self.files)
+    }
 }
 
 /// Why an export failed or cannot be read.
@@ -192,8 +205,10 @@ fn export(
     files.sort();
     Ok(Export {
         dir: dir.to_owned(),
+        partition,
         applied,
         files,
+        health: shared.health.clone(),
     })
 }
 
@@ -257,12 +272,12 @@ impl Exported {
     /// The names of the partition's table and blob files.
     fn tables(&self) -> Result<BTreeSet<String>, rocksdb::Error> {
         let family = self.db.cf_handle(&self.family);
-        let blobs = family.map(|family| blob_files(&self.db, family));
+        let described = family.map(|family| self.db.property_value_cf(family, FILES_PROPERTY));
         let files = self.db.live_files()?.into_iter();
         Ok(files
             .filter(|file| file.column_family_name == self.family)
             .map(|file| file.name.trim_start_matches('/').to_owned())
-            .chain(blobs.transpose()?.into_iter().flatten())
+            .chain(blob_files(described.transpose()?.flatten()))
             .collect())
     }
 

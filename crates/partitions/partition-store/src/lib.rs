@@ -8,12 +8,18 @@
 //!
 //! **Invariant:** at any time and after any crash, RocksDB contains the state of a partition after
 //! exactly the records up to the stored applied LSN. The meaning of the rows is up to the caller.
+//!
+//! **Invariant:** damage alone deletes nothing. It is noted in the [`Health`] of the partition, and the rows stay until a
+//! complete replacement is on the disk; see [`PartitionStore::begin_load`].
 
 mod blobs;
+mod current;
 mod engine;
 mod error;
 mod export;
+mod files;
 mod flush_times;
+mod health;
 mod idle;
 mod layout;
 mod merge;
@@ -21,6 +27,9 @@ mod overlay;
 mod partition;
 mod reader;
 mod rebuild;
+mod reclaim;
+mod salvage;
+mod scrub;
 mod shared;
 mod stores;
 mod verify;
@@ -29,6 +38,8 @@ mod writers;
 pub use engine::Parallelism;
 pub use error::{OpenError, is_corruption, needs_reopening};
 pub use export::{Export, ExportError, Exported};
+pub use health::Health;
 pub use partition::PartitionStore;
 pub use reader::{PartitionReader, Stretch, View};
+pub use salvage::{LoadedRows, Unreadable};
 pub use stores::{PartitionStores, Simulation, StoreOptions};

@@ -32,6 +32,9 @@ pub(crate) struct Overlay {
 pub(crate) struct Tables([u64; 4]);
 
 impl Tables {
+    /// For a store whose tables cannot be listed.
+    pub const ALL: Self = Self([u64::MAX; 4]);
+
     /// The table of a key. The empty key belongs to table 0.
     pub fn of(key: &[u8]) -> u8 {
         key.first().copied().unwrap_or_default()

@@ -11,8 +11,9 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 
 use crate::engine::BLOB_BYTES_MIN;
-use crate::error::{OpenError, is_no_space, is_out_of_files};
+use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::flush_times::FlushTimes;
+use crate::health::Health;
 use crate::idle::Idle;
 use crate::layout::{OWN_TABLE, ROWS_START};
 use crate::merge;
@@ -46,7 +47,29 @@ pub struct PartitionStore {
     flush_times: FlushTimes,
     idle: Idle,
     pub(crate) verifier: Verifier,
+    pub(crate) load: Load,
     lock: PartitionLock,
+}
+
+/// How far the replacement of all rows has come; see [`crate::rebuild`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Load {
+    None,
+    /// The store had no content, and receives the new rows itself.
+    Direct,
+    /// The store keeps its rows, and the replacement receives the new ones.
+    Beside,
+    /// The replacement is complete. Its rows from this key on are still to be copied.
+    Installing {
+        from: Vec<u8>,
+    },
+}
+
+impl Load {
+    pub(crate) fn installing() -> Self {
+        let from = ROWS_START.to_vec();
+        Self::Installing { from }
+    }
 }
 
 impl PartitionStores {
@@ -54,7 +77,8 @@ impl PartitionStores {
     /// time.
     ///
     /// # Errors
-    /// The partition is already open, or its files are damaged.
+    /// The partition is already open, or RocksDB fails. A partition with damaged files does open; see
+    /// [`PartitionStore::health`].
     pub fn partition(
         self: &Arc<Self>,
         partition: PartitionId,
@@ -79,15 +103,71 @@ impl PartitionStore {
             next_flush: flush_times.after(now),
             flush_times,
             idle: Idle::new(now),
+            load: Load::None,
             lock,
         };
-        // A store that was dropped and reopened within one process can have rows that are not
-        // flushed yet.
-        store.durable = store
-            .shared
-            .read_durable()
-            .map_err(|source| open_error(store.shared.stores.dir(), source))?;
+        let dir = store.shared.stores.dir().to_owned();
+        store.resume().map_err(|source| open_error(&dir, source))?;
         Ok(store)
+    }
+
+    /// Finds out what is durable, and what an interrupted load has left; see [`crate::rebuild`].
+    fn resume(&mut self) -> Result<(), rocksdb::Error> {
+        if self.is_position_lost() {
+            return Ok(());
+        }
+        let (stores, replacement) = (&self.shared.stores, self.shared.replacement_name());
+        if stores.db().cf_handle(replacement).is_some() {
+            if stores.applied_row(self.shared.family_name())?.is_some() {
+                // The rows are either the former ones or a complete copy of the replacement, which may not be flushed yet.
+                stores.make_durable(self.shared.family_name())?;
+            } else if has_applied_row(stores, replacement)? {
+                self.load = Load::installing();
+                self.shared.current.lock().loading = true;
+                return Ok(());
+            }
+            stores.drop_family(replacement)?;
+        }
+        // A store that was dropped and reopened within one process can have rows that are not flushed yet.
+        match self.shared.read_durable() {
+            Ok(durable) => self.durable = durable,
+            Err(source) if is_damage(&source) => {
+                self.shared.health.note_damage(source.into_string())
+            }
+            Err(source) => return Err(source),
+        }
+        Ok(())
+    }
+
+    /// Tells whether the files are damaged. Reads of intact rows and writes continue to work if they are.
+    pub fn health(&self) -> &Health {
+        &self.shared.health
+    }
+
+    /// Whether the row with the applied LSN is damaged. No record must be applied to such a store: only a load makes it usable.
+    pub fn is_position_lost(&self) -> bool {
+        self.shared.current.lock().is_position_lost
+    }
+
+    /// Makes the store usable again after a failure in the middle of a record. The changes since the last spill are discarded,
+    /// so their records have to be applied again.
+    ///
+    /// # Errors
+    /// The last spill has failed.
+    pub fn discard_partial_record(&mut self) -> Result<(), StoreError> {
+        if self.shared.current.lock().settled {
+            return Ok(());
+        }
+        self.join_writer(true)?;
+        (self.shared.write_frozen()).map_err(|source| self.shared.error("write rows", source))?;
+        let mut current = self.shared.current.lock();
+        current.active = Arc::default();
+        current.applied = current.spilled;
+        current.settled = true;
+        drop(current);
+        self.shared.settled.notify_all();
+        self.count_overlay(0);
+        Ok(())
     }
 
     /// The partition.
@@ -247,6 +327,11 @@ impl PartitionStore {
         self.shared.stores.is_read_only()
     }
 
+    /// Whether RocksDB rejects the writes of all partitions because of damage. Only new files help; see [`Self::condemn_all`].
+    pub fn is_stopped_by_damage(&self) -> bool {
+        self.shared.stores.is_stopped_by_damage()
+    }
+
     /// Creates a handle for reading from other threads.
     pub fn reader(&self) -> PartitionReader {
         PartitionReader::new(Arc::clone(&self.shared))
@@ -281,8 +366,7 @@ impl PartitionStore {
             return Ok(is_behind);
         }
         self.next_check = now + CHECK_INTERVAL;
-        self.verifier
-            .check(&self.shared, self.lock.partition, now)?;
+        self.verifier.check(&self.shared, self.lock.partition, now);
         self.check_limits(now, options.flush_after_bytes)?;
         Ok(is_behind)
     }
@@ -345,6 +429,9 @@ impl PartitionStore {
 
     /// The part of the maintenance that depends on the time and the files.
     fn check_limits(&mut self, now: Instant, bytes_max: usize) -> Result<(), StoreError> {
+        if let Some(limit) = self.shared.stores.reclaim.flush_limit() {
+            self.flush_within(limit);
+        }
         let written = self.join_writer(false)?;
         let (applied, spilled) = {
             let current = self.shared.current.lock();
@@ -457,6 +544,14 @@ impl PartitionStore {
         });
         self.shared.stores.writers().run(self.partition(), job);
         self.writer = Some(write);
+    }
+}
+
+/// Whether a replacement is complete. A damaged one is not, and its source has to send it again.
+fn has_applied_row(stores: &PartitionStores, replacement: &str) -> Result<bool, rocksdb::Error> {
+    match stores.applied_row(replacement) {
+        Err(error) if is_damage(&error) => Ok(false),
+        row => Ok(row?.is_some()),
     }
 }
 

@@ -11,6 +11,7 @@ use parking_lot::MutexGuard;
 use rocksdb::{BoundColumnFamily, ReadOptions, SnapshotWithThreadMode};
 
 use crate::engine::Db;
+use crate::health::Health;
 use crate::layout::ROWS_START;
 use crate::merge;
 use crate::overlay::Overlay;
@@ -29,6 +30,17 @@ pub struct PartitionReader {
 impl PartitionReader {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self { shared }
+    }
+
+    /// Tells whether the files of the partition are damaged.
+    pub fn health(&self) -> &Health {
+        &self.shared.health
+    }
+
+    /// The last applied record, or `None` if the store has [lost its position](crate::PartitionStore::is_position_lost).
+    pub fn applied(&self) -> Option<Lsn> {
+        let current = self.shared.current.lock();
+        (!current.is_position_lost).then_some(current.applied)
     }
 
     /// Returns the state after the last applied record, which does not change while the view

@@ -1,5 +1,6 @@
 //! The state of a partition that its owner, its writer thread and its readers share.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,12 +9,13 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::{Condvar, Mutex};
 use rocksdb::{BoundColumnFamily, FlushOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 
-use crate::blobs::Blobs;
+use crate::blobs::{Blobs, FILES_PROPERTY, blob_files};
 use crate::engine::BLOB_BYTES_MIN;
-use crate::error::OpenError;
+use crate::error::{OpenError, is_damage};
+use crate::health::Health;
 use crate::layout::{APPLIED_KEY, FORMAT, decode_applied, encode_applied};
 use crate::overlay::{Below, Overlay, Tables};
-use crate::stores::{PartitionStores, Simulation, family_name, open_error};
+use crate::stores::{PartitionStores, Simulation, family_name, open_error, replacement_name};
 
 /// A byte of a blob counts this many times toward the next flush.
 const BLOB_WEIGHT: usize = 5;
@@ -22,6 +24,8 @@ const BLOB_WEIGHT: usize = 5;
 pub(crate) struct Shared {
     pub stores: Arc<PartitionStores>,
     family: String,
+    replacement: String,
+    pub health: Health,
     pub current: Mutex<Current>,
     /// Notified when `current` becomes settled.
     pub settled: Condvar,
@@ -43,8 +47,10 @@ pub(crate) struct Current {
     pub history: Epoch,
     /// False while a record is being applied.
     pub settled: bool,
-    /// The state of another replica is being loaded, so the rows are incomplete.
+    /// The rows must not be read, because they are being replaced or their position is lost.
     pub loading: bool,
+    /// See [`crate::PartitionStore::is_position_lost`].
+    pub is_position_lost: bool,
     /// Tables that may have rows in `frozen` or RocksDB. Scans of other tables skip them: most rows
     /// of queues and timers are deleted before they leave the overlay.
     pub tables: Tables,
@@ -58,27 +64,40 @@ pub(crate) struct Frozen {
 }
 
 impl Shared {
-    /// Reads the applied LSN of a partition, which is empty if it does not exist.
+    /// Reads the applied LSN of a partition, which is empty if it does not exist. Damage is noted and is not an error.
     pub fn open(stores: Arc<PartitionStores>, partition: PartitionId) -> Result<Self, OpenError> {
-        let failed = |source| open_error(stores.dir(), source);
+        let health = stores.health(partition);
+        let note_damage = |source: rocksdb::Error| match is_damage(&source) {
+            true => {
+                health.note_damage(source.into_string());
+                Ok(())
+            }
+            false => Err(open_error(stores.dir(), source)),
+        };
         let family = family_name(partition);
+        let (mut position, mut tables) = (Some((Lsn::ZERO, Epoch(0))), Tables::default());
         // The first spill creates a missing column family. Creating it here would slow
         // down the start of the node, because it syncs several files.
-        let ((applied, history), tables) = match read_applied(&stores, &family).map_err(failed)? {
-            None => ((Lsn::ZERO, Epoch(0)), Tables::default()),
-            Some(value) => {
-                let applied = decode_applied(&value).map_err(|format| OpenError::Format {
+        match read_applied(&stores, partition) {
+            Ok(None) => {}
+            Ok(Some(value)) => {
+                position = Some(decode_applied(&value).map_err(|format| OpenError::Format {
                     dir: stores.dir().to_owned(),
                     partition,
                     format,
                     known: FORMAT,
-                })?;
-                (applied, tables_of(&stores, &family).map_err(failed)?)
+                })?);
+                tables = tables_of(&stores, &family)
+                    .or_else(|source| note_damage(source).map(|()| Tables::ALL))?;
             }
-        };
+            Err(source) => position = note_damage(source).map(|()| None)?,
+        }
+        let (applied, history) = position.unwrap_or_default();
         Ok(Self {
             stores,
             family,
+            replacement: replacement_name(partition),
+            health,
             current: Mutex::new(Current {
                 active: Arc::default(),
                 frozen: None,
@@ -86,13 +105,44 @@ impl Shared {
                 spilled: applied,
                 history,
                 settled: true,
-                loading: false,
+                loading: position.is_none(),
+                is_position_lost: position.is_none(),
                 tables,
             }),
             settled: Condvar::new(),
             unflushed_bytes: AtomicUsize::new(0),
             blobs: Mutex::default(),
         })
+    }
+
+    /// The name of the column family that a load fills while the store keeps its rows.
+    pub fn replacement_name(&self) -> &str {
+        &self.replacement
+    }
+
+    /// The paths of the table files of a column family.
+    pub fn table_files(&self, family: &str) -> Result<Vec<PathBuf>, rocksdb::Error> {
+        let files = self.stores.db().live_files()?.into_iter();
+        let own = files.filter(|file| file.column_family_name == family);
+        let path = |name: &str| self.stores.dir().join(name.trim_start_matches('/'));
+        Ok(own.map(|file| path(&file.name)).collect())
+    }
+
+    /// The paths of the partition's table and blob files.
+    pub fn files(&self) -> Result<Vec<PathBuf>, rocksdb::Error> {
+        let mut files = self.table_files(&self.family)?;
+        if let Some(family) = self.family() {
+            let described = self
+                .stores
+                .db()
+                .property_value_cf(&family, FILES_PROPERTY)?;
+            files.extend(
+                blob_files(described)
+                    .iter()
+                    .map(|it| self.stores.dir().join(it)),
+            );
+        }
+        Ok(files)
     }
 
     /// The name of the column family.
@@ -105,7 +155,16 @@ impl Shared {
         self.stores.db().cf_handle(&self.family)
     }
 
+    /// The error of an operation on the partition's rows. Notes the damage that it shows.
     pub fn error(&self, what: &'static str, source: rocksdb::Error) -> StoreError {
+        if is_damage(&source) {
+            self.health.note_damage(source.to_string());
+        }
+        self.other_error(what, source)
+    }
+
+    /// An error that says nothing about the files of the partition's rows.
+    pub fn other_error(&self, what: &'static str, source: rocksdb::Error) -> StoreError {
         StoreError {
             source: Some(Box::new(source)),
             ..self.bare_error(what)
@@ -218,15 +277,16 @@ pub(crate) fn bounds(from: &[u8], to: &[u8]) -> ReadOptions {
 
 /// Reads the metadata row, if there are rows. All writes except those of a load include it, so rows
 /// without it are left over from an aborted load and are dropped.
-fn read_applied(stores: &PartitionStores, family: &str) -> Result<Option<Vec<u8>>, rocksdb::Error> {
-    let Some(handle) = stores.db().cf_handle(family) else {
-        return Ok(None);
-    };
-    let value = stores.db().get_cf(&handle, APPLIED_KEY)?;
+fn read_applied(
+    stores: &PartitionStores,
+    partition: PartitionId,
+) -> Result<Option<Vec<u8>>, rocksdb::Error> {
+    let family = &family_name(partition);
+    let value = stores.applied_row(family)?;
     if value.is_none() && stores.may_have_rows(family) {
-        drop(handle);
         tracing::warn!(family, "dropping rows of an incomplete load");
-        stores.db().drop_cf(family)?;
+        stores.drop_family(family)?;
+        stores.health(partition).reset();
     }
     Ok(value)
 }

@@ -1,6 +1,6 @@
 //! The database of a node and the locks on its partitions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,13 +14,19 @@ use rocksdb::{
     WriteBufferManager, WriteOptions,
 };
 
+use crate::current::{self, CURRENT_FILE};
 use crate::engine::{Budget, Db, Parallelism, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
+use crate::health::Health;
 use crate::layout::{APPLIED_KEY, decode_applied};
+use crate::reclaim::Reclaim;
+use crate::scrub::Scrubber;
 use crate::writers::Writers;
 
 /// Marks the database as damaged, so that it is not opened again. Contains the reason.
 const CONDEMNED_FILE: &str = "CONDEMNED";
+/// Follows the name of a partition in that of its replacement; see [`crate::rebuild`]. Durable.
+const REPLACEMENT_SUFFIX: &str = "-replacement";
 /// The file descriptors that must be free before RocksDB creates files.
 const DESCRIPTORS_MIN: usize = 8;
 /// How often a waiting spill checks whether a flush has freed memory.
@@ -39,7 +45,8 @@ pub struct StoreOptions {
     /// The number of spilled bytes after which a partition is flushed. Higher: fewer and larger
     /// files. Lower: a shorter replay after a crash.
     pub flush_after_bytes: usize,
-    /// The maximum time between flushes, so that the log of an idle partition can be trimmed.
+    /// The maximum time between flushes, so that the log of an idle partition can be trimmed. It is also the shortest time
+    /// between two background checks of a partition's files.
     pub flush_interval: Duration,
     /// The number of table files that stay open. Higher: fewer files are opened for a read.
     pub open_files_max: usize,
@@ -86,18 +93,21 @@ pub struct PartitionStores {
     budget: Budget,
     memtables: WriteBufferManager,
     writers: Writers,
+    /// `None` in simulations.
+    scrubber: Option<Scrubber>,
+    health: Mutex<BTreeMap<PartitionId, Health>>,
     open: Mutex<BTreeSet<PartitionId>>,
     /// The memory used by all overlays, as of each partition's last maintenance.
     overlays_bytes: AtomicUsize,
     allows_blobs: AtomicBool,
+    pub(crate) reclaim: Reclaim,
 }
 
 impl PartitionStores {
     /// Opens the stores in `dir`, which is created if it does not exist.
     ///
     /// # Errors
-    /// If [`OpenError::is_damage`] is true, call [`PartitionStores::destroy`] and open the stores
-    /// again.
+    /// If [`OpenError::is_damage`] is true, move the directory away and open the stores again.
     pub fn open(dir: impl AsRef<Path>, options: StoreOptions) -> Result<Arc<Self>, OpenError> {
         let dir = dir.as_ref().to_owned();
         std::fs::create_dir_all(&dir).map_err(|source| OpenError::Directory {
@@ -107,7 +117,8 @@ impl PartitionStores {
         if let Ok(reason) = std::fs::read_to_string(dir.join(CONDEMNED_FILE)) {
             return Err(OpenError::Condemned { dir, reason });
         }
-        let has_files = dir.join("CURRENT").exists();
+        current::restore(&dir)?;
+        let has_files = dir.join(CURRENT_FILE).exists();
         let mut families = match has_files {
             true => {
                 Db::list_cf(&Options::default(), &dir).map_err(|source| open_error(&dir, source))?
@@ -140,7 +151,10 @@ impl PartitionStores {
             Some(_) => Writers::default(),
             None => Writers::start(options.parallelism.spill_threads).map_err(OpenError::Thread)?,
         };
+        let scrubber = options.simulation.is_none().then(Scrubber::start);
         Ok(Arc::new(Self {
+            scrubber: scrubber.transpose().map_err(OpenError::Thread)?,
+            health: Mutex::default(),
             db,
             dir,
             options,
@@ -151,6 +165,7 @@ impl PartitionStores {
             open: Mutex::default(),
             overlays_bytes: AtomicUsize::new(0),
             allows_blobs: AtomicBool::new(false),
+            reclaim: Reclaim::default(),
         }))
     }
 
@@ -159,19 +174,18 @@ impl PartitionStores {
         self.allows_blobs.store(true, Ordering::Relaxed);
     }
 
-    /// Deletes all rows of a partition that is not open, because it has moved to another node or
-    /// will be rebuilt.
+    /// Deletes all rows of a partition that is not open, because it has moved to another node.
     ///
     /// # Errors
     /// The partition is open, or its files cannot be deleted.
     pub fn drop_partition(self: &Arc<Self>, partition: PartitionId) -> Result<(), OpenError> {
         let _lock = PartitionLock::take(self, partition)?;
-        let name = family_name(partition);
-        if self.db.cf_handle(&name).is_none() {
-            return Ok(());
+        // The replacement first: without the own family, the next start would install it.
+        for name in [replacement_name(partition), family_name(partition)] {
+            (self.drop_family(&name)).map_err(|source| open_error(&self.dir, source))?;
         }
-        let dropped = self.db.drop_cf(&name);
-        dropped.map_err(|source| open_error(&self.dir, source))
+        self.health.lock().remove(&partition);
+        Ok(())
     }
 
     /// The partitions that have rows in RocksDB.
@@ -184,14 +198,38 @@ impl PartitionStores {
         let used = names.iter().filter(|name| self.may_have_rows(name));
         let mut partitions: Vec<_> = used.filter_map(|name| parse_family(name)).collect();
         partitions.sort();
+        partitions.dedup();
         Ok(partitions)
     }
 
     /// The last record whose effects RocksDB has received. With [`Simulation::Spills`], they survive a crash.
     pub fn spilled(&self, partition: PartitionId) -> Option<Lsn> {
-        let family = self.db.cf_handle(&family_name(partition))?;
-        let row = self.db.get_cf(&family, APPLIED_KEY).ok()??;
+        let mut names = [family_name(partition), replacement_name(partition)].into_iter();
+        let row = names.find_map(|name| self.applied_row(&name).ok()?)?;
         Some(decode_applied(&row).ok()?.0)
+    }
+
+    /// The row with the applied LSN of a column family. Only a complete family has one.
+    pub(crate) fn applied_row(&self, name: &str) -> Result<Option<Vec<u8>>, rocksdb::Error> {
+        let family = self.db.cf_handle(name);
+        family.map_or(Ok(None), |family| self.db.get_cf(&family, APPLIED_KEY))
+    }
+
+    /// Deletes a column family with all its rows, if it exists.
+    pub(crate) fn drop_family(&self, name: &str) -> Result<(), rocksdb::Error> {
+        match self.db.cf_handle(name).is_some() {
+            true => self.db.drop_cf(name),
+            false => Ok(()),
+        }
+    }
+
+    /// Waits until the rows that were written to a column family survive a crash.
+    pub(crate) fn make_durable(&self, name: &str) -> Result<(), rocksdb::Error> {
+        if self.options.simulation == Some(Simulation::Spills) {
+            return Ok(());
+        }
+        self.check_descriptors()?;
+        self.db.flush_cf(&self.family(name)?)
     }
 
     /// Whether a column family has a row, or is too damaged to tell.
@@ -304,12 +342,20 @@ impl PartitionStores {
 
     /// Whether a failure has stopped all writes. RocksDB recovers by itself only from a full disk.
     pub(crate) fn is_read_only(&self) -> bool {
+        (self.try_write())
+            .is_err_and(|it| it.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&it))
+    }
+
+    /// Whether damage has stopped all writes.
+    pub(crate) fn is_stopped_by_damage(&self) -> bool {
+        self.try_write().is_err_and(|error| is_damage(&error))
+    }
+
+    fn try_write(&self) -> Result<(), rocksdb::Error> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         options.set_no_slowdown(true);
-        let written = self.db.write_opt(WriteBatch::default(), &options);
-        written
-            .is_err_and(|error| error.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&error))
+        self.db.write_opt(WriteBatch::default(), &options)
     }
 
     /// Blocks while the memtables exceed their budget and a flush is about to free some.
@@ -325,8 +371,21 @@ impl PartitionStores {
         }
     }
 
+    pub(crate) fn open_partitions(&self) -> BTreeSet<PartitionId> {
+        self.open.lock().clone()
+    }
+
     pub(crate) fn writers(&self) -> &Writers {
         &self.writers
+    }
+
+    pub(crate) fn scrubber(&self) -> Option<&Scrubber> {
+        self.scrubber.as_ref()
+    }
+
+    /// Known damage outlasts a restart of the partition, so it is kept here.
+    pub(crate) fn health(&self, partition: PartitionId) -> Health {
+        self.health.lock().entry(partition).or_default().clone()
     }
 
     pub(crate) fn db(&self) -> &Db {
@@ -379,7 +438,13 @@ pub(crate) fn family_name(partition: PartitionId) -> String {
     format!("partition-{}", partition.0)
 }
 
+/// The name of the column family with the rows that will replace those of a partition.
+pub(crate) fn replacement_name(partition: PartitionId) -> String {
+    family_name(partition) + REPLACEMENT_SUFFIX
+}
+
 fn parse_family(name: &str) -> Option<PartitionId> {
+    let name = name.strip_suffix(REPLACEMENT_SUFFIX).unwrap_or(name);
     name.strip_prefix("partition-")?
         .parse()
         .ok()

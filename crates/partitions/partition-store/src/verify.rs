@@ -1,8 +1,8 @@
-//! Finds damage that RocksDB detected in a background compaction.
+//! Looks for damage that no read of a row has found, and keeps RocksDB from stumbling over known damage.
 //!
-//! RocksDB only counts such errors for the whole database. When the count increases, every
-//! partition reads all of its rows once on a separate thread. The damaged partition gets a read
-//! error, and its processor rebuilds it. Start at [`Verifier::check`].
+//! RocksDB only counts the errors of compactions for the whole database. When the count increases, every partition reads all of
+//! its rows once on a separate thread. Apart from that, [`crate::scrub`] checks all files slowly. Both note what they find in the
+//! partition's [`crate::Health`]. Start at [`Verifier::check`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,16 +10,17 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_state_machine::StoreError;
 use abide_types::PartitionId;
 use rocksdb::ReadOptions;
 
+use crate::error::is_damage;
+use crate::scrub::{Finding, Scrub};
 use crate::shared::Shared;
 
 /// The RocksDB property with the number of errors.
 const BACKGROUND_ERRORS: &str = "rocksdb.background-errors";
 /// The minimum time between two checks of a partition. RocksDB retries a failed compaction until
-/// the damaged partition is dropped.
+/// the damaged partition has found its damage.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of the check for one partition.
@@ -27,6 +28,7 @@ pub(crate) struct Verifier {
     errors_seen: u64,
     not_before: Instant,
     running: Option<Running>,
+    scrub: Scrub,
 }
 
 struct Running {
@@ -41,6 +43,7 @@ impl Verifier {
             errors_seen: errors(shared),
             not_before: abide_clock::now(),
             running: None,
+            scrub: Scrub::new(shared.stores.options().flush_interval, abide_clock::now()),
         }
     }
 
@@ -53,32 +56,38 @@ impl Verifier {
         }
     }
 
-    /// Starts to read all rows if RocksDB reported new errors, and returns the result of a finished
-    /// check.
-    ///
-    /// # Errors
-    /// The partition is damaged; see [`crate::is_corruption`].
-    pub(crate) fn check(
-        &mut self,
-        shared: &Arc<Shared>,
-        partition: PartitionId,
-        now: Instant,
-    ) -> Result<(), StoreError> {
+    /// Starts the checks that are due, and notes the results of those that have ended.
+    pub(crate) fn check(&mut self, shared: &Arc<Shared>, partition: PartitionId, now: Instant) {
+        self.check_after_errors(shared, partition, now);
+        let (health, list) = (&shared.health, || shared.files().ok());
+        let scrubber = shared.stores.scrubber();
+        match scrubber.and_then(|it| self.scrub.advance(it, list, health.findings(), now)) {
+            Some(Finding::Damaged(reason)) => health.note_damage(reason),
+            Some(Finding::Intact(findings)) => health.note_intact(findings),
+            None => {}
+        }
+        health.adjust_compactions(|pauses| pause_compactions(shared, pauses));
+    }
+
+    /// Reads all rows if RocksDB has reported new errors, unless the partition is known to be damaged.
+    fn check_after_errors(&mut self, shared: &Arc<Shared>, partition: PartitionId, now: Instant) {
         if let Some(running) = self.running.take_if(|running| running.thread.is_finished()) {
             self.not_before = now + RECHECK_INTERVAL;
-            match running.thread.join() {
-                Ok(found) => found.map_err(|source| shared.error("read all rows", source))?,
-                Err(_) => {
-                    return Err(shared.bare_error("read all rows because the thread panicked"));
+            // A panic was reported when it happened.
+            match running.thread.join().unwrap_or(Ok(())) {
+                Err(error) if is_damage(&error) => shared.health.note_damage(error.into_string()),
+                Err(error) => {
+                    tracing::warn!(%partition, %error, "cannot check the partition for damage")
                 }
+                Ok(()) => {}
             }
         }
-        if self.running.is_some() || now < self.not_before {
-            return Ok(());
+        if self.running.is_some() || now < self.not_before || shared.health.damage().is_some() {
+            return;
         }
         let errors = errors(shared);
         if errors <= self.errors_seen {
-            return Ok(());
+            return;
         }
         tracing::warn!(
             %partition, errors,
@@ -95,8 +104,16 @@ impl Verifier {
             // Retried at the next maintenance.
             Err(error) => tracing::warn!(%error, "cannot start the thread that checks for damage"),
         }
-        Ok(())
     }
+}
+
+/// Returns whether the option was changed. RocksDB repeats a compaction that reads damage forever. Meanwhile new files would pile
+/// up until it stalls the writes of all partitions, which it does not do for a family without compactions.
+fn pause_compactions(shared: &Shared, pauses: bool) -> bool {
+    let value = pauses.to_string();
+    let options = [("disable_auto_compactions", &*value)];
+    let family = shared.family();
+    family.is_some_and(|family| shared.stores.db().set_options_cf(&family, &options).is_ok())
 }
 
 fn errors(shared: &Shared) -> u64 {

@@ -1,7 +1,7 @@
 //! Why a partition stops on this node.
 
 use abide_log::ReadError;
-use abide_state_machine::{ApplyError, StoreError};
+use abide_state_machine::{ApplyError, Contradiction, StoreError};
 use abide_types::{Epoch, Lsn};
 
 /// A failure that a partition cannot ignore. `replica::rebuild` repairs those that come from the store's content.
@@ -24,9 +24,16 @@ pub(crate) enum PartitionError {
 }
 
 impl PartitionError {
-    /// Whether the cause can pass without an operator, as a shortage of files or memory does.
+    /// Whether the cause can pass without an operator, as a shortage of files or memory does. Rows that contradict each
+    /// other come from a bug, which another start would only repeat.
     pub(crate) fn is_temporary(&self) -> bool {
-        self.of_store().is_some() || matches!(self, Self::Read(_))
+        let is_bug = |error: &StoreError| {
+            error
+                .source
+                .as_ref()
+                .is_some_and(|it| it.is::<Contradiction>())
+        };
+        self.of_store().is_some_and(|error| !is_bug(error)) || matches!(self, Self::Read(_))
     }
 
     /// The failure of the partition store, if that is the cause.

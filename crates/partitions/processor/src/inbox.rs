@@ -23,6 +23,7 @@ use tokio::sync::mpsc::{Sender, error::TrySendError};
 use crate::event::{Event, Notice, Senders};
 use crate::limits::ProcessorOptions;
 use crate::readers::{Scans, Transfers, unavailable};
+use crate::salvage_requests::{SalvageRequest, SalvageRequests};
 
 /// A partition of this node.
 struct Entry {
@@ -37,6 +38,7 @@ pub(crate) struct Inbox {
     partitions: RwLock<HashMap<PartitionId, Entry>>,
     transfers: Arc<Transfers>,
     scans: Scans,
+    pub(crate) salvages: SalvageRequests,
 }
 
 impl Inbox {
@@ -46,6 +48,7 @@ impl Inbox {
             partitions: RwLock::default(),
             transfers: Arc::new(Transfers::new(options)),
             scans: Scans::default(),
+            salvages: SalvageRequests::default(),
         }
     }
 
@@ -197,6 +200,14 @@ impl Handler for Inbox {
                 partition,
                 kind: Some(wire::request::Kind::FetchState(fetch)),
             }) => return self.fetch_state(from, partition, fetch, reply),
+            Ok(wire::Request {
+                partition,
+                kind: Some(wire::request::Kind::SalvageDryRun(is_dry_run)),
+            }) => {
+                return self
+                    .salvages
+                    .send(partition, SalvageRequest { is_dry_run, reply });
+            }
             Ok(request) => Request::from_wire(request),
             Err(_) => Err(Malformed("request")),
         };

@@ -26,6 +26,7 @@ mod manager;
 mod metrics;
 mod readers;
 mod replica;
+mod salvage_requests;
 mod snapshots;
 mod status;
 mod store_writes;

@@ -9,7 +9,7 @@ use abide_figures::Figures;
 use abide_log::LogClient;
 use abide_metadata::Metadata;
 use abide_partition_client::PartitionClient;
-use abide_partition_store::{OpenError, PartitionReader, PartitionStore, PartitionStores};
+use abide_partition_store::{PartitionReader, PartitionStores};
 use abide_rpc::{Fabric, Service};
 use abide_schema::Schema;
 use abide_types::{NodeIncarnation, PartitionId, error_chain};
@@ -278,7 +278,7 @@ impl Placement {
         let (context, metadata) = (self.context.clone(), self.metadata.clone());
         let stop = self.stop.child_token();
         context.metrics.placed();
-        let opened = open(&self.stores, partition).map(|store| {
+        let opened = self.stores.partition(partition).map(|store| {
             let (senders, incoming) = queues(&context.options);
             (context.inbox).insert(partition, senders, store.reader());
             Replica::new(
@@ -308,20 +308,5 @@ impl Placement {
             task: tokio::spawn(task),
             stop,
         }
-    }
-}
-
-/// Opens the store of a partition. A damaged one is replaced by an empty store, which the replica rebuilds.
-fn open(
-    stores: &Arc<PartitionStores>,
-    partition: PartitionId,
-) -> Result<PartitionStore, OpenError> {
-    match stores.partition(partition) {
-        Err(error) if error.is_damage() => {
-            tracing::error!(%partition, reason = error_chain(&error), "the partition store is damaged; rebuilding it");
-            stores.drop_partition(partition)?;
-            stores.partition(partition)
-        }
-        opened => opened,
     }
 }

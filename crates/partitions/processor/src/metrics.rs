@@ -279,6 +279,13 @@ impl Metrics {
         }
     }
 
+    /// The partition runs again after it had stopped.
+    pub(crate) fn resumed(&self, partition: PartitionId) {
+        if let Some(metrics) = self.of(partition) {
+            metrics.stopped.set(0.0);
+        }
+    }
+
     /// The partition's task is there.
     pub(crate) fn placed(&self) {
         self.starts.increment(1);

@@ -146,6 +146,18 @@ pub struct BackupManifest {
     /// Whether a schedule has created it, and may delete it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scheduled: bool,
+    /// Set if the cluster was restored from a backup. Version 0.3.0 and earlier do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<RestoredFrom>,
+}
+
+/// The backup from which a cluster was restored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredFrom {
+    /// Its id.
+    pub backup: String,
+    /// The cluster that it belongs to.
+    pub cluster: ClusterId,
 }
 
 /// The marker of a running operation on backups.

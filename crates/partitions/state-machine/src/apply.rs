@@ -149,36 +149,9 @@ impl StateMachine {
         batch: proto::Batch,
     ) -> Result<Applied, ApplyError> {
         let failed = |source| ApplyError::Store { lsn, source };
-        let (term, indexed) = match self.term {
-            Some(known) => known,
-            None => (
-                Term::read(store).map_err(failed)?,
-                Indexed::read(store).map_err(failed)?,
-            ),
-        };
         let reads = &Cell::new(0);
-        let mut transaction = Transaction {
-            partition: self.partition,
-            partitions: self.partitions,
-            term,
-            indexed,
-            waits: &mut self.waits,
-            heads: &mut self.heads,
-            store: &mut Counting { store, reads },
-            reads,
-            allowance: Allowance::default(),
-            lsn,
-            at: Timestamp(batch.at),
-            expiry: batch.expiry.map(Timestamp),
-            latest: batch.latest.map(Timestamp),
-            next_index: 0,
-            span: 0,
-            state_limits: proto::StateLimits::default(),
-            state_excess: None,
-            actions: Vec::with_capacity(batch.commands.len() * 2),
-            troubles: RefCell::default(),
-            local: VecDeque::new(),
-        };
+        let store = &mut Counting { store, reads };
+        let mut transaction = self.begin(store, reads, lsn, &batch).map_err(failed)?;
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in batch.commands {
             if let Some(Kind::AnnounceLeader(announce)) = &command.kind
@@ -196,11 +169,68 @@ impl StateMachine {
             replies.push(reply);
         }
         let expired = transaction.do_upkeep().map_err(failed)?;
-        self.term = Some((transaction.term, transaction.indexed));
+        let (known, actions) = ((transaction.term, transaction.indexed), transaction.actions);
+        self.term = Some(known);
         Ok(Applied {
-            actions: transaction.actions,
+            actions,
             replies,
             expired,
+        })
+    }
+
+    /// Changes rows outside of the log, as if at the end of the applied record `lsn`. Only a [salvage](crate::salvage) may do
+    /// that. The actions are dropped, because the next leader derives them from the rows.
+    pub(crate) fn amend(
+        &mut self,
+        store: &mut dyn Store,
+        lsn: Lsn,
+        at: Timestamp,
+        change: impl FnOnce(&mut Transaction<'_>) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let batch = proto::Batch {
+            at: at.0,
+            ..proto::Batch::default()
+        };
+        let reads = Cell::new(0);
+        let mut transaction = self.begin(store, &reads, lsn, &batch)?;
+        // Above all numbers that the record has used, so that other partitions accept the new messages.
+        transaction.next_index = 1 << 31;
+        change(&mut transaction)?;
+        transaction.deliver_local()
+    }
+
+    fn begin<'a>(
+        &'a mut self,
+        store: &'a mut dyn Store,
+        reads: &'a Cell<u64>,
+        lsn: Lsn,
+        batch: &proto::Batch,
+    ) -> Result<Transaction<'a>, StoreError> {
+        let (term, indexed) = match self.term {
+            Some(known) => known,
+            None => (Term::read(store)?, Indexed::read(store)?),
+        };
+        Ok(Transaction {
+            partition: self.partition,
+            partitions: self.partitions,
+            term,
+            indexed,
+            waits: &mut self.waits,
+            heads: &mut self.heads,
+            store,
+            reads,
+            allowance: Allowance::default(),
+            lsn,
+            at: Timestamp(batch.at),
+            expiry: batch.expiry.map(Timestamp),
+            latest: batch.latest.map(Timestamp),
+            next_index: 0,
+            span: 0,
+            state_limits: proto::StateLimits::default(),
+            state_excess: None,
+            actions: Vec::with_capacity(batch.commands.len() * 2),
+            troubles: RefCell::default(),
+            local: VecDeque::new(),
         })
     }
 }

@@ -40,7 +40,8 @@ pub fn read_page(
 }
 
 pub(crate) fn decode_page(key: &[u8], row: Bytes) -> Result<ExpiryPage, StoreError> {
-    ExpiryPage::decode(row).map_err(|_| StoreError::damaged("decode expiring invocations", key))
+    ExpiryPage::decode(row)
+        .map_err(|_| StoreError::contradiction("decode expiring invocations", key))
 }
 
 impl Transaction<'_> {
@@ -99,7 +100,12 @@ impl Transaction<'_> {
             while let Some(id) = page.ids.last().filter(|_| 0 < rows) {
                 let step = match InvocationId::from_bytes(id) {
                     Some(id) => self.expire(&id, due, &mut rows)?,
-                    None => return Err(StoreError::damaged("decode expiring invocations", &key)),
+                    None => {
+                        return Err(StoreError::contradiction(
+                            "decode expiring invocations",
+                            &key,
+                        ));
+                    }
                 };
                 deleted += u64::from(step == Step::Deleted);
                 if step != Step::Unfinished {

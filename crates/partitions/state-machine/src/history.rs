@@ -48,10 +48,10 @@ impl TallyId {
 /// Decodes a row of [`Table::Tally`].
 ///
 /// # Errors
-/// The row is damaged.
+/// The row is invalid.
 pub fn decode_tally(key: &[u8], row: Bytes) -> Result<(TallyId, Tally), StoreError> {
     let tally = keys::parse_tally(key).zip(Tally::decode(row).ok());
-    tally.ok_or_else(|| StoreError::damaged("decode a tally", key))
+    tally.ok_or_else(|| StoreError::contradiction("decode a tally", key))
 }
 
 impl Failures {
@@ -193,7 +193,7 @@ impl Transaction<'_> {
         let tally_id = TallyId::of(row, Trouble::of(row).as_ref());
         let tally = self.load_tally(tally_id)?;
         let tally = tally.ok_or_else(|| {
-            StoreError::damaged("find the tally of an invocation", &id.to_bytes())
+            StoreError::contradiction("find the tally of an invocation", &id.to_bytes())
         })?;
         Ok((tally_id, tally))
     }

@@ -22,7 +22,7 @@ impl Indexed {
             Some(row) if row.is_empty() => Ok(Self::All),
             Some(row) => InvocationId::from_bytes(&row)
                 .map(Self::Below)
-                .ok_or_else(|| StoreError::damaged("decode the progress of the index", &row)),
+                .ok_or_else(|| StoreError::contradiction("decode the progress of the index", &row)),
         }
     }
 

@@ -27,6 +27,7 @@
 //! - `trace`: the trace context of invocations
 //! - `term`: versions of the behaviour, and the term of the leader
 //! - `invariants`: what holds for the rows after every command
+//! - `salvage`: makes the rows consistent again after damage has destroyed some
 //! - [`keys`]: the layout of the rows
 //!
 //! **Invariant:** no I/O, clock or randomness. Replicas that apply the same log have the same rows.
@@ -64,6 +65,7 @@ mod repeats;
 mod restart;
 mod retention;
 mod retries;
+mod salvage;
 mod schedules;
 mod sharing;
 mod state_rows;
@@ -107,9 +109,10 @@ pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name};
 pub use object_state::{has_expired_state, last_state_use};
 pub use position::OutboxPosition;
 pub use retention::journal_expires_at;
+pub use salvage::{Loss, LossKind, Salvage, salvage};
 pub use schedules::schedule_id;
 pub use sharing::Sharer;
 pub use state_rows::{StateValue, VisitState, read_state, visit_state};
-pub use store::{Damaged, Lookup, Store, StoreError};
+pub use store::{Contradiction, Lookup, Store, StoreError};
 pub use term::VERSION;
 pub use trace::context_of;

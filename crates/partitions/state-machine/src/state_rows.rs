@@ -102,7 +102,7 @@ fn reference_of(
 ) -> Result<Option<SharedValue>, StoreError> {
     let row = rows.row(&keys::state_value(key))?;
     let reference = row.map(SharedValue::decode).transpose();
-    reference.map_err(|_| StoreError::damaged("decode the reference of a state entry", key))
+    reference.map_err(|_| StoreError::contradiction("decode the reference of a state entry", key))
 }
 
 impl Transaction<'_> {

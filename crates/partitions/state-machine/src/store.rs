@@ -18,17 +18,18 @@ pub struct StoreError {
     pub source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
-/// The source of a [`StoreError`] if rows contradict each other. Another replica has intact ones.
+/// The source of a [`StoreError`] if rows contradict each other, such as a count of references that is too low. The rows have
+/// passed their checksums, so this is a bug that all replicas have. Replacing the store would not help.
 #[derive(Debug, thiserror::Error)]
-#[error("the rows are damaged")]
-pub struct Damaged;
+#[error("the rows contradict each other, which is a bug")]
+pub struct Contradiction;
 
 impl StoreError {
-    pub(crate) fn damaged(what: &'static str, key: &[u8]) -> Self {
+    pub(crate) fn contradiction(what: &'static str, key: &[u8]) -> Self {
         Self {
             what,
             place: format!("the row {key:02x?}"),
-            source: Some(Box::new(Damaged)),
+            source: Some(Box::new(Contradiction)),
         }
     }
 }

@@ -77,11 +77,11 @@ impl Use {
         match (row.try_get_u64(), row.try_get_u64()) {
             (Ok(0), Ok(since)) => Ok(Some(Self::GarbageSince(since))),
             (Ok(count @ 1..), Err(_)) => Ok(Some(Self::References(count))),
-            _ => Err(StoreError::damaged("decode the use of a piece", id)),
+            _ => Err(StoreError::contradiction("decode the use of a piece", id)),
         }
     }
 
-    fn to_bytes(self) -> Bytes {
+    pub(crate) fn to_bytes(self) -> Bytes {
         match self {
             Self::References(count) => Bytes::copy_from_slice(&count.to_be_bytes()),
             Self::GarbageSince(since) => [[0; 8], since.to_be_bytes()].concat().into(),
@@ -91,7 +91,7 @@ impl Use {
 
 fn read_piece(rows: &(impl Lookup + ?Sized), id: &[u8]) -> Result<Bytes, StoreError> {
     let piece = rows.row(&keys::piece(Table::Piece, id))?;
-    piece.ok_or_else(|| StoreError::damaged("find a piece of a value", id))
+    piece.ok_or_else(|| StoreError::contradiction("find a piece of a value", id))
 }
 
 /// Reads a value.
@@ -108,22 +108,22 @@ pub(crate) fn splice_value(
     value: &SharedValue,
     rest: &[u8],
 ) -> Result<Bytes, StoreError> {
-    let damaged = || StoreError::damaged("assemble a value", &value.root);
+    let invalid = || StoreError::contradiction("assemble a value", &value.root);
     let size = value.size as usize + rest.len();
     let root = read_piece(rows, &value.root)?;
     if !is_node(&value.root) && rest.is_empty() {
-        return (root.len() == size).then_some(root).ok_or_else(damaged);
+        return (root.len() == size).then_some(root).ok_or_else(invalid);
     }
     let (before, after) = rest
         .split_at_checked(value.offset as usize)
-        .ok_or_else(damaged)?;
+        .ok_or_else(invalid)?;
     let mut whole = Vec::with_capacity(size);
     whole.extend_from_slice(before);
     append_tree(rows, &value.root, &root, &mut whole)?;
     whole.extend_from_slice(after);
     (whole.len() == size)
         .then(|| whole.into())
-        .ok_or_else(damaged)
+        .ok_or_else(invalid)
 }
 
 fn append_tree(
@@ -191,7 +191,7 @@ impl Transaction<'_> {
                 None => {
                     let content = pieces
                         .get(id)
-                        .ok_or_else(|| StoreError::damaged("find a piece of a value", id))?;
+                        .ok_or_else(|| StoreError::contradiction("find a piece of a value", id))?;
                     self.store.create(key, first);
                     (self.store).create(
                         keys::piece(Table::Piece, id),
@@ -228,7 +228,7 @@ impl Transaction<'_> {
                 Use::GarbageSince(since)
             }
             Some(Use::References(count)) => Use::References(count - 1),
-            _ => return Err(StoreError::damaged("release a piece of a value", id)),
+            _ => return Err(StoreError::contradiction("release a piece of a value", id)),
         };
         self.store
             .put(keys::piece(Table::PieceUse, id), remaining.to_bytes());

@@ -1,6 +1,7 @@
 //! The cluster creates backups by itself, through failures of nodes and of the store.
 
 mod damage;
+mod mistakes;
 mod outage;
 
 use std::fs;

@@ -2,6 +2,8 @@
 //!
 //! The cluster has one partition. Each test makes the damaged node its leader and compares all counters.
 
+mod stores;
+
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};

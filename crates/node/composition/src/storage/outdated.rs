@@ -29,11 +29,13 @@ pub(crate) fn move_aside(node: &Path) -> io::Result<Option<u64>> {
         let aside = node.join(format!("outdated-{directory:016x}"));
         fs::create_dir_all(&aside)?;
         for store in STORES.iter().filter(|store| node.join(store).exists()) {
-            if aside.join(store).exists() {
-                // The same copy was restored before.
-                fs::remove_dir_all(aside.join(store))?;
+            // Another copy of the same directory may have been restored before. It can be the newer one, so it stays.
+            let (mut target, mut number) = (aside.join(store), 1);
+            while target.exists() {
+                number += 1;
+                target = aside.join(format!("{store}-{number}"));
             }
-            fs::rename(node.join(store), aside.join(store))?;
+            fs::rename(node.join(store), target)?;
         }
         File::open(node)?.sync_all()?;
         fs::rename(node.join(OUTDATED), node.join(REPLACES))?;
@@ -78,5 +80,20 @@ mod tests {
         assert!(node.join("log").exists());
         finish(node).unwrap();
         assert_eq!(move_aside(node).unwrap(), None);
+    }
+
+    #[test]
+    fn a_second_copy_of_the_same_directory_does_not_displace_the_first() {
+        let node = tempfile::tempdir().unwrap();
+        let node = node.path();
+        for content in ["newer", "older"] {
+            fs::create_dir(node.join("log")).unwrap();
+            fs::write(node.join("log/file"), content).unwrap();
+            mark(node, 0xab).unwrap();
+            move_aside(node).unwrap();
+        }
+        let aside = node.join("outdated-00000000000000ab");
+        let read = |store: &str| fs::read_to_string(aside.join(store).join("file")).unwrap();
+        assert_eq!([read("log"), read("log-2")], ["newer", "older"]);
     }
 }

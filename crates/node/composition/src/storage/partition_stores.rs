@@ -11,9 +11,9 @@ const DAMAGED: &str = "damaged-";
 
 /// Opens the stores in `path`.
 ///
-/// Damaged files are moved aside, not deleted. The state is rebuilt from the log, or from another replica if the log
-/// has been trimmed; without another replica, an operator may need the files. Only the latest copy is kept, because a
-/// failing disk would otherwise fill up with copies.
+/// If the files that all partitions share are damaged, the directory is moved aside. The state is rebuilt from other replicas,
+/// snapshots or the log. Only an operator deletes such a directory: it may be the last copy, and the stores that took its place
+/// may still be empty when they are damaged in turn.
 pub(crate) fn open(path: &Path, options: StoreOptions) -> Result<Arc<PartitionStores>, OpenError> {
     match PartitionStores::open(path, options) {
         Err(damage) if damage.is_damage() => {
@@ -32,28 +32,13 @@ pub(crate) fn open(path: &Path, options: StoreOptions) -> Result<Arc<PartitionSt
 }
 
 fn move_aside(path: &Path) -> io::Result<PathBuf> {
-    for old in earlier_copies(path)? {
-        std::fs::remove_dir_all(old)?;
+    let mut now = Timestamp::from_system(abide_clock::time_of_day()).0;
+    let aside = |at| path.with_extension(format!("{DAMAGED}{at}"));
+    while aside(now).exists() {
+        now += 1;
     }
-    let now = Timestamp::from_system(abide_clock::time_of_day());
-    let aside = path.with_extension(format!("{DAMAGED}{}", now.0));
-    std::fs::rename(path, &aside)?;
-    Ok(aside)
-}
-
-fn earlier_copies(path: &Path) -> io::Result<Vec<PathBuf>> {
-    let (Some(stem), Some(parent)) = (path.file_name(), path.parent()) else {
-        return Ok(Vec::new());
-    };
-    let start = format!("{}.{DAMAGED}", stem.to_string_lossy());
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(parent)? {
-        let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(&start) {
-            found.push(entry.path());
-        }
-    }
-    Ok(found)
+    std::fs::rename(path, aside(now))?;
+    Ok(aside(now))
 }
 
 #[cfg(test)]
@@ -71,17 +56,20 @@ mod tests {
     }
 
     #[test]
-    fn damaged_files_are_moved_aside_and_only_the_latest_copy_is_kept() {
+    fn damaged_files_are_moved_aside_and_never_displace_an_earlier_copy() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("partitions");
-        for _ in 0..2 {
+        for copies in 1..=2 {
             drop(open(&path, StoreOptions::default()).unwrap());
             std::fs::write(path.join("CURRENT"), "nonsense").unwrap();
             drop(open(&path, StoreOptions::default()).unwrap());
             let names = names(dir.path());
-            assert_eq!(names.len(), 2, "{names:?}");
+            assert_eq!(names.len(), 1 + copies, "{names:?}");
             assert_eq!(names[0], "partitions");
-            assert!(names[1].starts_with("partitions.damaged-"), "{names:?}");
+            assert!(
+                names[copies].starts_with("partitions.damaged-"),
+                "{names:?}"
+            );
         }
     }
 }

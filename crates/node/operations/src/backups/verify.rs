@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use abide_processor::backup::{self, BackupError, Progress, notify};
 use abide_rpc::proto::snapshots::{Backup, backup_progress::Step};
-use abide_snapshots::{Backups, Check, Depth, KnownFiles, ListedBackup, RepositoryError};
+use abide_snapshots::{
+    BackupManifest, Backups, Check, Depth, KnownFiles, ListedBackup, RepositoryError,
+};
 use abide_types::error_chain;
 use futures::TryStreamExt as _;
 use tokio::time::{Instant, timeout_at};
@@ -69,9 +71,14 @@ pub(crate) async fn verify(
     }
     // The damage is reported even if the other backups cannot be listed.
     let mut others = backups.list().await.unwrap_or_default();
-    // Older ones first, because a newer one may contain the mistake that the restore is to undo.
+    // Those of the same cluster first, because another one may be a test. Among them older ones first, because a newer one may
+    // contain the mistake that the restore is to undo.
     let at = summary.created_at;
-    others.sort_by_key(|it| (at < it.created_at, at.abs_diff(it.created_at)));
+    others.sort_by_key(|it| {
+        let is_own = |it: &BackupManifest| it.cluster.fingerprint == summary.fingerprint;
+        let is_foreign = !it.manifest.as_ref().is_ok_and(is_own);
+        (is_foreign, at < it.created_at, at.abs_diff(it.created_at))
+    });
     // Its listings must be newer than these backups.
     let check = backups.check(known);
     for other in others {

@@ -14,12 +14,12 @@ use abide_rpc::proto::snapshots::snapshots_server::Snapshots;
 use abide_rpc::proto::snapshots::{
     Backup, BackupProgress, CreateBackupRequest, CreateSnapshots, DeleteBackupRequest, Document,
     ListBackupsReply, ListBackupsRequest, ListSnapshots, ListSnapshotsReply, PlanRestoreReply,
-    PlanRestoreRequest, ResumeReply, ResumeRequest, SetBackupScheduleReply,
-    SetBackupScheduleRequest, SnapshotOutcome, VerifyBackupRequest, backup_progress::Step,
-    snapshot_outcome::Outcome,
+    PlanRestoreRequest, ResumeReply, ResumeRequest, SalvageReply, SalvageRequest,
+    SetBackupScheduleReply, SetBackupScheduleRequest, SnapshotOutcome, VerifyBackupRequest,
+    backup_progress::Step, snapshot_outcome::Outcome,
 };
 use abide_snapshots::{
-    BackupManifest, Backups, Destination, ListedBackup, RepositoryError, new_id,
+    BackupManifest, Backups, ClusterId, Destination, ListedBackup, RepositoryError, new_id,
 };
 use abide_types::{PartitionId, Timestamp, error_chain};
 use futures::{Stream, StreamExt as _};
@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::backups::{read_key, verify};
+use crate::backups::{read_key, salvage, verify};
 use crate::{commit, snapshots};
 
 /// A warning before the deletion of a backup from which this cluster was restored.
@@ -49,6 +49,7 @@ impl Snapshots for SnapshotsService {
     type CreateBackupStream = Answers<BackupProgress>;
     type VerifyBackupStream = Answers<BackupProgress>;
     type DeleteBackupStream = Answers<BackupProgress>;
+    type SalvageStream = Answers<SalvageReply>;
 
     async fn create(
         &self,
@@ -128,8 +129,12 @@ impl Snapshots for SnapshotsService {
         &self,
         request: Request<ListBackupsRequest>,
     ) -> Result<Response<ListBackupsReply>, Status> {
-        let backups = self.backups(&request.into_inner().url)?;
-        let listed = verify::list(&backups, self.repository.known_files()).await;
+        let request = request.into_inner();
+        let backups = self.backups(&request.url)?;
+        let listed = match request.manifests_only {
+            true => (backups.list().await).map(|all| all.iter().map(verify::summary).collect()),
+            false => verify::list(&backups, self.repository.known_files()).await,
+        };
         let backups = listed.map_err(|error| to_status(&error))?;
         Ok(Response::new(ListBackupsReply { backups }))
     }
@@ -217,6 +222,21 @@ impl Snapshots for SnapshotsService {
         Ok(Response::new(ResumeReply { was_paused }))
     }
 
+    async fn salvage(
+        &self,
+        request: Request<SalvageRequest>,
+    ) -> Result<Response<Self::SalvageStream>, Status> {
+        let SalvageRequest { partition, dry_run } = request.into_inner();
+        let (partition, state) = (self.partitions(&[partition])?[0], Arc::clone(&self.state));
+        let salvaged = async move {
+            let salvaged = salvage::salvage(state.joined()?, partition, dry_run).await;
+            salvaged.map_err(|reason| {
+                Status::aborted(format!("cannot salvage partition {partition}: {reason}"))
+            })
+        };
+        Ok(Response::new(Box::pin(futures::stream::once(salvaged))))
+    }
+
     async fn set_backup_schedule(
         &self,
         request: Request<SetBackupScheduleRequest>,
@@ -225,32 +245,40 @@ impl Snapshots for SnapshotsService {
             url,
             every_ms,
             keep,
+            is_keep_omitted,
         } = request.into_inner();
         let metadata = &self.state.joined()?.metadata;
-        let settings = (!url.is_empty()).then_some(Settings {
-            url,
-            every_ms,
-            keep,
-        });
-        if let Some(Settings { url, .. }) = &settings {
+        let mut existing = 0;
+        if !url.is_empty() {
             if every_ms < 1000 || keep == 0 {
                 return Err(Status::invalid_argument(
                     "use an interval of 1s or more, and keep at least one backup",
                 ));
             }
-            // A mistake shows now, and not only in the status.
-            self.backups(url)?
-                .list()
-                .await
-                .map_err(|error| to_status(&error))?;
+            // A mistake in the URL shows now, and not only in the status.
+            existing = self.count_scheduled(&url).await?;
         }
         let now = Timestamp::from_system(abide_clock::time_of_day());
+        let mut surplus = 0;
         let change = |schedule: &mut Schedule| {
-            schedule.set(settings.clone(), now);
+            let keep = match is_keep_omitted {
+                true => schedule.keep().unwrap_or(keep.max(existing)),
+                false => keep,
+            };
+            surplus = existing.saturating_sub(keep);
+            let settings = (!url.is_empty()).then(|| Settings {
+                url: url.clone(),
+                every_ms,
+                keep,
+            });
+            schedule.set(settings, now);
             Ok(true)
         };
         commit::change(metadata, change).await?;
-        Ok(Response::new(SetBackupScheduleReply {}))
+        Ok(Response::new(SetBackupScheduleReply {
+            existing: existing.into(),
+            surplus: surplus.into(),
+        }))
     }
 }
 
@@ -277,6 +305,16 @@ impl SnapshotsService {
             })
         };
         numbers.iter().map(check).collect()
+    }
+
+    /// The number of backups at `url` that this cluster's schedule may delete.
+    async fn count_scheduled(&self, url: &str) -> Result<u32, Status> {
+        let view = self.state.joined()?.metadata.view();
+        let cluster = (view.cluster.as_ref()).map(|it| ClusterId::new(&it.name, it.fingerprint));
+        let cluster = cluster.ok_or_else(|| Status::unavailable("the node is starting"))?;
+        let count = self.backups(url)?.count_scheduled(&cluster).await;
+        let count = count.map_err(|error| to_status(&error))?;
+        Ok(u32::try_from(count).unwrap_or(u32::MAX))
     }
 
     fn backups(&self, url: &str) -> Result<Backups, Status> {

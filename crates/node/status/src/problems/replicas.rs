@@ -4,7 +4,9 @@ use abide_input::text::shell_word;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, ReplicaStatus};
 
 use super::moves::has_spare_replica;
-use super::report::{Report, Severity, is_reachable, list_partitions, node_name, node_subject};
+use super::report::{
+    Report, Severity, is_reachable, list_partitions, node_name, node_subject, replica,
+};
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     for node in cluster.nodes.iter().filter(|node| is_reachable(node)) {
@@ -12,6 +14,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         let (mut behind, mut rebuilding, mut failing) = (Vec::new(), Vec::new(), Vec::new());
         for replica in replicas {
             match replica.state.as_str() {
+                _ if !replica.damage.is_empty() => report_damage(cluster, node, replica, report),
                 "stopped" => report_stop(node, replica, report),
                 "rebuilding" if !replica.restore_failure.is_empty() => failing.push(replica),
                 "rebuilding" | "catching-up" if has_spare_replica(cluster, replica.partition) => {}
@@ -44,6 +47,44 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             );
         }
     }
+}
+
+/// A damaged store is repaired from any intact replica. Without one, it is the last copy and needs an operator.
+fn report_damage(
+    cluster: &ClusterStatus,
+    node: &NodeEntry,
+    damaged: &ReplicaStatus,
+    report: &mut Report,
+) {
+    let (partition, cause) = (damaged.partition, &damaged.damage);
+    let is_intact = |it: &ReplicaStatus| {
+        it.damage.is_empty() && !matches!(&*it.state, "rebuilding" | "stopped")
+    };
+    let mut reachable = cluster.nodes.iter().filter(|node| is_reachable(node));
+    let has_source = reachable.any(|node| replica(node, partition).is_some_and(is_intact));
+    let (severity, code, advice) = match has_source {
+        true => (
+            Severity::Warning,
+            "store-damaged",
+            "wait: the node copies the partition from another replica; check its disk".to_owned(),
+        ),
+        false => (
+            Severity::Critical,
+            "last-store-damaged",
+            format!(
+                "start the other replicas if there are any, and check the disk. Unless a snapshot repairs the store within a minute, run `abidectl storage salvage {partition}`, which lists what is lost and asks before it changes anything"
+            ),
+        ),
+    };
+    let message = format!(
+        "the store of partition {partition} on {} is damaged: {cause}",
+        node_name(node)
+    );
+    let subjects = vec![node_subject(node.node), format!("partition {partition}")];
+    report
+        .add(severity, code, subjects, message, advice)
+        .partitions(&[partition])
+        .with("cause", cause);
 }
 
 fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {

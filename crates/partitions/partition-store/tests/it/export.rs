@@ -135,7 +135,7 @@ fn an_export_can_be_loaded_into_another_store() {
     let stores = PartitionStores::open(dir.path().join("others"), options()).unwrap();
     let mut fresh = stores.partition(PARTITION).unwrap();
     write(&mut fresh, 1, 8000..8010);
-    fresh.clear().unwrap();
+    fresh.begin_load().unwrap();
     let mut exported = Exported::open(&export.dir, PARTITION).unwrap();
     loop {
         let rows = exported.next_rows(10_000).unwrap();
@@ -146,7 +146,7 @@ fn an_export_can_be_loaded_into_another_store() {
             .load(rows.iter().map(|(key, value)| (&key[..], &value[..])))
             .unwrap();
     }
-    fresh.finish_load(exported.applied()).unwrap();
+    crate::load::finish(&mut fresh, exported.applied());
     assert_eq!(fresh.applied(), Lsn(5));
     assert_eq!(
         fresh.get(&key(4999)).unwrap().as_deref(),

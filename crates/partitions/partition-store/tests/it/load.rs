@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use abide_partition_store::{OpenError, PartitionStore, PartitionStores, StoreOptions};
-use abide_types::{Lsn, PartitionId};
+use abide_types::{Epoch, Lsn, PartitionId};
 
 const P1: PartitionId = PartitionId(1);
 const P2: PartitionId = PartitionId(2);
@@ -25,6 +25,18 @@ fn load(store: &mut PartitionStore, rows: &[(&str, &str)]) {
     store.load(rows).unwrap();
 }
 
+/// Completes a load, and installs its rows.
+pub fn finish(store: &mut PartitionStore, applied: Lsn) {
+    store.finish_load(applied, Epoch(0)).unwrap();
+    install(store);
+}
+
+fn install(store: &mut PartitionStore) {
+    while store.is_installing() {
+        store.install_some().unwrap();
+    }
+}
+
 fn all(store: &PartitionStore) -> String {
     let mut rows = Vec::new();
     let mut note = |key: &[u8], value: &bytes::Bytes| {
@@ -43,14 +55,10 @@ fn a_load_replaces_all_rows() {
     put(&mut store, 1, "a", "old");
     store.flush().unwrap();
     put(&mut store, 2, "b", "old");
-    store.clear().unwrap();
-    assert_eq!(
-        (store.applied(), store.durable_applied()),
-        (Lsn::ZERO, Lsn::ZERO)
-    );
+    store.begin_load().unwrap();
     load(&mut store, &[("a", "new")]);
     load(&mut store, &[("c", "new")]);
-    store.finish_load(Lsn(40)).unwrap();
+    finish(&mut store, Lsn(40));
     assert_eq!(all(&store), "a=new c=new");
     put(&mut store, 41, "c", "newer");
     store.flush().unwrap();
@@ -63,16 +71,14 @@ fn a_load_replaces_all_rows() {
 }
 
 #[test]
-fn an_aborted_load_leaves_no_rows() {
+fn an_incomplete_load_of_an_empty_store_leaves_no_rows() {
     let dir = tempfile::tempdir().unwrap();
     let stores = open(dir.path());
     let mut other = stores.partition(P2).unwrap();
     put(&mut other, 7, "other", "1");
     other.flush().unwrap();
     let mut store = stores.partition(P1).unwrap();
-    put(&mut store, 5, "a", "old");
-    store.flush().unwrap();
-    store.clear().unwrap();
+    store.begin_load().unwrap();
     load(&mut store, &[("a", "new"), ("b", "new")]);
     // RocksDB may flush rows of an incomplete load at any time. Dropping the stores does so, too.
     drop((store, other, stores));
@@ -90,6 +96,83 @@ fn an_aborted_load_leaves_no_rows() {
 }
 
 #[test]
+fn an_aborted_load_leaves_the_former_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    put(&mut store, 1, "a", "flushed");
+    store.flush().unwrap();
+    put(&mut store, 2, "b", "in memory");
+    store.begin_load().unwrap();
+    load(&mut store, &[("c", "half")]);
+    store.abort_load().unwrap();
+    assert_eq!(all(&store), "a=flushed b=in memory");
+    assert_eq!(store.reader().view().unwrap().applied(), Lsn(2));
+    store.begin_load().unwrap();
+    load(&mut store, &[("d", "new")]);
+    finish(&mut store, Lsn(9));
+    assert_eq!(all(&store), "d=new", "nothing is left of the first load");
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_load_leaves_all_former_rows_or_all_new_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let stores = open(dir.path());
+    let mut store = stores.partition(P1).unwrap();
+    put(&mut store, 5, "old", "row");
+    store.flush().unwrap();
+    // The applied LSN and the keys after a restart. The stores are opened twice, because a node can crash again.
+    let mut outcomes = Vec::new();
+    let mut crash = || {
+        let crashed = crate::crash::copy(stores.dir());
+        open(crashed.path())
+            .partition(P1)
+            .unwrap()
+            .install_some()
+            .unwrap();
+        let mut store = open(crashed.path()).partition(P1).unwrap();
+        install(&mut store);
+        let mut keys = Vec::new();
+        let mut note = |key: &[u8], _: &bytes::Bytes| {
+            keys.push(key.escape_ascii().to_string());
+            ControlFlow::Continue(())
+        };
+        store.scan(b"", b"~", &mut note).unwrap();
+        outcomes.push(format!("{}: {}", store.applied().0, keys.join(" ")));
+    };
+    store.begin_load().unwrap();
+    crash();
+    let large = "x".repeat(1 << 20);
+    for key in ["a", "b", "c"] {
+        load(&mut store, &[(key, &large)]);
+    }
+    crash();
+    store.finish_load(Lsn(40), Epoch(3)).unwrap();
+    crash();
+    while store.is_installing() {
+        store.install_some().unwrap();
+        crash();
+    }
+    assert_eq!(outcomes[..2], ["5: old"; 2]);
+    assert_eq!(outcomes[2..], ["40: a b c"; 4]);
+    assert_eq!(store.history(), Epoch(3));
+}
+
+#[test]
+fn a_partition_that_moves_away_during_a_load_leaves_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let stores = open(dir.path());
+    let mut store = stores.partition(P1).unwrap();
+    put(&mut store, 5, "old", "row");
+    store.begin_load().unwrap();
+    load(&mut store, &[("new", "row")]);
+    store.finish_load(Lsn(40), Epoch(0)).unwrap();
+    drop(store);
+    assert_eq!(stores.partitions().unwrap(), [P1]);
+    stores.drop_partition(P1).unwrap();
+    assert_eq!(stores.partitions().unwrap(), []);
+}
+
+#[test]
 fn readers_never_see_a_partial_load() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path()).partition(P1).unwrap();
@@ -97,11 +180,11 @@ fn readers_never_see_a_partial_load() {
     store.flush().unwrap();
     let reader = store.reader();
     let before = reader.view().unwrap();
-    store.clear().unwrap();
+    store.begin_load().unwrap();
     assert!(reader.view().is_err());
     load(&mut store, &[("b", "new")]);
     assert!(reader.view().is_err());
-    store.finish_load(Lsn(9)).unwrap();
+    finish(&mut store, Lsn(9));
     assert_eq!(before.applied(), Lsn(1));
     assert_eq!(before.get(b"a").unwrap().unwrap(), "old");
     assert_eq!(before.get(b"b").unwrap(), None);
@@ -112,12 +195,12 @@ fn readers_never_see_a_partial_load() {
 }
 
 #[test]
-fn a_cleared_store_can_continue_empty() {
+fn a_store_can_continue_empty() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path()).partition(P1).unwrap();
     put(&mut store, 1, "a", "old");
     store.spill().unwrap();
-    store.clear().unwrap();
+    store.begin_load().unwrap();
     load(&mut store, &[("b", "half")]);
     store.begin_empty().unwrap();
     put(&mut store, 1, "a", "replayed");

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod crash;
+mod damage;
 mod export;
 mod full_disk;
 mod load;

@@ -542,34 +542,21 @@ fn damage_is_reported_and_can_be_repaired() {
     assert_eq!(all(&damaged.partition(P1).unwrap()), "");
     drop(damaged);
 
-    // A truncated table, a missing table, and an empty manifest.
-    for (pattern, length) in [("sst", Some(100)), ("sst", None), ("MANIFEST", Some(10))] {
-        let crashed = crate::crash::copy(stores.dir());
-        let file = find(crashed.path(), |name| name.contains(pattern));
-        match length {
-            Some(length) => fs::File::options()
-                .write(true)
-                .open(&file)
-                .unwrap()
-                .set_len(length)
-                .unwrap(),
-            None => fs::remove_file(&file).unwrap(),
-        }
-        let opened = PartitionStores::open(crashed.path(), StoreOptions::default())
-            .and_then(|stores| stores.partition(P1).map(drop));
-        let error = opened.unwrap_err();
-        assert!(
-            matches!(error, OpenError::Corrupt { .. }),
-            "{pattern} {length:?}: {error:?}"
-        );
-        assert!(
-            error
-                .to_string()
-                .contains(&*crashed.path().to_string_lossy())
-        );
-        PartitionStores::destroy(crashed.path()).unwrap();
-        assert_eq!(all(&open(crashed.path()).partition(P1).unwrap()), "");
-    }
+    // The manifest is shared by all partitions.
+    let crashed = crate::crash::copy(stores.dir());
+    let manifest = find(crashed.path(), |name| name.starts_with("MANIFEST"));
+    let manifest = fs::File::options().write(true).open(manifest).unwrap();
+    manifest.set_len(10).unwrap();
+    let opened = PartitionStores::open(crashed.path(), StoreOptions::default());
+    let error = opened.err().unwrap();
+    assert!(matches!(error, OpenError::Corrupt { .. }), "{error:?}");
+    assert!(
+        error
+            .to_string()
+            .contains(&*crashed.path().to_string_lossy())
+    );
+    PartitionStores::destroy(crashed.path()).unwrap();
+    assert_eq!(all(&open(crashed.path()).partition(P1).unwrap()), "");
 }
 
 fn find(dir: &Path, matches: impl Fn(&str) -> bool) -> std::path::PathBuf {

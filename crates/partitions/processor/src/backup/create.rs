@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use abide_clock::{now, sleep, time_of_day, timeout};
-use abide_metadata::{Metadata, keys};
+use abide_metadata::{Metadata, View, keys};
 use abide_partition_client::PartitionClient;
 use abide_rpc::proto::partition::{
     ArchiveRequest, Cut, Hold, archive_reply::Kind as Answer, archive_request::Kind as Ask,
@@ -18,13 +18,13 @@ use abide_rpc::proto::snapshots::backup_progress::Step;
 use abide_sealing::BackupKey;
 use abide_snapshots::{
     BackedUpDocument, BackedUpPartition, BackupManifest, Backups, ClusterId, Destination,
-    MADE_WITHIN, RepositoryError, SnapshotRef,
+    MADE_WITHIN, RepositoryError, RestoredFrom, SnapshotRef,
 };
 use abide_types::{PartitionId, Timestamp};
 use futures::future::join_all;
 use tokio::sync::mpsc;
 
-use crate::snapshots::cluster_id;
+use crate::snapshots::{Origin, cluster_id};
 
 /// Time that a leader has to pause or to cut its snapshot.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -211,11 +211,20 @@ async fn one_attempt(
         documents,
         secrets,
         scheduled: order.is_scheduled,
+        restored_from: restored_from(&view),
     };
     match backups.finish(&manifest).await {
         Err(error @ RepositoryError::Missing { .. }) => Err(BackupError::Incomplete(error)),
         finished => Ok(finished.map(|()| manifest)?),
     }
+}
+
+/// The backup from which this cluster was restored, if its id is known.
+fn restored_from(view: &View) -> Option<RestoredFrom> {
+    let Origin {
+        backup, cluster, ..
+    } = Origin::of(view, PartitionId(0))?;
+    (!backup.is_empty()).then_some(RestoredFrom { backup, cluster })
 }
 
 fn request(kind: Ask) -> ArchiveRequest {

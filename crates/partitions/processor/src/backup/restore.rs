@@ -1,7 +1,7 @@
 //! Restores a backup: a new cluster starts with its documents, and each partition with a state from it.
 
 use abide_metadata::{ClusterDocument, Document as _, Versioned, keys};
-use abide_rpc::proto::snapshots::{Backup, Document, PlanRestoreReply};
+use abide_rpc::proto::snapshots::{Backup, Document, PlanRestoreReply, RestoredFrom};
 use abide_sealing::BackupKey;
 use abide_snapshots::{BackedUpDocument, BackupManifest};
 use abide_types::{PartitionId, error_chain};
@@ -87,6 +87,10 @@ pub fn summary(manifest: &BackupManifest) -> Backup {
         version: manifest.version.clone(),
         has_secrets: !manifest.secrets.is_empty(),
         scheduled: manifest.scheduled,
+        restored_from: manifest.restored_from.as_ref().map(|it| RestoredFrom {
+            backup: it.backup.clone(),
+            fingerprint: it.cluster.fingerprint.clone(),
+        }),
         ..Backup::default()
     }
 }

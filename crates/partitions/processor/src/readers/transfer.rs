@@ -79,6 +79,8 @@ impl Transfers {
         reply: Reply,
     ) {
         let asks = match fetch.transfer {
+            // The receiver would interrupt its work for a transfer that fails halfway.
+            0 if reader.health().damage().is_some() => Err("the store of this replica is damaged"),
             0 => self.begin(to, partition, reader, Lsn(fetch.first)),
             transfer => self.running(transfer, to, partition),
         };
@@ -348,7 +350,7 @@ mod tests {
 
         let dir = tempfile::tempdir().unwrap();
         let mut to = store(dir.path());
-        to.clear().unwrap();
+        to.begin_load().unwrap();
         let mut after = Bytes::new();
         let mut pieces = 0;
         loop {
@@ -363,7 +365,7 @@ mod tests {
             }
             after = rows.last().unwrap().0.clone();
         }
-        to.finish_load(Lsn(6)).unwrap();
+        to.finish_load(Lsn(6), abide_types::Epoch(0)).unwrap();
         assert_eq!(pieces, 3);
         assert_eq!(to.applied(), Lsn(6));
         assert_eq!(to.get(b"k00007").unwrap().unwrap(), &b"new"[..]);

@@ -13,13 +13,14 @@ use abide_log::{
 use abide_metadata::{PartitionEntry, View};
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::StateMachine;
-use abide_types::{Epoch, Lsn, error_chain};
+use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
 use super::apply::{READ_AGAIN_AFTER, apply, apply_found, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::restore::origin;
 use super::state::Replica;
 use crate::chain_store::GrantedChains;
+use crate::context::Context;
 use crate::error::PartitionError;
 use crate::leader::{Leader, Term};
 use crate::status::{PartitionLoad, PartitionRole};
@@ -130,6 +131,14 @@ async fn lead_term(
     };
     let leader = Leader::new(&context, &mut replica.store, &mut replica.incoming, term);
     let step_down = leader.run().await;
+    end_term(&context, partition);
+    let step_down = step_down?;
+    tracing::info!(%partition, %epoch, ?step_down, "no longer leads");
+    Ok(())
+}
+
+/// Removes the traces of a leader that has ended or was cancelled.
+pub(super) fn end_term(context: &Context, partition: PartitionId) {
     context.log.unregister(partition);
     context.statuses.report(partition, |status| {
         status.role = PartitionRole::Follower;
@@ -143,9 +152,6 @@ async fn lead_term(
     (context.metrics).snapshot_age(partition, Duration::ZERO);
     (context.metrics).snapshot_overdue(partition, Duration::ZERO);
     (context.metrics).expiry_lag(partition, Duration::ZERO);
-    let step_down = step_down?;
-    tracing::info!(%partition, %epoch, ?step_down, "no longer leads");
-    Ok(())
 }
 
 /// Applies all records below `tail`. The last of them are `suffix`; the log servers have the others. If they have lost

@@ -1,45 +1,53 @@
 //! The task of one partition on this node, whether it leads or follows.
 //!
 //! The partition table decides which of the two it does (`assignment`). `follow` applies the log; `lead` takes it over and
-//! runs [`crate::leader`]. `rebuild` and `restore` replace the content of a store that is damaged or too old. The store
-//! belongs to this task in either role, so that it never has two writers. Start at [`run`].
+//! runs [`crate::leader`]. `rebuild` and `restore` replace the content of a store that is damaged or too old, and `repair`
+//! decides when. Without any intact copy, an operator can order a `salvage`.
+//! The store belongs to this task in either role, so that it never has two writers. Start at [`run`].
 
 mod apply;
 mod assignment;
+mod evidence;
 mod follow;
 mod lead;
 mod progress;
 mod rebuild;
+mod repair;
 mod restore;
+mod salvage;
 mod state;
 
 use std::convert::Infallible;
 use std::time::Duration;
 
+use abide_clock::Instant;
 use abide_metadata::Metadata;
 use abide_partition_client::protocol::Response;
-use abide_partition_store::{is_corruption, needs_reopening};
+use abide_partition_store::{PartitionStore, needs_reopening};
+use abide_rpc::proto::snapshots::SalvageReply;
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
+use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
 use self::assignment::{Assignment, hand_over_leadership};
+use self::evidence::Effects;
 use self::follow::DISK_FULL_INTERVAL;
 pub use self::progress::MAX_SETTLED_LAG_RECORDS;
 pub(crate) use self::progress::has_caught_up;
 use self::rebuild::{Cause, is_state_available, rebuild};
+use self::repair::Repair;
 pub(crate) use self::state::Replica;
 use crate::context::Context;
 use crate::error::PartitionError;
+use crate::salvage_requests::SalvageRequest;
 use crate::status::PartitionRole;
-use crate::store_writes;
+use crate::store_writes::{self, may_block};
 
 /// When a node stops, stores with fewer unflushed records are not flushed: the next start replays them quickly, while
 /// flushing many partitions takes seconds.
 const REPLAYED_MAX: u64 = 200;
 /// Pause before a partition starts again after a panic or a failure, which would probably recur at once.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
-/// A store that was damaged more often is on a disk that should not be used.
-const DAMAGES_MAX: u32 = 3;
 
 /// Like [`run`], and returns whether the caller has to start the partition again. Meanwhile another replica leads. After a
 /// panic or a failure, what is in memory may be inconsistent, but the store on disk contains only whole records.
@@ -119,7 +127,7 @@ async fn run(mut replica: Replica) -> bool {
         tracing::error!(%partition, error = %error_chain(&error), "cannot flush the partition store");
     }
     // The store waits for its last spill, which can be queued behind others.
-    store_writes::may_block(|| drop(replica));
+    may_block(|| drop(replica));
     restarts
 }
 
@@ -135,25 +143,164 @@ async fn restart_node(context: &Context, reason: String) -> Infallible {
 /// Leads or follows as the partition table says, and rebuilds the store when that repairs a failure.
 async fn serve(replica: &mut Replica) -> Result<(), PartitionError> {
     let (context, partition) = (replica.context.clone(), replica.partition);
-    let mut led = Epoch::default();
+    finish_replacement(replica).await?;
     begin_from_backup(replica).await?;
+    let mut repair = Repair::new(context.clone(), &replica.store);
+    let reader = replica.store.reader();
+    let effects = || reader.applied().map_or(Effects::Unknown, Effects::Until);
+    let mut salvages = context.inbox.salvages.subscribe(partition);
+    let mut led = Epoch::default();
+    let mut halt = Halt::of_store(&replica.store);
     loop {
-        let end = match Assignment::of(&context, partition) {
-            Some(assignment)
-                if assignment.leader == Some(context.node) && led < assignment.epoch =>
-            {
-                led = assignment.epoch;
-                lead::lead(replica, &assignment).await
-            }
-            assignment => follow::follow(replica, assignment, led).await,
+        let event = tokio::select! {
+            biased;
+            end = work(replica, &mut led, halt.as_ref()) => Event::Ended(end),
+            damage = repair.wait_for_source(effects) => Event::Repairable(damage),
+            Some(request) = salvages.recv() => Event::Salvage(request),
         };
-        if let Err(error) = end {
-            match Cause::of(&error) {
-                Some(cause) => recover(replica, &cause).await?,
+        match event {
+            Event::Ended(Ok(())) => halt = None,
+            Event::Ended(Err(error)) => match Cause::of(&error) {
+                Some(Cause::Damaged(reason)) => {
+                    may_block(|| replica.store.discard_partial_record())?;
+                    // Every later record waits for the one that has failed. A failed read of the leader may not recur.
+                    let is_read = !matches!(error, PartitionError::Apply(_));
+                    let until = is_read.then(|| abide_clock::now() + repair.next_resumption());
+                    halt = Some(Halt { reason, until });
+                }
+                Some(cause) => _ = recover(replica, &cause).await?,
                 None => return Err(error),
+            },
+            Event::Repairable(damage) => {
+                lead::end_term(&context, partition);
+                repair.begin()?;
+                if recover(replica, &Cause::Damaged(damage)).await? {
+                    repair.succeeded();
+                    halt = None;
+                } else {
+                    repair.failed();
+                }
+            }
+            Event::Salvage(request) => {
+                lead::end_term(&context, partition);
+                if salvage_on_request(replica, request).await? {
+                    repair.succeeded();
+                    halt = None;
+                }
             }
         }
     }
+}
+
+/// What interrupts a replica.
+enum Event {
+    /// Its role has changed, its halt is over, or it has failed.
+    Ended(Result<(), PartitionError>),
+    /// Its store has this damage, and an intact copy is within reach.
+    Repairable(String),
+    /// An operator wants to keep what is readable of its store.
+    Salvage(SalvageRequest),
+}
+
+/// Why a replica with a damaged store neither leads nor follows.
+struct Halt {
+    reason: String,
+    /// `None` if only new rows let it continue.
+    until: Option<Instant>,
+}
+
+impl Halt {
+    /// Halts a store that has lost its position. It would apply records twice or skip some.
+    fn of_store(store: &PartitionStore) -> Option<Self> {
+        let reason = store
+            .health()
+            .damage()
+            .filter(|_| store.is_position_lost())?;
+        Some(Self {
+            reason,
+            until: None,
+        })
+    }
+}
+
+/// Leads, follows or halts, until that has to change. `led` is the last epoch in which this node led or tried to.
+async fn work(
+    replica: &mut Replica,
+    led: &mut Epoch,
+    halt: Option<&Halt>,
+) -> Result<(), PartitionError> {
+    let (context, partition) = (replica.context.clone(), replica.partition);
+    if let Some(Halt { reason, until }) = halt {
+        let reason = format!("the partition store is damaged: {reason}");
+        let halted = async {
+            step_down(&context, &replica.metadata, partition, reason.clone()).await;
+            match until {
+                Some(until) => abide_clock::sleep_until(*until).await,
+                None => std::future::pending().await,
+            }
+        };
+        let refusal = Response::Stopped(reason.clone());
+        tokio::select! {
+            biased;
+            () = halted => report_running(replica),
+            never = replica.incoming.refuse_all(&refusal) => match never {},
+        }
+        return Ok(());
+    }
+    match Assignment::of(&context, partition) {
+        Some(assignment) if assignment.leader == Some(context.node) && *led < assignment.epoch => {
+            *led = assignment.epoch;
+            lead::lead(replica, &assignment).await
+        }
+        assignment => follow::follow(replica, assignment, *led).await,
+    }
+}
+
+/// Answers an operator's request for a salvage. Returns whether the store was replaced.
+async fn salvage_on_request(
+    replica: &mut Replica,
+    SalvageRequest { is_dry_run, reply }: SalvageRequest,
+) -> Result<bool, PartitionError> {
+    let Some(damage) = replica.store.health().damage() else {
+        reply.refuse("no damage is known");
+        return Ok(false);
+    };
+    // An intact copy is better, and may have appeared since the last search.
+    if recover(replica, &Cause::Damaged(damage)).await? {
+        let repaired = SalvageReply {
+            is_repaired: true,
+            ..SalvageReply::default()
+        };
+        reply.send(repaired.encode_to_vec().into());
+        return Ok(true);
+    }
+    report_rebuilding(replica, "being salvaged".to_owned());
+    let salvaged = tokio::select! {
+        biased;
+        salvaged = salvage::salvage(&replica.context, &mut replica.store, is_dry_run) => salvaged?,
+        never = replica.incoming.refuse_all(&Response::NotLeader) => match never {},
+    };
+    report_running(replica);
+    let is_replaced = salvaged.is_ok() && !is_dry_run;
+    match salvaged {
+        Ok(salvaged) => reply.send(salvaged.encode_to_vec().into()),
+        Err(reason) => reply.refuse(reason),
+    }
+    Ok(is_replaced)
+}
+
+/// Continues a replacement of the store that a stop or a crash has interrupted.
+async fn finish_replacement(replica: &mut Replica) -> Result<(), PartitionError> {
+    if replica.store.is_installing() {
+        report_rebuilding(replica, "continuing an interrupted rebuild".to_owned());
+        tokio::select! {
+            biased;
+            installed = restore::install(&mut replica.store) => installed?,
+            never = replica.incoming.refuse_all(&Response::NotLeader) => match never {},
+        }
+        report_running(replica);
+    }
+    Ok(())
 }
 
 /// Fills an empty store before the partition follows or leads, if the cluster was restored from a backup.
@@ -161,37 +308,29 @@ async fn begin_from_backup(replica: &mut Replica) -> Result<(), PartitionError> 
     let Some(origin) = restore::origin(&replica.context, replica.partition) else {
         return Ok(());
     };
-    if replica.store.applied() >= Lsn(origin.snapshot.lsn) {
+    if replica.store.applied() >= Lsn(origin.snapshot.lsn) || replica.store.is_position_lost() {
         return Ok(());
     }
     let cause = Cause::Trimmed {
         first: Lsn(origin.snapshot.lsn).next(),
     };
     let reason = format!("restoring the backup in {}", origin.url);
-    rebuild_store(replica, &cause, reason).await
+    rebuild_store(replica, &cause, reason).await.map(drop)
 }
 
-/// Repairs a failure by rebuilding the store, while another replica leads.
-async fn recover(replica: &mut Replica, cause: &Cause) -> Result<(), PartitionError> {
+/// Repairs a failure by rebuilding the store, while another replica leads. Returns whether the store was replaced.
+async fn recover(replica: &mut Replica, cause: &Cause) -> Result<bool, PartitionError> {
     let partition = replica.partition;
     if let Cause::LogLost { first } = cause
         && !wait_for_state(replica, *first).await
     {
-        return Ok(());
+        return Ok(false);
     }
-    if let Cause::Damaged(_) = cause {
-        replica.damages += 1;
-        if DAMAGES_MAX < replica.damages {
-            return Err(PartitionError::DamagedAgain(DAMAGES_MAX));
-        }
-        tracing::error!(%partition, reason = %cause, "the partition store is damaged; rebuilding it");
-    } else {
-        tracing::warn!(%partition, reason = %cause, "rebuilding the partition store");
-    }
+    tracing::warn!(%partition, reason = %cause, "rebuilding the partition store");
     hand_over_leadership(&replica.context, &replica.metadata, partition).await;
     let rebuilt = rebuild_store(replica, cause, format!("being rebuilt: {cause}")).await;
     if let Err(PartitionError::Store(error)) = &rebuilt
-        && is_corruption(error)
+        && replica.store.is_stopped_by_damage()
     {
         // RocksDB has stopped all writes of all partitions. Only a new process with new files can continue.
         let reason = error_chain(error);
@@ -204,7 +343,7 @@ async fn recover(replica: &mut Replica, cause: &Cause) -> Result<(), PartitionEr
 }
 
 /// Returns whether another replica has the state that the lost records led to. If none has it, the rows of this replica
-/// are the best that is left, so they must not be cleared. Then this returns after a pause.
+/// are the best that is left, and a recovery of the log needs their position. Then this returns after a pause.
 async fn wait_for_state(replica: &mut Replica, first: Lsn) -> bool {
     let (context, partition) = (replica.context.clone(), replica.partition);
     let asked = async {
@@ -221,29 +360,38 @@ async fn wait_for_state(replica: &mut Replica, first: Lsn) -> bool {
     }
 }
 
-/// Rebuilds the store and refuses requests meanwhile. `reason` is shown to operators.
+/// Rebuilds the store and refuses requests meanwhile. Returns whether it was replaced. `reason` is shown to operators.
 async fn rebuild_store(
     replica: &mut Replica,
     cause: &Cause,
     reason: String,
-) -> Result<(), PartitionError> {
+) -> Result<bool, PartitionError> {
     let context = replica.context.clone();
-    context.statuses.report(replica.partition, |status| {
+    report_rebuilding(replica, reason);
+    let is_replaced = tokio::select! {
+        rebuilt = rebuild(&context, &mut replica.store, cause) => rebuilt?,
+        never = replica.incoming.refuse_all(&Response::NotLeader) => match never {},
+    };
+    report_running(replica);
+    Ok(is_replaced)
+}
+
+fn report_rebuilding(replica: &Replica, reason: String) {
+    (replica.context.statuses).report(replica.partition, |status| {
         status.role = PartitionRole::Rebuilding;
         status.applied = Lsn::ZERO;
         status.durable = Lsn::ZERO;
         status.stopped = Some(reason);
     });
-    tokio::select! {
-        rebuilt = rebuild(&context, &mut replica.store, cause) => rebuilt?,
-        never = replica.incoming.refuse_all(&Response::NotLeader) => match never {},
-    }
+}
+
+fn report_running(replica: &Replica) {
     let applied = replica.store.applied();
-    context.statuses.report(replica.partition, |status| {
+    replica.context.metrics.resumed(replica.partition);
+    (replica.context.statuses).report(replica.partition, |status| {
         status.role = PartitionRole::Follower;
         status.applied = applied;
         status.stopped = None;
         status.restore_failure = None;
     });
-    Ok(())
 }

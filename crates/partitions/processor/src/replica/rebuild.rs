@@ -1,9 +1,8 @@
 //! Replaces a partition's store that is damaged, lost, or ends before the log begins.
 //!
-//! The rows come from the latest snapshot if that reaches to where the log begins, else from another replica, preferably
-//! the leader. The log is applied from there on. The store does not count as a state before its last row is loaded (see
-//! [`PartitionStore::load`]), so that after any failure the rebuild starts over with the next replica. Start at
-//! [`rebuild`]; `readers::transfer` has the sender.
+//! The rows come from the latest snapshot that is recent enough, else from another replica, preferably the leader, else from the
+//! log alone. `evidence` decides what is recent enough. The store keeps its own rows until the new ones are complete (see
+//! [`PartitionStore::begin_load`]), so a source can fail at any moment. Start at [`rebuild`]; `readers::transfer` has the sender.
 
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use abide_partition_client::protocol::Malformed;
 use abide_partition_store::{PartitionStore, is_corruption};
 use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition::{
-    FetchState, Request, StateAnswer, StatePiece, request, state_answer,
+    FetchState, Progress, Request, StateAnswer, StatePiece, post, request, state_answer,
 };
 use abide_rpc::{CallError, Service};
 use abide_state_machine::StoreError;
@@ -22,6 +21,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::assignment::Assignment;
+use super::evidence::{Effects, Requirement};
 use super::{progress, restore};
 use crate::context::Context;
 use crate::error::PartitionError;
@@ -66,11 +66,20 @@ impl Cause {
         }
     }
 
-    /// The first record that can be applied to the rebuilt store, as far as it is known.
-    fn first(&self) -> Lsn {
-        match self {
-            Self::Trimmed { first } | Self::LogLost { first } => *first,
-            Self::Damaged(_) | Self::Superseded { .. } => Lsn::ZERO,
+    /// What the replacement of `store` has to provide.
+    fn requirement(&self, store: &PartitionStore) -> Requirement {
+        let (first, applied) = match self {
+            Self::Trimmed { first } | Self::LogLost { first } => (*first, store.applied()),
+            Self::Damaged(_) => (Lsn::ZERO, store.applied()),
+            Self::Superseded { at } => (Lsn::ZERO, at.previous()),
+        };
+        Requirement {
+            partition: store.partition(),
+            first,
+            effects: match store.is_position_lost() {
+                true => Effects::Unknown,
+                false => Effects::Until(applied),
+            },
         }
     }
 }
@@ -103,45 +112,49 @@ enum FetchError {
     Call(#[source] CallError),
     #[error("refused: {0}")]
     Unavailable(String),
+    #[error("cannot use its state: {0}")]
+    Unsuitable(String),
     #[error("invalid answer")]
     Malformed(#[from] Malformed),
     #[error("this node's store failed")]
     Store(#[source] StoreError),
 }
 
-/// Replaces the content of the store with a snapshot or with the state of another replica. If neither is available, the
-/// store begins empty and the log is replayed, unless the log is known to begin later: then this tries again until a
-/// replica answers.
+/// Replaces the content of the store, and returns whether it has. A damaged store gets one attempt, because its replica can
+/// continue without a rebuild. For other causes this tries again until a source answers.
 pub(super) async fn rebuild(
     context: &Context,
     store: &mut PartitionStore,
     cause: &Cause,
-) -> Result<(), PartitionError> {
+) -> Result<bool, PartitionError> {
     let partition = store.partition();
+    let requirement = cause.requirement(store);
     let mut backoff = Backoff::new(RETRY_AFTER.0, RETRY_AFTER.1);
     let mut warn_at = abide_clock::now();
-    may_block(|| store.clear())?;
-    // The leader must not trim the records that this replica needs next.
-    progress::report(context, store, Assignment::of(context, partition).as_ref());
     loop {
+        // The leader must not trim the records that this replica needs next.
+        report_nothing_durable(context, partition);
         let mut failures = Vec::new();
-        if restore::restore_latest(context, store, cause.first(), &mut failures).await? {
-            return Ok(());
+        if restore::restore_latest(context, store, &requirement, &mut failures).await? {
+            return Ok(true);
         }
         let restore_failure = (!failures.is_empty()).then(|| failures.join("; "));
-        let sources = Assignment::of(context, partition)
-            .map_or_else(Vec::new, |assignment| assignment.others(context.node.node));
-        if fetch_from_any(context, store, &sources, cause.first(), &mut failures).await? {
-            return Ok(());
+        let sources = other_replicas(context, partition);
+        if fetch_from_any(context, store, &sources, &requirement, &mut failures).await? {
+            return Ok(true);
         }
-        if !matches!(cause, Cause::Trimmed { .. } | Cause::LogLost { .. }) {
+        if is_log_complete(context, &requirement).await {
             tracing::warn!(%partition, ?failures, "no other replica sends its state; replaying the log");
-            return Ok(may_block(|| store.begin_empty())?);
+            may_block(|| store.begin_empty())?;
+            return Ok(true);
         }
-        if sources.is_empty() && failures.is_empty() {
-            return Err(PartitionError::Lost {
-                first: cause.first(),
-            });
+        if let Cause::Damaged(_) = cause {
+            tracing::warn!(%partition, ?failures, "nothing can replace the damaged store; keeping it");
+            return Ok(false);
+        }
+        if sources.is_empty() && failures.is_empty() && Lsn::ZERO < requirement.first {
+            let first = requirement.first;
+            return Err(PartitionError::Lost { first });
         }
         context
             .statuses
@@ -152,6 +165,32 @@ pub(super) async fn rebuild(
         }
         backoff.wait().await;
     }
+}
+
+/// Whether a rebuild would find a source now. This does not read the source, which can still turn out to be damaged.
+pub(super) async fn has_source(context: &Context, requirement: &Requirement) -> bool {
+    is_state_available(context, requirement.partition, requirement.first).await
+        || restore::has_snapshot(context, requirement).await
+        || is_log_complete(context, requirement).await
+}
+
+/// Whether an empty store and the log are a replacement.
+async fn is_log_complete(context: &Context, requirement: &Requirement) -> bool {
+    let empty = requirement.check(context, Lsn::ZERO, Epoch::default());
+    empty.await.is_ok()
+}
+
+/// Tells the leader that no record is durable here, whatever the present store has.
+fn report_nothing_durable(context: &Context, partition: PartitionId) {
+    let progress = Progress {
+        partition: partition.0.into(),
+        ..Progress::default()
+    };
+    context.post(partition, post::Kind::Progress(progress));
+}
+
+fn other_replicas(context: &Context, partition: PartitionId) -> Vec<NodeId> {
+    Assignment::of(context, partition).map_or_else(Vec::new, |it| it.others(context.node.node))
 }
 
 /// Whether another replica can send a state after which the records from `first` on can be applied.
@@ -165,9 +204,7 @@ pub(super) async fn is_state_available(
         first: first.0,
         after: Bytes::new(),
     };
-    let sources = Assignment::of(context, partition)
-        .map_or_else(Vec::new, |assignment| assignment.others(context.node.node));
-    for node in sources {
+    for node in other_replicas(context, partition) {
         if fetch_piece(context, partition, node, &ask).await.is_ok() {
             return true;
         }
@@ -175,18 +212,18 @@ pub(super) async fn is_state_available(
     false
 }
 
-/// Fills the empty store with the state of the first of `sources` that sends it. Returns whether one did.
+/// Fills the store with the state of the first of `sources` that sends it. Returns whether one did.
 async fn fetch_from_any(
     context: &Context,
     store: &mut PartitionStore,
     sources: &[NodeId],
-    first: Lsn,
+    requirement: &Requirement,
     failures: &mut Vec<String>,
 ) -> Result<bool, PartitionError> {
     let partition = store.partition();
     let _permit = context.catch_ups.copy().await;
     for node in sources {
-        match fetch(context, store, *node, first).await {
+        match fetch(context, store, *node, requirement).await {
             Ok(Fetched { applied, rows }) => {
                 context.metrics.rebuilt();
                 probe::reached(Probe::RebuiltFromPeer);
@@ -198,7 +235,7 @@ async fn fetch_from_any(
                 let reason = error_chain(&error);
                 tracing::debug!(%partition, from = %node, error = reason, "cannot fetch the state of a replica");
                 failures.push(format!("{node}: {reason}"));
-                may_block(|| store.clear())?;
+                may_block(|| store.abort_load())?;
             }
         }
     }
@@ -210,17 +247,17 @@ struct Fetched {
     rows: usize,
 }
 
-/// Fills the empty store with the state of `node`, piece by piece.
+/// Fills the store with the state of `node`, piece by piece.
 async fn fetch(
     context: &Context,
     store: &mut PartitionStore,
     node: NodeId,
-    first: Lsn,
+    requirement: &Requirement,
 ) -> Result<Fetched, FetchError> {
     let partition = store.partition();
     let mut ask = FetchState {
         transfer: 0,
-        first: first.0,
+        first: requirement.first.0,
         after: Bytes::new(),
     };
     let mut applied = None;
@@ -233,6 +270,13 @@ async fn fetch(
             return Err(Malformed("piece of a state: it belongs to another transfer").into());
         }
         let rows = rows_of(&piece, &ask.after)?;
+        let (applied, history) = (Lsn(expected), Epoch(piece.history));
+        if begins {
+            let checked = requirement.check(context, applied, history).await;
+            checked.map_err(FetchError::Unsuitable)?;
+            may_block(|| store.begin_load()).map_err(FetchError::Store)?;
+        }
+        restore::check_room(context, store).map_err(FetchError::Unsuitable)?;
         count += rows.len();
         let slices = rows.iter().map(|(key, value)| (&key[..], &value[..]));
         may_block(|| store.load(slices)).map_err(FetchError::Store)?;
@@ -243,12 +287,8 @@ async fn fetch(
             .pay(piece.rows.len() as u64)
             .await;
         if piece.done {
-            let applied = Lsn(expected);
-            if applied.next() < first {
-                return Err(Malformed("state: it ends before the log begins").into());
-            }
-            store.set_history(Epoch(piece.history));
-            may_block(|| store.finish_load(applied)).map_err(FetchError::Store)?;
+            let finished = restore::finish(store, applied, history).await;
+            finished.map_err(FetchError::Store)?;
             return Ok(Fetched {
                 applied,
                 rows: count,

@@ -1,10 +1,12 @@
-//! Fills an empty store from a snapshot: the latest intact one, or the backup that the cluster was restored from.
+//! Fills a store from a snapshot: the latest intact one, or the backup that the cluster was restored from.
 
 use abide_partition_store::{ExportError, Exported, PartitionStore};
 use abide_probe::{self as probe, Probe};
 use abide_snapshots::{Backups, PartitionSnapshots, SnapshotRef};
+use abide_state_machine::StoreError;
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
+use super::evidence::Requirement;
 use super::progress;
 use crate::chain_store::superseded;
 use crate::context::Context;
@@ -29,19 +31,41 @@ pub(super) fn origin(context: &Context, partition: PartitionId) -> Option<Origin
     Origin::of(&context.view(), partition)
 }
 
-/// Fills the empty store from the first usable snapshot that contains the record before `first`. Returns whether there
-/// was one, and adds the problems of the others to `failures`.
+/// Whether a snapshot meets the requirement, as far as its position tells.
+pub(super) async fn has_snapshot(context: &Context, requirement: &Requirement) -> bool {
+    for (_, snapshot, _) in sources(context, requirement.partition, &mut Vec::new()).await {
+        if check_position(context, requirement, &snapshot)
+            .await
+            .is_ok()
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// Checks a snapshot before it is downloaded. Only its files tell its history.
+async fn check_position(
+    context: &Context,
+    requirement: &Requirement,
+    snapshot: &SnapshotRef,
+) -> Result<(), String> {
+    (requirement.check(context, Lsn(snapshot.lsn), Epoch(u64::MAX))).await
+}
+
+/// Fills the store from the first usable snapshot that meets the requirement. Returns whether there was one, and adds the
+/// problems of the others to `failures`.
 pub(super) async fn restore_latest(
     context: &Context,
     store: &mut PartitionStore,
-    first: Lsn,
+    requirement: &Requirement,
     failures: &mut Vec<String>,
 ) -> Result<bool, PartitionError> {
     let partition = store.partition();
     for (snapshots, snapshot, log) in sources(context, partition, failures).await {
-        if Lsn(snapshot.lsn).next() < first {
+        if let Err(reason) = check_position(context, requirement, &snapshot).await {
             failures.push(format!(
-                "the snapshot {} ends before {first}",
+                "cannot use the snapshot {}: {reason}",
                 snapshot.folder
             ));
             continue;
@@ -59,7 +83,7 @@ pub(super) async fn restore_latest(
                 let reason = error_chain(&error);
                 tracing::warn!(%partition, snapshot = snapshot.folder, error = reason, "cannot restore from this snapshot");
                 failures.push(format!("{}: {reason}", snapshot.folder));
-                may_block(|| store.clear())?;
+                may_block(|| store.abort_load())?;
             }
         }
     }
@@ -133,21 +157,23 @@ async fn restore(
         let found = format!("they contain record {at}, which the log was recovered without");
         return Err(unexpected(found).into());
     }
-    store.set_history(history);
-    load(context, store, &mut exported).await
+    load(context, store, &mut exported, history).await
 }
 
 async fn load(
     context: &Context,
     store: &mut PartitionStore,
     exported: &mut Exported,
+    history: Epoch,
 ) -> Result<usize, SnapshotError> {
+    may_block(|| store.begin_load()).map_err(SnapshotError::Store)?;
     let mut count = 0;
     loop {
         let rows = exported.next_rows(ROWS_BYTES)?;
         if rows.is_empty() {
             break;
         }
+        check_room(context, store).map_err(SnapshotError::NoRoom)?;
         count += rows.len();
         let slices = rows.iter().map(|(key, value)| (&key[..], &value[..]));
         may_block(|| store.load(slices)).map_err(SnapshotError::Store)?;
@@ -156,7 +182,35 @@ async fn load(
         // Other partitions of the node share this thread.
         tokio::task::yield_now().await;
     }
-    let applied = exported.applied();
-    may_block(|| store.finish_load(applied)).map_err(SnapshotError::Store)?;
+    let finished = finish(store, exported.applied(), history).await;
+    finished.map_err(SnapshotError::Store)?;
     Ok(count)
+}
+
+/// Fails if a second copy of the partition fills the disk, which would stop the node's log server as well.
+pub(super) fn check_room(context: &Context, store: &PartitionStore) -> Result<(), String> {
+    match store.has_content() && (context.disk_full)() {
+        true => Err("the disk has no room for it beside the present store".to_owned()),
+        false => Ok(()),
+    }
+}
+
+/// Completes a load, and lets its rows replace the former ones.
+pub(super) async fn finish(
+    store: &mut PartitionStore,
+    applied: Lsn,
+    history: Epoch,
+) -> Result<(), StoreError> {
+    may_block(|| store.finish_load(applied, history))?;
+    install(store).await
+}
+
+/// Installs a complete replacement, if the store has one.
+pub(super) async fn install(store: &mut PartitionStore) -> Result<(), StoreError> {
+    while store.is_installing() {
+        // The node can stop here, and continues after its next start.
+        tokio::task::yield_now().await;
+        may_block(|| store.install_some())?;
+    }
+    Ok(())
 }

@@ -19,8 +19,6 @@ pub(crate) struct Replica {
     pub(super) store: PartitionStore,
     pub(super) incoming: Incoming,
     pub(super) stop: CancellationToken,
-    /// How often the store was found damaged.
-    pub(super) damages: u32,
 }
 
 impl Replica {
@@ -39,7 +37,6 @@ impl Replica {
             store,
             incoming,
             stop,
-            damages: 0,
         }
     }
 }

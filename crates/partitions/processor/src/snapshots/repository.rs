@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use super::error::SnapshotError;
 use super::export::{Exporting, SnapshotAuthor, Staged, remove};
 use super::options::ArchiveOptions;
-use super::scans::Scans;
+use super::scans::{Scans, check_files};
 use crate::store_writes::may_block;
 
 /// An upload or download that takes longer is cancelled. The next snapshot sends only the missing files.
@@ -134,6 +134,8 @@ impl SnapshotRepository {
         export: &Export,
         author: SnapshotAuthor,
     ) -> Result<Saved, SnapshotError> {
+        let checked = check_files(export.partition, export).await;
+        checked.map_err(SnapshotError::Unreadable)?;
         let (retained, cleanup) = (self.options.num_retained, self.options.cleanup);
         let snapshot = author.snapshot(export, Timestamp::from_system(abide_clock::time_of_day()));
         let stored = snapshots.publish(snapshot, &self.known, retained, cleanup);

@@ -1,7 +1,7 @@
-//! Reads the rows of an export before it becomes a backup.
+//! Reads the rows of an export before it becomes a snapshot or a backup.
 //!
 //! The checksums of a repository cover a file only from its upload on. A file that the leader's disk has damaged before
-//! would pass every verification, and its backups would replace those that can be restored.
+//! would pass every verification, and its snapshots and backups would replace those that can be restored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,8 +24,29 @@ const PAUSE_FACTOR: u32 = 100;
 #[derive(Default)]
 pub(super) struct Scans(Mutex<BTreeMap<PartitionId, Instant>>);
 
+/// Fails if the rows of an export cannot be restored. It reads only the new files, unless one of them is damaged.
+pub(super) async fn check_files(
+    partition: PartitionId,
+    export: &Export,
+) -> Result<(), ExportError> {
+    match may_block(|| export.is_intact()) {
+        true => Ok(()),
+        false => read_rows(partition, export).await,
+    }
+}
+
+/// Reads all rows as a restore does.
+async fn read_rows(partition: PartitionId, export: &Export) -> Result<(), ExportError> {
+    let mut exported = may_block(|| Exported::open(&export.dir, partition))?;
+    while !may_block(|| exported.next_rows(ROWS_BYTES))?.is_empty() {
+        // Lets the task be cancelled.
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
 impl Scans {
-    /// Reads all rows as a restore does, unless the partition is large and was read recently.
+    /// Reads all rows. If the partition is large and was read recently, this checks only its new files.
     pub(super) async fn scan(
         &self,
         partition: PartitionId,
@@ -33,13 +54,9 @@ impl Scans {
     ) -> Result<(), ExportError> {
         let begun = now();
         if self.0.lock().get(&partition).is_some_and(|at| begun < *at) {
-            return Ok(());
+            return check_files(partition, export).await;
         }
-        let mut exported = may_block(|| Exported::open(&export.dir, partition))?;
-        while !may_block(|| exported.next_rows(ROWS_BYTES))?.is_empty() {
-            // Lets the task be cancelled.
-            tokio::task::yield_now().await;
-        }
+        read_rows(partition, export).await?;
         let pause = (now() - begun).saturating_sub(SHORT_SCAN) * PAUSE_FACTOR;
         self.0.lock().insert(partition, now() + pause);
         Ok(())

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod contradiction;
 mod full_disk;
 mod panic;
 #[path = "../../../partition-store/tests/it/full_disk.rs"]

@@ -12,7 +12,7 @@ use crate::support::{Node, PARTITION};
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// Polls, because partitions do not announce changes of their status.
-async fn until(manager: &PartitionManager, holds: impl Fn(&PartitionStatus) -> bool) {
+pub async fn until(manager: &PartitionManager, holds: impl Fn(&PartitionStatus) -> bool) {
     let deadline = abide_clock::now() + WITHIN;
     while !manager.statuses().get(&PARTITION).is_some_and(&holds) {
         assert!(abide_clock::now() < deadline, "{:?}", manager.statuses());

@@ -123,6 +123,15 @@ impl Backups {
         Ok(found)
     }
 
+    /// The number of backups that the schedule of a cluster has created, and that it may delete.
+    ///
+    /// # Errors
+    /// The store cannot list its objects.
+    pub async fn count_scheduled(&self, cluster: &ClusterId) -> Result<usize, RepositoryError> {
+        let manifests = self.list().await?.into_iter().flat_map(|it| it.manifest);
+        Ok((manifests.filter(|it| it.scheduled && it.cluster == *cluster)).count())
+    }
+
     /// Returns a backup, or the latest one if `id` is `None`, even if it is damaged.
     ///
     /// # Errors

@@ -124,6 +124,7 @@ impl World {
                 .store(&self.cluster, PartitionId(0), self.state(hour), &self.known);
         let (partition, snapshot) = (0, stored.await?.0);
         Ok(BackupManifest {
+            restored_from: None,
             format: 1,
             id: hour.to_string(),
             cluster: self.cluster.clone(),

@@ -347,6 +347,7 @@ async fn stored(
         .await;
     let (snapshot, sent) = stored.unwrap();
     let manifest = BackupManifest {
+        restored_from: None,
         format: 1,
         id: id.to_owned(),
         cluster: cluster(),

@@ -221,6 +221,7 @@ async fn back_up(backups: &Backups, id: &str, new: NewSnapshot) -> u64 {
     let stored = backups.store(&cluster, PartitionId(0), new, &known);
     let (snapshot, sent) = stored.await.unwrap();
     let manifest = BackupManifest {
+        restored_from: None,
         format: 1,
         id: id.to_owned(),
         cluster,

@@ -30,6 +30,7 @@ mod recovery;
 mod released;
 mod restart;
 mod retention;
+mod salvage;
 mod schedules;
 mod signals;
 mod traces;

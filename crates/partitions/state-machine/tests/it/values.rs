@@ -5,7 +5,7 @@ use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{
     self as state, AttemptEffect, Operation, attempt_effect, command::Kind,
 };
-use abide_state_machine::{Damaged, Reply, VERSION, read_journal, read_state, state_version};
+use abide_state_machine::{Contradiction, Reply, VERSION, read_journal, read_state, state_version};
 use abide_types::{InvocationId, PartitionId};
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -258,7 +258,7 @@ fn a_value_of_a_release_is_copied_at_most_once() {
 }
 
 #[test]
-fn a_missing_or_short_piece_is_damage() {
+fn a_missing_or_short_piece_is_a_contradiction() {
     let mut world = World::new(1);
     run_call(
         &mut world,
@@ -274,7 +274,7 @@ fn a_missing_or_short_piece_is_damage() {
             store.0.remove(key);
             store.0.extend(replacement.map(|it| (key.clone(), it)));
             let error = read_state(&store, &keys::state("Obj", "k", b"v")).unwrap_err();
-            assert!(error.source.unwrap().is::<Damaged>());
+            assert!(error.source.unwrap().is::<Contradiction>());
             assert!(store.check().is_err());
         }
     }

@@ -12,20 +12,20 @@ use tempfile::TempDir;
 use super::{next_backup, printed, status};
 
 /// A folder, and its URL, which a shell needs in quotes.
-fn place() -> (TempDir, String) {
+pub(super) fn place() -> (TempDir, String) {
     let place = TempDir::with_prefix("Ada's backups").unwrap();
     let url = format!("file://{}", place.path().display());
     (place, url)
 }
 
-async fn counting_cluster(config: String) -> Cluster {
+pub(super) async fn counting_cluster(config: String) -> Cluster {
     let options = Options::small().with_partitions(1).with_config(config);
     let cluster = Cluster::start(1, options).await;
     drill::register(&cluster).await;
     cluster
 }
 
-async fn empty_cluster() -> Cluster {
+pub(super) async fn empty_cluster() -> Cluster {
     let mut options = Options::small();
     options.unprovisioned = true;
     let cluster = Cluster::start(1, options).await;
@@ -33,7 +33,7 @@ async fn empty_cluster() -> Cluster {
     cluster
 }
 
-async fn add(cluster: &Cluster) -> Value {
+pub(super) async fn add(cluster: &Cluster) -> Value {
     let target = format!("{}/DrillCounter/c/add", cluster.ingress(0));
     cluster.api().post_empty(&target).await.expect_success()
 }
@@ -48,7 +48,7 @@ async fn reason_of_a_send(cluster: &Cluster) -> Value {
 }
 
 /// Increments the counter, and returns the id of a new backup.
-async fn back_up(cluster: &Cluster, url: &str) -> String {
+pub(super) async fn back_up(cluster: &Cluster, url: &str) -> String {
     add(cluster).await;
     let created = cluster.operator(&["backup", "create", "--to", url]).await;
     created[0]["id"].as_str().unwrap().to_owned()
@@ -71,7 +71,7 @@ fn flip(file: &Path) {
 }
 
 /// Runs the first command about backups in `text` in a shell. Returns whether it has succeeded, and its messages.
-async fn follow_advice(cluster: &Cluster, text: &str) -> (bool, String) {
+pub(super) async fn follow_advice(cluster: &Cluster, text: &str) -> (bool, String) {
     let command = text
         .split('`')
         .find_map(|it| it.strip_prefix("abidectl backup "))

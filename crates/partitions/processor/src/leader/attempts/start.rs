@@ -6,11 +6,13 @@ use abide_clock::Instant;
 use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
 use abide_log::BoxFuture;
 use abide_partition_client::deployment_of;
+use abide_partition_store::is_corruption;
 use abide_probe::{self as probe, Probe};
 use abide_schema::{RuleBook, Schema, StateLimits};
+use abide_service_protocol::RawEntry;
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
 use abide_state_machine::{StoreError, awakeable_owner, has_expired_state, keys, read_journal};
-use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget, Timestamp};
+use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget, Timestamp, error_chain};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -21,6 +23,9 @@ use crate::leader::clients::waiters::Waiters;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
+
+/// The pause before the damaged rows of an invocation are read again.
+const READ_DAMAGED_AFTER: Duration = Duration::from_secs(60);
 
 /// The wait of a leader for a slot of the invoker.
 #[derive(Default)]
@@ -109,13 +114,9 @@ fn start(
         return Ok(());
     }
     let pinned = row.pinned.as_ref().and_then(pinned_deployment);
-    let deployment = (pinned.map(|pinned| pinned.deployment)).or_else(|| {
-        partition
-            .context
-            .schema
-            .borrow()
-            .deployment_for(&id, &target)
-    });
+    let schema = &partition.context.schema;
+    let deployment = (pinned.map(|pinned| pinned.deployment))
+        .or_else(|| schema.borrow().deployment_for(&id, &target));
     let scheduler = &mut attempts.scheduler;
     if scheduler.has_subjects()
         && !scheduler.confirm(
@@ -125,8 +126,10 @@ fn start(
     {
         return Ok(());
     }
-    let journal = read_journal(partition.store, &id, &row)?;
-    let preloaded = preload(partition, &row, &target)?;
+    let Some((journal, preloaded)) = read_inputs(partition, &id, &row, &target)? else {
+        attempts.back_off(&id, READ_DAMAGED_AFTER, abide_clock::now());
+        return Ok(());
+    };
     let state_limits = state_limits(&partition.context.schema.borrow(), &target.service);
     let number = attempts.next_attempt();
     let now = abide_clock::now();
@@ -169,6 +172,26 @@ fn start(
     running.deployment = deployment;
     attempts.began(&id, number, handle);
     Ok(())
+}
+
+/// The journal and the state that an attempt starts with. `None` if their files are damaged.
+///
+/// That delays only this invocation, because the store may be the last copy of many intact ones. The store has noted the damage,
+/// so its replica hands the leadership over if another copy exists.
+fn read_inputs(
+    partition: &Partition<'_>,
+    id: &InvocationId,
+    row: &state::Invocation,
+    target: &InvocationTarget,
+) -> Result<Option<(Vec<RawEntry>, Preloaded)>, StoreError> {
+    let journal = read_journal(partition.store, id, row);
+    match journal.and_then(|journal| Ok((journal, preload(partition, row, target)?))) {
+        Err(error) if is_corruption(&error) => {
+            tracing::warn!(%id, error = error_chain(&error), "cannot start an invocation whose rows are damaged");
+            Ok(None)
+        }
+        read => read.map(Some),
+    }
 }
 
 fn pinned_deployment(pinned: &state::Pinned) -> Option<PinnedDeployment> {

@@ -1,0 +1,32 @@
+//! Compares all checksums of one file.
+
+use std::io;
+use std::path::Path;
+
+use super::blob;
+use super::table::TableFile;
+
+/// The error number with which Unix reports an unreadable sector.
+const EIO: i32 = 5;
+
+/// Reads a whole table or blob file. `pace` receives the size of each read, and can sleep to slow the check down.
+///
+/// # Errors
+/// The file cannot be read. [`is_damaged_file`] tells whether the file is at fault.
+pub(crate) fn check(path: &Path, pace: &mut dyn FnMut(u64)) -> io::Result<()> {
+    if path.extension().is_some_and(|it| it == "blob") {
+        return blob::check(path, pace);
+    }
+    match TableFile::open(path) {
+        Ok(mut table) => table.check(pace),
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether an error means that a file is damaged, truncated or missing. A shortage of file descriptors, for example, does not.
+pub(crate) fn is_damaged_file(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+    matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
+        || error.raw_os_error() == Some(EIO)
+}

@@ -1,0 +1,201 @@
+//! Copies the rows of a damaged store that can still be read.
+//!
+//! An iterator of RocksDB cannot step over a damaged block or value, and it fails for all keys that the block spans, although
+//! most of them are in other files. A salvage therefore takes the keys from the table files and reads each row by its key. The
+//! bloom filters keep these reads away from damaged blocks that lack the key. A read returns the current version of a row or
+//! fails, so no older version reappears. Start at [`PartitionStore::load_readable_rows`].
+
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use abide_state_machine::{Store, StoreError};
+use abide_types::{Epoch, Lsn};
+use bytes::Bytes;
+
+use crate::engine::without_wal;
+use crate::error::is_unreadable;
+use crate::files::{Row, TableFile, is_damaged_file};
+use crate::layout::{APPLIED_KEY, ROWS_START, decode_applied};
+use crate::merge;
+use crate::partition::{Load, PartitionStore};
+use crate::shared::{Shared, bounds};
+
+/// What a salvage could not read.
+#[derive(Debug, Default)]
+pub struct Unreadable {
+    /// The keys of the rows.
+    pub keys: BTreeSet<Bytes>,
+    /// Whether further rows may be lost, whose keys are damaged as well.
+    pub has_unknown_keys: bool,
+}
+
+impl PartitionStore {
+    /// Loads all rows of this store that can be read, as [`Self::load`] would. The store itself does not change. Blocks for as
+    /// long as it takes to read and write all rows.
+    ///
+    /// # Errors
+    /// A read failed for another reason than damage, or a write failed.
+    ///
+    /// # Panics
+    /// If no load was begun, or if the store has no content.
+    pub fn load_readable_rows(&mut self) -> Result<Unreadable, StoreError> {
+        assert!(self.load == Load::Beside, "a load must be begun first");
+        self.spill()?;
+        let flushed = self.shared.write_files(true);
+        flushed.map_err(|source| self.shared.error("flush rows", source))?;
+        let shared = self.shared.clone();
+        let failed = |source| shared.other_error("list the files", source);
+        // A compaction that is still running must not delete a file before its keys are read.
+        (shared.stores.db().disable_file_deletions()).map_err(failed)?;
+        let mut unreadable = Unreadable::default();
+        let copied = shared
+            .table_files(shared.family_name())
+            .map_err(failed)
+            .and_then(|files| {
+                (files.iter()).try_for_each(|file| self.load_rows_of(file, &mut unreadable))
+            });
+        (shared.stores.db().enable_file_deletions()).map_err(failed)?;
+        copied.map(|()| unreadable)
+    }
+
+    /// The applied LSN and the history of a store that has [lost its position](Self::is_position_lost), as the damaged files
+    /// have them. No checksum covers the result, so the caller has to check that it is plausible.
+    pub fn guess_position(&self) -> Option<(Lsn, Epoch)> {
+        let mut latest = None;
+        for file in self.shared.table_files(self.shared.family_name()).ok()? {
+            let mut table = TableFile::open(&file).ok()?;
+            let (rows, is_intact) = table.rows(0).ok()?;
+            // The row has the lowest key. A damaged block that lacks it may have had the latest version.
+            match rows.first().filter(|row| row.key == APPLIED_KEY) {
+                Some(row) => latest = latest.max(Some(decode_applied(&row.value).ok()?)),
+                None if is_intact => {}
+                None => return None,
+            }
+        }
+        latest
+    }
+
+    /// The rows that were loaded so far, so that the caller can repair them before [`Self::finish_load`].
+    ///
+    /// # Panics
+    /// If no load was begun, or if the store has no content.
+    pub fn loaded_rows(&mut self) -> LoadedRows<'_> {
+        assert!(self.load == Load::Beside, "a load must be begun first");
+        LoadedRows {
+            shared: &self.shared,
+            failure: None,
+        }
+    }
+
+    /// Loads the current versions of the rows whose keys are in a table file.
+    fn load_rows_of(&mut self, file: &Path, unreadable: &mut Unreadable) -> Result<(), StoreError> {
+        let Some(mut table) = self.unless_damaged(TableFile::open(file))? else {
+            unreadable.has_unknown_keys = true;
+            return Ok(());
+        };
+        for block in 0..table.block_count() {
+            let (rows, is_intact) = (self.unless_damaged(table.rows(block))?).unwrap_or_default();
+            unreadable.has_unknown_keys |= !is_intact;
+            let found = self.read_current(rows, unreadable)?;
+            self.load(found.iter().map(|row| (&row.key[..], &row.value[..])))?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the versions of rows that a file has with the current ones. Deleted and unreadable rows are left out.
+    fn read_current(
+        &self,
+        rows: Vec<Row>,
+        unreadable: &mut Unreadable,
+    ) -> Result<Vec<Row>, StoreError> {
+        let (mut found, db) = (Vec::new(), self.shared.stores.db());
+        let Some(family) = self.shared.family() else {
+            return Ok(found);
+        };
+        for Row { key, .. } in rows.into_iter().filter(|row| ROWS_START <= &row.key[..]) {
+            match db.get_cf(&family, &key) {
+                Ok(value) => found.extend(value.map(|value| Row { key, value })),
+                Err(error) if is_unreadable(&error) => _ = unreadable.keys.insert(key.into()),
+                Err(source) => return Err(self.shared.error("read a row", source)),
+            }
+        }
+        Ok(found)
+    }
+
+    fn unless_damaged<T>(&self, read: io::Result<T>) -> Result<Option<T>, StoreError> {
+        match read {
+            Ok(read) => Ok(Some(read)),
+            Err(error) if is_damaged_file(&error) => Ok(None),
+            Err(error) => Err(StoreError {
+                source: Some(Box::new(error)),
+                ..self.shared.bare_error("read a table file")
+            }),
+        }
+    }
+}
+
+/// The rows of a load that is not finished. Call [`LoadedRows::close`] after changing them.
+pub struct LoadedRows<'a> {
+    shared: &'a Shared,
+    /// The first write that has failed.
+    failure: Option<rocksdb::Error>,
+}
+
+impl LoadedRows<'_> {
+    /// Ends the changes.
+    ///
+    /// # Errors
+    /// One of them was not written. Abort the load.
+    pub fn close(self) -> Result<(), StoreError> {
+        let failed = |source| Err(self.shared.other_error("write a replacement", source));
+        self.failure.map_or(Ok(()), failed)
+    }
+
+    fn write(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let (db, options) = (self.shared.stores.db(), without_wal());
+        let family = self.shared.stores.family(self.shared.replacement_name());
+        let written = family.and_then(|family| match value {
+            Some(value) => db.put_cf_opt(&family, key, value, &options),
+            None => db.delete_cf_opt(&family, key, &options),
+        });
+        self.failure = self.failure.take().or(written.err());
+    }
+}
+
+impl Store for LoadedRows<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let stores = &self.shared.stores;
+        let family = stores.family(self.shared.replacement_name());
+        let value = family.and_then(|family| stores.db().get_cf(&family, key));
+        let value = value.map_err(|it| self.shared.other_error("read a replacement", it))?;
+        Ok(value.map(Bytes::from))
+    }
+
+    fn put(&mut self, key: Bytes, value: Bytes) {
+        self.write(&key, Some(&value));
+    }
+
+    fn delete(&mut self, key: Bytes) {
+        self.write(&key, None);
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        if to <= from {
+            return Ok(());
+        }
+        let stores = &self.shared.stores;
+        let family = stores.family(self.shared.replacement_name());
+        let scanned = family.and_then(|family| {
+            let rows = stores.db().raw_iterator_cf_opt(&family, bounds(from, to));
+            merge::scan(&[], Some(rows), from, to, visit)
+        });
+        scanned.map_err(|source| self.shared.other_error("read a replacement", source))
+    }
+}

@@ -1,0 +1,256 @@
+//! Damage is found, deletes nothing, and costs a salvage only the rows that it hits.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
+
+use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions, is_corruption};
+use abide_types::{Epoch, Lsn, PartitionId};
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
+
+const P1: PartitionId = PartitionId(1);
+const P2: PartitionId = PartitionId(2);
+const ROWS: u32 = 2_000;
+
+/// Stores that check their files at each opportunity.
+fn open(dir: &Path) -> Arc<PartitionStores> {
+    let options = StoreOptions {
+        flush_interval: Duration::from_millis(1),
+        ..StoreOptions::default()
+    };
+    let stores = PartitionStores::open(dir, options).unwrap();
+    stores.allow_blobs();
+    stores
+}
+
+fn key(number: u32) -> Bytes {
+    format!("key {number:05}").into()
+}
+
+/// Bytes that do not compress.
+fn noise(seed: u32, bytes: u32) -> Bytes {
+    let word = |at: u32| xxh3_64(&[seed.to_be_bytes(), at.to_be_bytes()].concat()).to_be_bytes();
+    (0..bytes / 8).flat_map(word).collect()
+}
+
+/// Writes one table file with these rows, and a blob file if they are large.
+fn write(store: &mut PartitionStore, numbers: impl Iterator<Item = u32>, bytes: u32) {
+    for number in numbers {
+        store.put(key(number), noise(number, bytes));
+    }
+    store.set_applied(store.applied().next());
+    store.flush().unwrap();
+}
+
+/// The latest file with this extension.
+fn latest(dir: &Path, extension: &str) -> PathBuf {
+    let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let paths = paths.filter(|it| it.extension().is_some_and(|it| it == extension));
+    paths.max().unwrap()
+}
+
+/// Inverts a byte. A second call restores it.
+fn flip(path: &Path, offset: u64) {
+    let file = File::options().read(true).write(true).open(path).unwrap();
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, offset).unwrap();
+    file.write_all_at(&[!byte[0]], offset).unwrap();
+}
+
+fn length(path: &Path) -> u64 {
+    fs::metadata(path).unwrap().len()
+}
+
+/// Maintains the store, as its processor does, until damage is known or forgotten.
+fn wait_for_health(store: &mut PartitionStore, is_damaged: bool) -> Option<String> {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while store.health().damage().is_some() != is_damaged {
+        assert!(Instant::now() < deadline, "{:?}", store.health());
+        store.maintain().unwrap();
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    store.health().damage()
+}
+
+/// Whether the files pass the check that precedes a snapshot.
+fn is_export_intact(store: &mut PartitionStore, dir: &Path) -> bool {
+    let (sender, receiver) = mpsc::channel();
+    let done = move |export| sender.send(export).unwrap();
+    store.begin_export(dir.join("export"), done).unwrap();
+    receiver.recv().unwrap().is_ok_and(|it| it.is_intact())
+}
+
+/// Salvages the store, and returns the numbers of the rows that are reported as lost, and whether others may be.
+fn salvage(store: &mut PartitionStore, applied: Lsn) -> (BTreeSet<u32>, bool) {
+    store.begin_load().unwrap();
+    let unreadable = store.load_readable_rows().unwrap();
+    crate::load::finish(store, applied);
+    assert_eq!(store.health().damage(), None);
+    let lost = (0..ROWS).filter(|number| unreadable.keys.contains(&key(*number)));
+    (lost.collect(), unreadable.has_unknown_keys)
+}
+
+#[test]
+fn damage_that_nothing_reads_is_found_and_does_not_stop_the_store() {
+    for extension in ["sst", "blob"] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = open(dir.path()).partition(P1).unwrap();
+        write(&mut store, 0..200, 5_000);
+        // The rows are in the cache now, so no read would reach the disk.
+        (0..200).for_each(|number| drop(store.get(&key(number))));
+        let file = latest(dir.path(), extension);
+        flip(&file, length(&file) / 3);
+        let damage = wait_for_health(&mut store, true).unwrap();
+        assert!(damage.contains(&*file.to_string_lossy()), "{damage}");
+        write(&mut store, 200..201, 8);
+        assert_eq!(store.get(&key(0)).unwrap(), Some(noise(0, 5_000)));
+
+        flip(&file, length(&file) / 3);
+        wait_for_health(&mut store, false);
+    }
+}
+
+#[test]
+fn every_part_of_a_file_is_checked_before_it_enters_a_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let stores = open(&data);
+    let mut store = stores.partition(P1).unwrap();
+    write(&mut store, 0..3, 4_096);
+    // Only the header of a blob file has no checksum.
+    for (extension, first) in [("sst", 0), ("blob", 30)] {
+        let file = latest(&data, extension);
+        let (sender, receiver) = mpsc::channel();
+        let done = move |export| sender.send(export).unwrap();
+        store.begin_export(dir.path().join("export"), done).unwrap();
+        let export = receiver.recv().unwrap().unwrap();
+        for offset in (first..length(&file)).step_by(7) {
+            // The export links to the same file.
+            flip(&file, offset);
+            assert!(!export.is_intact(), "{extension} at {offset}");
+            flip(&file, offset);
+        }
+    }
+    assert!(is_export_intact(&mut store, dir.path()));
+}
+
+#[test]
+fn a_damaged_value_costs_only_its_row() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    write(&mut store, 0..100, 8_000);
+    let blob = latest(dir.path(), "blob");
+    flip(&blob, length(&blob) * 101 / 200);
+    assert!(is_corruption(&store.get(&key(50)).unwrap_err()));
+    assert!(store.health().damage().is_some());
+    assert_eq!(salvage(&mut store, Lsn(1)), ([50].into(), false));
+    for number in 0..100 {
+        let expected = (number != 50).then(|| noise(number, 8_000));
+        assert_eq!(store.get(&key(number)).unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_damaged_block_costs_only_its_rows_and_revives_no_older_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    write(&mut store, 0..ROWS, 16);
+    // Each block of the second file spans many rows of the first one.
+    store.delete(key(1));
+    write(&mut store, (0..ROWS).step_by(20), 200);
+    drop(store);
+    let table = latest(dir.path(), "sst");
+    flip(&table, length(&table) / 2);
+
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    let (lost, has_unknown_keys) = salvage(&mut store, Lsn(2));
+    // The block has ten rows, and the bloom filter lets one in a hundred others through.
+    assert!(
+        (5..20).contains(&lost.len()) && has_unknown_keys,
+        "{lost:?}"
+    );
+    for number in 0..ROWS {
+        let expected = noise(number, if number % 20 == 0 { 200 } else { 16 });
+        let expected = (number != 1 && !lost.contains(&number)).then_some(expected);
+        assert_eq!(store.get(&key(number)).unwrap(), expected, "{number}");
+    }
+}
+
+#[test]
+fn a_store_whose_position_is_damaged_opens_and_keeps_its_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    write(&mut store, 0..1, 16);
+    write(&mut store, 0..ROWS, 16);
+    drop(store);
+    flip(&latest(dir.path(), "sst"), 200);
+
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    assert!(store.is_position_lost() && store.health().damage().is_some());
+    assert!(store.reader().view().is_err());
+    assert_eq!(store.guess_position(), Some((Lsn(2), Epoch(0))));
+    salvage(&mut store, Lsn(2));
+    assert_eq!(store.get(&key(100)).unwrap(), Some(noise(100, 16)));
+}
+
+#[test]
+fn a_missing_or_truncated_file_affects_only_its_partition() {
+    for is_missing in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let stores = open(dir.path());
+        write(&mut stores.partition(P2).unwrap(), 0..10, 16);
+        write(&mut stores.partition(P1).unwrap(), 0..ROWS, 16);
+        drop(stores);
+        let table = latest(dir.path(), "sst");
+        match is_missing {
+            true => fs::remove_file(table).unwrap(),
+            false => File::options()
+                .write(true)
+                .open(table)
+                .unwrap()
+                .set_len(100)
+                .unwrap(),
+        }
+        let stores = open(dir.path());
+        assert!(stores.partition(P1).unwrap().health().damage().is_some());
+        let other = stores.partition(P2).unwrap();
+        assert_eq!(other.get(&key(3)).unwrap(), Some(noise(3, 16)));
+        assert_eq!(other.health().damage(), None);
+    }
+}
+
+#[test]
+fn the_loss_of_the_name_of_the_manifest_deletes_no_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    write(&mut open(dir.path()).partition(P1).unwrap(), 0..10, 16);
+    let current = dir.path().join("CURRENT");
+    for content in [None, Some("MANIF\0\0\0")] {
+        content
+            .map_or_else(|| fs::remove_file(&current), |it| fs::write(&current, it))
+            .unwrap();
+        let store = open(dir.path()).partition(P1).unwrap();
+        assert_eq!(store.get(&key(3)).unwrap(), Some(noise(3, 16)));
+    }
+    fs::remove_file(&current).unwrap();
+    fs::write(dir.path().join("MANIFEST-999999"), "").unwrap();
+    let opened = PartitionStores::open(dir.path(), StoreOptions::default());
+    assert!(opened.is_err_and(|error| error.is_damage()));
+    assert!(latest(dir.path(), "sst").exists());
+}
+
+#[test]
+fn a_store_continues_after_a_record_that_has_failed_halfway() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    write(&mut store, 0..1, 16);
+    store.put(key(1), "whole");
+    store.set_applied(Lsn(2));
+    store.put(key(2), "half");
+    store.discard_partial_record().unwrap();
+    let rows = [0, 1, 2].map(|number| store.get(&key(number)).unwrap().is_some());
+    assert_eq!((store.applied(), rows), (Lsn(1), [true, false, false]));
+}

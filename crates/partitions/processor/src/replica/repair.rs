@@ -1,0 +1,122 @@
+//! Decides when a damaged store is rebuilt.
+//!
+//! Most of a damaged store is intact, and it can be the last copy. The replica therefore keeps working for as long as it can, and
+//! interrupts its work only when an intact copy is within reach. Start at [`Repair::wait_for_source`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_pacing::Backoff;
+use abide_partition_store::{Health, PartitionStore};
+use abide_types::PartitionId;
+
+use super::evidence::{Effects, Requirement};
+use super::rebuild::has_source;
+use crate::context::Context;
+use crate::error::PartitionError;
+
+/// The first and the longest pause between two searches for an intact copy.
+const SEARCH_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
+/// The same after a rebuild that has failed although it had a source. Each attempt interrupts the replica.
+const REBUILD_AFTER: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(600));
+/// The same before a leader that has read a damaged row leads again. Its next requests may not need that row.
+const RESUME_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// A store that was damaged more often is on a disk that should not be used.
+const REPAIRS_MAX: u32 = 3;
+
+/// The repair of one replica's store.
+pub(super) struct Repair {
+    context: Arc<Context>,
+    partition: PartitionId,
+    health: Health,
+    /// The damage in the status of the replica.
+    shown: Option<String>,
+    search_at: Instant,
+    searches: Backoff,
+    rebuilds: Backoff,
+    resumptions: Backoff,
+    /// How often the store was repaired.
+    count: u32,
+}
+
+impl Repair {
+    pub(super) fn new(context: Arc<Context>, store: &PartitionStore) -> Self {
+        Self {
+            context,
+            partition: store.partition(),
+            health: store.health().clone(),
+            shown: None,
+            search_at: abide_clock::now(),
+            searches: Backoff::new(SEARCH_AFTER.0, SEARCH_AFTER.1),
+            rebuilds: Backoff::new(REBUILD_AFTER.0, REBUILD_AFTER.1),
+            resumptions: Backoff::new(RESUME_AFTER.0, RESUME_AFTER.1),
+            count: 0,
+        }
+    }
+
+    /// Waits until the store is damaged and something can replace it. Returns the damage. Meanwhile the status of the replica
+    /// shows it. Cancel-safe.
+    pub(super) async fn wait_for_source(&mut self, effects: impl Fn() -> Effects) -> String {
+        loop {
+            self.show();
+            let damage = self.health.damaged().await;
+            self.show();
+            abide_clock::sleep_until(self.search_at).await;
+            let requirement = Requirement {
+                partition: self.partition,
+                first: Default::default(),
+                effects: effects(),
+            };
+            if self.health.damage().is_some() && has_source(&self.context, &requirement).await {
+                return damage;
+            }
+            self.search_at = abide_clock::now() + self.searches.next_pause();
+        }
+    }
+
+    /// Fails if the store has been repaired too often to try again.
+    pub(super) fn begin(&mut self) -> Result<(), PartitionError> {
+        self.show();
+        match self.count < REPAIRS_MAX {
+            true => Ok(()),
+            false => Err(PartitionError::DamagedAgain(REPAIRS_MAX)),
+        }
+    }
+
+    /// Notes that the damaged rows were replaced.
+    pub(super) fn succeeded(&mut self) {
+        self.count += 1;
+        for backoff in [
+            &mut self.searches,
+            &mut self.rebuilds,
+            &mut self.resumptions,
+        ] {
+            backoff.reset();
+        }
+        self.show();
+    }
+
+    /// Notes that a source has failed.
+    pub(super) fn failed(&mut self) {
+        self.search_at = abide_clock::now() + self.rebuilds.next_pause();
+    }
+
+    /// The pause before a leader that has read a damaged row tries to serve again.
+    pub(super) fn next_resumption(&mut self) -> Duration {
+        self.resumptions.next_pause()
+    }
+
+    /// Brings the status of the replica up to date.
+    pub(super) fn show(&mut self) {
+        let (damage, partition) = (self.health.damage(), self.partition);
+        if damage == self.shown {
+            return;
+        }
+        if let Some(reason) = &damage {
+            tracing::error!(%partition, reason, "the partition store is damaged; keeping its files until an intact copy replaces them");
+        }
+        self.shown.clone_from(&damage);
+        (self.context.statuses).report(partition, |status| status.damage = damage);
+    }
+}

@@ -1,0 +1,139 @@
+//! Replaces a damaged store with what can still be read of it, at the request of an operator.
+//!
+//! The store copies its readable rows, and the state machine makes them consistent and names what is lost. The result then
+//! replaces the store like any other state, so a failure or a crash leaves the damaged files as they were. Start at [`salvage`].
+
+use std::collections::BTreeSet;
+
+use abide_log::Segment;
+use abide_partition_store::{PartitionStore, Unreadable};
+use abide_rpc::proto::snapshots::{LostItem, SalvageReply};
+use abide_state_machine::proto::AnnounceLeader;
+use abide_state_machine::{Loss, Salvage, StateMachine, StoreError, VERSION};
+use abide_types::{Epoch, Lsn, PartitionId, ServiceKeys, error_chain};
+
+use super::evidence::{Effects, Requirement};
+use super::restore;
+use crate::context::Context;
+use crate::store_writes::may_block;
+
+/// The names in a reply have at most this many bytes, so that it fits into a message. The log of the node has all.
+const NAMES_BYTES_MAX: usize = 1 << 20;
+
+/// Salvages a damaged store, or only finds out what that would lose. The inner error is for the operator, and means that the
+/// store has not changed.
+///
+/// # Errors
+/// The store has failed while its rows were replaced.
+pub(super) async fn salvage(
+    context: &Context,
+    store: &mut PartitionStore,
+    is_dry_run: bool,
+) -> Result<Result<SalvageReply, String>, StoreError> {
+    let partition = store.partition();
+    let (applied, history) = match position(context, store).await {
+        Ok(position) => position,
+        Err(reason) => return Ok(Err(reason)),
+    };
+    may_block(|| store.begin_load())?;
+    let repaired = may_block(|| load_repaired(context, store, applied));
+    if is_dry_run || repaired.is_err() {
+        may_block(|| store.abort_load())?;
+    }
+    let (losses, unreadable) = match repaired {
+        Ok(repaired) => repaired,
+        Err(error) => return Ok(Err(error_chain(&error))),
+    };
+    if !is_dry_run {
+        for Loss { kind, name } in &losses {
+            tracing::warn!(%partition, kind = kind.name(), name, "lost in a salvage");
+        }
+        restore::finish(store, applied, history).await?;
+        tracing::warn!(%partition, %applied, losses = losses.len(), "an operator has salvaged the partition store");
+    }
+    Ok(Ok(reply(losses, &unreadable)))
+}
+
+/// The applied LSN and the history of the rows.
+async fn position(context: &Context, store: &PartitionStore) -> Result<(Lsn, Epoch), String> {
+    if !store.is_position_lost() {
+        return Ok((store.applied(), store.history()));
+    }
+    let unknown = "the damage hides which records the store contains; restore a backup";
+    let (applied, history) = may_block(|| store.guess_position()).ok_or(unknown)?;
+    let requirement = Requirement {
+        partition: store.partition(),
+        first: Lsn::ZERO,
+        effects: Effects::Unknown,
+    };
+    // A garbled number is almost certainly outside of the log.
+    let chain = context.chains.subscribe(store.partition()).borrow().clone();
+    let is_in_log = requirement.local_tail(context, &chain) > Some(applied);
+    match is_in_log && requirement.check(context, applied, history).await.is_ok() {
+        true => Ok((applied, history)),
+        false => Err(unknown.to_owned()),
+    }
+}
+
+/// Loads the readable rows beside the store, and repairs them.
+fn load_repaired(
+    context: &Context,
+    store: &mut PartitionStore,
+    applied: Lsn,
+) -> Result<(BTreeSet<Loss>, Unreadable), StoreError> {
+    let partition = store.partition();
+    let unreadable = store.load_readable_rows()?;
+    let salvage = Salvage {
+        unreadable: &unreadable.keys,
+        applied,
+        now: context.now(),
+        announcement: last_announcement(context, partition, applied),
+    };
+    let mut machine = StateMachine::new(partition, context.partitions);
+    let mut rows = store.loaded_rows();
+    let losses = abide_state_machine::salvage(&mut machine, &mut rows, &salvage)?;
+    rows.close()?;
+    Ok((losses, unreadable))
+}
+
+/// What the leader of the record `applied` has announced, as far as the metadata tells. The terms of a cluster that was
+/// restored from a backup continue those of the old cluster, so its epochs say nothing about them.
+fn last_announcement(
+    context: &Context,
+    partition: PartitionId,
+    applied: Lsn,
+) -> Option<AnnounceLeader> {
+    let (view, chain) = (
+        context.view(),
+        context.chains.subscribe(partition).borrow().clone(),
+    );
+    let segment = chain.segment_at(applied).or(chain.segments().first());
+    let epoch = segment.map(Segment::epoch)?;
+    restore::origin(context, partition)
+        .is_none()
+        .then(|| AnnounceLeader {
+            epoch: epoch.0,
+            state_machine_version: view.state_machine_in_force().min(VERSION),
+            has_many_service_keys: view.service_keys() == ServiceKeys::Many,
+            ..AnnounceLeader::default()
+        })
+}
+
+fn reply(losses: BTreeSet<Loss>, unreadable: &Unreadable) -> SalvageReply {
+    let (count, mut bytes) = (losses.len() as u64, 0);
+    let item = |Loss { kind, name }| LostItem {
+        kind: kind.name().to_owned(),
+        name,
+        consequence: kind.consequence().to_owned(),
+    };
+    let fits = |item: &LostItem| {
+        bytes += item.name.len() + item.consequence.len();
+        bytes <= NAMES_BYTES_MAX
+    };
+    SalvageReply {
+        losses: losses.into_iter().map(item).take_while(fits).collect(),
+        count,
+        may_lose_more: unreadable.has_unknown_keys,
+        ..SalvageReply::default()
+    }
+}

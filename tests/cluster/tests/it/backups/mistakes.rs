@@ -1,0 +1,65 @@
+//! Ordinary commands neither delete backups by surprise nor restore the backup of a test.
+
+use abide_test_cluster::Cluster;
+use abide_test_cluster::observe::until;
+use serde_json::Value;
+
+use super::damage::{add, back_up, counting_cluster, empty_cluster, follow_advice, place};
+use super::{printed, status};
+
+/// Changes the schedule, and returns it with the number of backups that the change deletes.
+async fn schedule(cluster: &Cluster, url: &str, options: &str) -> Value {
+    let command = ["backup", "schedule", "--to", url].into_iter();
+    let command: Vec<_> = command.chain(options.split(' ')).collect();
+    cluster.operator(&command).await.remove(0)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_omitted_keep_stays_and_a_lower_one_reports_what_it_deletes() {
+    let (_place, url) = place();
+    let cluster = counting_cluster(String::new()).await;
+    assert_eq!(schedule(&cluster, &url, "--every 1h").await["keep"], 48);
+    schedule(&cluster, &url, "--every 1s --keep 500").await;
+    let list = ["backup", "list", "--at", &url];
+    let has_three = async || 3 <= cluster.operator(&list).await.len();
+    until("three backups exist", has_three).await;
+
+    let changed = schedule(&cluster, &url, "--every 1h").await;
+    assert_eq!(changed["keep"], 500);
+    assert_eq!(changed["surplus_backups"], 0);
+    cluster.operator("backup schedule --off").await;
+    assert_eq!(schedule(&cluster, &url, "--every 1h").await["keep"], 500);
+
+    let lowered = schedule(&cluster, &url, "--every 1h --keep 1").await;
+    let (existing, surplus) = (&lowered["existing_backups"], &lowered["surplus_backups"]);
+    assert!(Some(3) <= existing.as_u64(), "{lowered}");
+    assert_eq!(surplus.as_u64(), existing.as_u64().map(|count| count - 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_does_not_take_the_backup_of_a_test_in_silence() {
+    let (_place, url) = place();
+    let restore = ["backup", "restore", "--from", &url, "--yes"];
+    let mut live = counting_cluster(String::new()).await;
+    back_up(&live, &url).await;
+    let mut test = empty_cluster().await;
+    let restored = test.tool(0, &restore).await;
+    test.wait_until_serving().await;
+    let wanted = back_up(&live, &url).await;
+    assert!(follow_advice(&test, &restored.stderr).await.0);
+    printed(&test, "backup schedule", |it| it["last_backup"].is_string()).await;
+    live.kill(0);
+    test.kill(0);
+
+    let mut new = empty_cluster().await;
+    let refused = new.tool(0, &restore).await;
+    assert!(
+        refused.code == Some(1) && refused.stderr.contains(&wanted),
+        "{refused:?}"
+    );
+    status(&new, |it| it.contains("has not joined")).await;
+    let chosen = new.tool(0, &[&restore[..], &[&wanted]].concat()).await;
+    assert_eq!(chosen.code, Some(0), "{chosen:?}");
+    new.wait_until_serving().await;
+    assert_eq!(add(&new).await, 3);
+}
