@@ -61,6 +61,11 @@ impl View {
         Arc::make_mut(&mut self.raw).insert(key.to_owned(), stored);
     }
 
+    /// Removes `key` from this view, for tests without a metadata server.
+    pub fn remove_raw(&mut self, key: &str) {
+        Arc::make_mut(&mut self.raw).remove(key);
+    }
+
     /// Applies changes. If a document cannot be parsed, the previous version stays in use, so that
     /// an older node keeps working during a rolling upgrade.
     pub(crate) fn with(&self, change: &Change) -> Self {

@@ -123,9 +123,20 @@ impl Context {
         Timestamp::from_system((self.now)().current)
     }
 
-    /// The time by which retention is measured. Earlier than [`Self::now`] while the clock is in doubt.
+    /// The time by which retention is measured. Earlier than [`Self::now`] while the clock is in doubt or the cluster is paused.
     pub(crate) fn expiry(&self) -> Timestamp {
-        Timestamp::from_system((self.now)().expiry)
+        let is_paused = self.views.borrow().is_paused();
+        Timestamp::from_system(self.times(is_paused).expiry)
+    }
+
+    /// The times for a record. Nothing expires in a paused cluster, because a restored backup can be older than the retention of
+    /// the data for which it was restored.
+    pub(crate) fn times(&self, is_paused: bool) -> Times {
+        let mut times = (self.now)();
+        if is_paused {
+            times.expiry = std::time::UNIX_EPOCH;
+        }
+        times
     }
 
     /// Sends a message to the leader of a partition. Nothing reports a lost message: the sender repeats it.

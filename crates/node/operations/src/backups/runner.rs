@@ -38,7 +38,7 @@ struct Runner<'a> {
     repository: &'a SnapshotRepository,
 }
 
-/// Follows the schedule until `stop`.
+/// Follows the schedule until `stop`. A paused cluster neither creates nor deletes backups by itself.
 pub async fn run(
     state: Arc<NodeState>,
     repository: Arc<SnapshotRepository>,
@@ -63,7 +63,11 @@ impl Runner<'_> {
         let mut seen = (None, Instant::now());
         loop {
             sleep(CHECK_INTERVAL).await;
-            let mut schedule = Schedule::of(&self.metadata.view()).unwrap_or_default();
+            let view = self.metadata.view();
+            if view.is_paused() {
+                continue;
+            }
+            let mut schedule = Schedule::of(&view).unwrap_or_default();
             if seen.0 != schedule.claim {
                 seen = (schedule.claim.clone(), Instant::now());
             }

@@ -32,7 +32,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         );
         add(Severity::Notice, "backups-off", message, &advice, "");
     }
-    if let Some(backups) = &cluster.backups {
+    // The schedule does not run while the cluster is paused.
+    if let Some(backups) = cluster.backups.as_ref().filter(|_| !cluster.paused) {
         check_schedule(backups, |code, message, advice, cause| {
             add(Severity::Warning, code, message, advice, cause)
         });

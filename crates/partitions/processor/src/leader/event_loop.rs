@@ -152,7 +152,8 @@ impl<'a> Leader<'a> {
                     &mut self.parts,
                 )?
             {
-                self.maintenance.set_replicas(&entry.replicas);
+                self.maintenance
+                    .set_replicas(&Vec::from_iter(entry.holders()));
                 if self.partition.epoch < entry.epoch {
                     return Ok(StepDown::Reassigned);
                 }
@@ -384,12 +385,14 @@ impl<'a> Leader<'a> {
             parts.attempts.scheduler.set_time(now, time);
             partition.deadlines.touch(Deadline::Attempts);
         }
-        (self.rewind).run(
-            partition.context,
-            partition.store,
-            &mut partition.proposals,
-            time,
-        )?;
+        if !parts.attempts.scheduler.is_paused {
+            (self.rewind).run(
+                partition.context,
+                partition.store,
+                &mut partition.proposals,
+                time,
+            )?;
+        }
         self.schedule(Deadline::Timers, now);
         // Nearly each pass has records or replies for the log.
         self.partition.deadlines.touch(Deadline::Log);
@@ -419,6 +422,7 @@ impl<'a> Leader<'a> {
         let (partition, parts) = (&mut self.partition, &mut self.parts);
         let context = partition.context;
         match part {
+            Deadline::Timers | Deadline::Leases if parts.attempts.scheduler.is_paused => {}
             Deadline::Timers => {
                 let (count, proposals) = (partition.timers_allowed(), &mut partition.proposals);
                 (parts.timers).fire_due(context, partition.store, proposals, count)?;
@@ -497,6 +501,8 @@ impl<'a> Leader<'a> {
     fn next_work(&self, part: Deadline, now: Instant) -> Option<Instant> {
         let (partition, parts) = (&self.partition, &self.parts);
         match part {
+            // A paused cluster ends no sleep, follows no schedule and removes no instance.
+            Deadline::Timers | Deadline::Leases if parts.attempts.scheduler.is_paused => None,
             // Timers do not fire until appending the waiting commands makes room.
             Deadline::Timers if !partition.proposals.has_room() => None,
             // One that is due may have to wait until others are applied.
@@ -533,7 +539,8 @@ impl<'a> Leader<'a> {
             // Otherwise their deadline would stay in the past until the backup releases the partition.
             self.partition.proposals.flush();
         } else {
-            let clock = self.partition.context.now;
+            let (context, scheduler) = (self.partition.context, &self.parts.attempts.scheduler);
+            let clock = || context.times(scheduler.is_paused);
             (self.partition.proposals).append(self.log.sequencer_mut(), clock);
         }
         self.log.send();

@@ -127,8 +127,8 @@ impl Invariants {
                 now + partition.context.options.outbox_resend_after,
             );
         }
-        // Timers wait while the disks are full, and the reply of a log server ends that.
-        if partition.proposals.lacks_space {
+        // Timers wait while the disks are full or the cluster is paused. A log server's reply or new metadata ends that.
+        if partition.proposals.lacks_space || parts.attempts.scheduler.is_paused {
             return;
         }
         if let Some(timer) = self.timers.first().and_then(|key| keys::parse_timer(key)) {

@@ -39,9 +39,10 @@ impl AppliedMetadata {
         self.view_version = view.version;
         announce(view, partition, &mut parts.attempts.scheduler);
         self.update_rules(view, partition, parts)?;
-        let is_paused = view.raw(keys::PAUSED).is_some();
+        let is_paused = view.is_paused();
         if std::mem::replace(&mut parts.attempts.scheduler.is_paused, is_paused) != is_paused {
             partition.deadlines.touch(Deadline::Attempts);
+            partition.deadlines.touch(Deadline::Leases);
         }
         let table = &view.partition_table;
         if table.version == self.table_version {

@@ -10,6 +10,7 @@ use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_clock::agreement::Times;
 use abide_log::Sequencer;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Request, Response};
@@ -21,7 +22,6 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::attempts::running::Start;
-use crate::context::Clock;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Appended;
 
@@ -187,7 +187,7 @@ impl<'a> Proposals<'a> {
     }
 
     /// Appends the queued commands to the log, in as few records as possible.
-    pub(crate) fn append(&mut self, sequencer: &mut Sequencer, clock: Clock) {
+    pub(crate) fn append(&mut self, sequencer: &mut Sequencer, clock: impl Fn() -> Times) {
         self.lazy_until.take_if(|at| *at <= abide_clock::now());
         if self.lazy_until.is_some() {
             return;

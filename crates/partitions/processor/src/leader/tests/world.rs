@@ -406,6 +406,8 @@ impl World {
             ["store", "state", "of", key] => self.propose(state_of(key)),
             ["purge", name] => self.operate(name, state::Operation::Purge),
             ["disk", "is", state] => self.log.set_full(state == "full"),
+            ["pause", "the", "cluster"] => self.pause_cluster(true),
+            ["resume", "the", "cluster"] => self.pause_cluster(false),
             ["stall", "log"] => self.log.stall(),
             ["resume", "log"] => self.log.resume(),
             ["resume", name] => self.ask(Request::Resume(id(name), DeploymentChoice::Keep)),
@@ -626,6 +628,14 @@ impl World {
         view.version += 1;
         change(&mut view);
         self.views.send_replace(Arc::new(view));
+    }
+
+    fn pause_cluster(&self, is_paused: bool) {
+        let (version, value) = (1, Bytes::new());
+        self.publish(|view| match is_paused {
+            true => view.set_raw(keys::PAUSED, Versioned { version, value }),
+            false => view.remove_raw(keys::PAUSED),
+        });
     }
 
     /// Writes a rule.
