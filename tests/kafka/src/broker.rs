@@ -142,6 +142,15 @@ impl Broker {
         }
     }
 
+    /// Deletes a topic, and creates an empty one with the same name.
+    pub async fn recreate_topic(&self, name: &str, partitions: i32) {
+        let (admin, options) = (self.admin(), AdminOptions::new());
+        for result in admin.delete_topics(&[name], &options).await.unwrap() {
+            result.unwrap_or_else(|(topic, error)| panic!("{topic}: {error}"));
+        }
+        self.create_topic(name, partitions).await;
+    }
+
     /// Raises the number of partitions of a topic.
     pub async fn add_partitions(&self, topic: &str, total: usize) {
         let partitions = NewPartitions::new(topic, total);

@@ -12,12 +12,14 @@
 //! no second invocation.
 //!
 //! A partition without a committed offset is read from the subscription's stored start ([`start`]).
+//! A subscription stops if its topic uses offsets again, because it would skip their records ([`continuity`]).
 //! A consumer that cannot progress is listed in [`Outages`].
 //!
 //! Not here: the definition of subscriptions (`abide_schema`) and deduplication
 //! (`abide_state_machine`).
 
 mod client;
+mod continuity;
 mod health;
 mod metrics;
 mod oauth;

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client::{self, ClientEvent, Consumer};
 use crate::oauth::{Account, Tokens};
 use crate::outages::Cause;
-use crate::session::Session;
+use crate::session::{Session, SessionError};
 use crate::start::{self, StartError, StartOffsets};
 use crate::state::{RETRY_AFTER, Reader};
 
@@ -64,6 +64,7 @@ impl Reader {
 
     /// Runs one session, from creating its client to closing it.
     async fn session(&mut self, stop: &CancellationToken) -> Result<(), Failure> {
+        (self.continuity().verdict()).map_err(|reused| reused.to_string())?;
         let mut properties = self.properties.clone();
         let tokens = match Account::take(&mut properties) {
             Some(account) => match stop.run_until_cancelled(Tokens::start(account)).await {
@@ -106,15 +107,17 @@ impl Reader {
         let mut session = Session::new(self, Arc::clone(consumer), events);
         let ended = session.run(stop).await;
         ended.map_err(|error| Failure {
-            reason: describe(&error),
+            reason: match &error {
+                SessionError::Client(error) => describe(error),
+                SessionError::Reused(reused) => reused.to_string(),
+            },
             progress: session.progress,
         })
     }
 
     /// Gets the start offsets. Polls the client meanwhile, so that it can authenticate.
     async fn start(&self, consumer: &Arc<Consumer>) -> Result<StartOffsets, StartError> {
-        let group = self.properties.get("group.id").map_or("", String::as_str);
-        let start = StartOffsets::load(&self.metadata, &self.subscription, group, consumer);
+        let start = StartOffsets::load(&self.metadata, &self.subscription, self.group(), consumer);
         let mut start = std::pin::pin!(start);
         loop {
             let error = tokio::select! {

@@ -17,13 +17,14 @@ use abide_types::PartitionId;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use rdkafka::consumer::Consumer as _;
-use rdkafka::error::KafkaResult;
+use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::message::BorrowedMessage;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::client::{self, ClientEvent, Consumer};
+use crate::continuity::ReusedOffsets;
 use crate::health::{Health, Sample, Verdict};
 use crate::metrics::Metrics;
 use crate::outages::Cause;
@@ -37,6 +38,17 @@ const ROUND_RECORDS_MAX: usize = 256;
 /// After this time without room for records, partitions are paused and polling continues. Kafka
 /// removes a consumer from its group that does not poll.
 const PAUSE_AFTER: Duration = Duration::from_secs(3);
+/// The pause between two checks of the topic's [continuity](crate::continuity).
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Why a session has ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SessionError {
+    #[error(transparent)]
+    Client(#[from] KafkaError),
+    #[error(transparent)]
+    Reused(#[from] ReusedOffsets),
+}
 
 /// One partition of the topic, while it is assigned to this client.
 struct Assignment {
@@ -48,8 +60,10 @@ struct Assignment {
     start: i64,
     /// The lowest expected offset.
     next: i64,
-    /// The record that cannot be converted, and the ones after it.
+    /// The record that cannot be converted and the ones after it, or the records that wait for the first check.
     held: VecDeque<Record>,
+    /// Whether a check of the continuity has released the partition. Before, its records could belong to a new topic.
+    is_checked: bool,
     retry: Option<Retry>,
     duplicates_logged: bool,
     metrics: Metrics,
@@ -84,6 +98,14 @@ type Delivery = Pin<Box<dyn Future<Output = Delivered> + Send>>;
 /// The first offset of a partition that still exists; `None` if the request failed.
 type LowWatermark = Pin<Box<dyn Future<Output = (i32, Option<i64>)> + Send>>;
 
+/// A finished check of the continuity.
+struct Checked {
+    /// The assignments when it began, by partition, and whether they had records that waited.
+    assignments: BTreeMap<i32, (u64, bool)>,
+    /// The partitions that have a mark.
+    marked: Result<BTreeSet<i32>, ReusedOffsets>,
+}
+
 /// The state of one client's assignments and deliveries.
 pub(crate) struct Session<'a> {
     reader: &'a mut Reader,
@@ -98,6 +120,11 @@ pub(crate) struct Session<'a> {
     bytes: usize,
     back_pressure: BackPressure,
     low_watermarks: FuturesUnordered<LowWatermark>,
+    /// The running check of the continuity, if there is one.
+    checks: FuturesUnordered<Pin<Box<dyn Future<Output = Checked> + Send>>>,
+    next_check: Instant,
+    /// Size of the records that wait for a check.
+    unchecked_bytes: usize,
     /// Whether any record was accepted.
     pub(crate) progress: bool,
 }
@@ -127,12 +154,15 @@ impl<'a> Session<'a> {
             bytes: 0,
             back_pressure: BackPressure::Off,
             low_watermarks: FuturesUnordered::new(),
+            checks: FuturesUnordered::new(),
+            next_check: Instant::now() + CHECK_INTERVAL,
+            unchecked_bytes: 0,
             progress: false,
         }
     }
 
     /// Joins the group and consumes until `stop` or a permanent error.
-    pub(crate) async fn run(&mut self, stop: &CancellationToken) -> KafkaResult<()> {
+    pub(crate) async fn run(&mut self, stop: &CancellationToken) -> Result<(), SessionError> {
         let consumer = Arc::clone(&self.consumer);
         consumer.subscribe(&[&self.reader.subscription.topic])?;
         let mut stream = consumer.stream();
@@ -165,11 +195,13 @@ impl<'a> Session<'a> {
                 () = sleep_until(pause_at.unwrap_or_else(Instant::now)), if pause_at.is_some() => {
                     self.pause_all()?;
                 }
-                Some(message) = stream.next(), if pause_at.is_none() => {
+                Some(checked) = self.checks.next(), if !self.checks.is_empty() => self.on_checked(checked)?,
+                () = sleep_until(self.next_check), if self.checks.is_empty() => self.begin_check(),
+                Some(message) = stream.next(), if pause_at.is_none() && !self.awaits_check() => {
                     let mut ready = BTreeSet::new();
                     self.on_message(message, &mut ready)?;
                     for _ in 1..ROUND_RECORDS_MAX {
-                        if self.is_full() {
+                        if self.is_full() || self.awaits_check() {
                             break;
                         }
                         let Some(Some(message)) = stream.next().now_or_never() else { break };
@@ -181,6 +213,45 @@ impl<'a> Session<'a> {
                 }
             }
         }
+    }
+
+    /// Whether so many records wait for a check that no more can be read.
+    fn awaits_check(&self) -> bool {
+        self.reader.options.inflight_bytes_max <= self.unchecked_bytes
+    }
+
+    fn begin_check(&mut self) {
+        self.next_check = Instant::now() + CHECK_INTERVAL;
+        let assignments: BTreeMap<_, _> = (self.assigned.iter())
+            .map(|(partition, it)| (*partition, (it.assignment, !it.held.is_empty())))
+            .collect();
+        let partitions = assignments.keys().copied().collect();
+        let check = (self.reader.continuity()).check(Arc::clone(&self.consumer), partitions);
+        self.checks.push(Box::pin(check.map(|marked| Checked {
+            assignments,
+            marked,
+        })));
+    }
+
+    /// Releases the partitions that the check has covered. An empty one has no mark yet, so its first record needs another check.
+    fn on_checked(&mut self, checked: Checked) -> Result<(), SessionError> {
+        let marked = checked.marked?;
+        let mut ready = BTreeSet::new();
+        for (partition, (assignment, has_waited)) in checked.assignments {
+            if let Some(assigned) = self.assigned.get_mut(&partition)
+                && (assigned.assignment, assigned.is_checked) == (assignment, false)
+                && (has_waited || marked.contains(&partition))
+            {
+                assigned.is_checked = true;
+                self.convert_held(partition, &mut ready)?;
+            }
+        }
+        for (partition, to) in ready {
+            self.send(partition, to);
+        }
+        let unchecked = self.assigned.values().filter(|it| !it.is_checked);
+        self.unchecked_bytes = unchecked.flat_map(|it| &it.held).map(Record::bytes).sum();
+        Ok(())
     }
 
     fn on_client_event(&mut self, event: ClientEvent) -> KafkaResult<()> {
@@ -244,8 +315,8 @@ impl<'a> Session<'a> {
     fn assign(&mut self, partition: i32, start: i64) {
         self.unassign(partition);
         let subscription = &self.reader.subscription;
-        let group = self.reader.properties.get("group.id");
-        let group = group.map_or("", String::as_str);
+        let group = self.reader.group();
+        self.next_check = Instant::now();
         self.last_assignment += 1;
         let assigned = Assignment {
             assignment: self.last_assignment,
@@ -257,6 +328,7 @@ impl<'a> Session<'a> {
             start,
             next: 0,
             held: VecDeque::new(),
+            is_checked: false,
             retry: None,
             duplicates_logged: false,
             metrics: Metrics::new(subscription, partition),
@@ -296,8 +368,12 @@ impl<'a> Session<'a> {
         }
         if let Some(assigned) = self.assigned.get_mut(&partition) {
             assigned.next = record.offset + 1;
+            let bytes = record.bytes();
             assigned.held.push_back(record);
-            if assigned.retry.is_none() {
+            if !assigned.is_checked {
+                self.unchecked_bytes += bytes;
+                self.next_check = Instant::now();
+            } else if assigned.retry.is_none() {
                 self.convert_held(partition, ready)?;
             }
         }

@@ -21,7 +21,7 @@ use rdkafka::{Offset, TopicPartitionList};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::requests::{REQUEST_TIMEOUT, partition_list};
+use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list};
 
 /// The two names of the property that selects the start.
 pub(crate) const RESET_PROPERTIES: [&str; 2] = ["auto.offset.reset", "topic.auto.offset.reset"];
@@ -32,6 +32,12 @@ const MAX_PRODUCER_SKEW: Duration = Duration::from_secs(60);
 pub(crate) fn begins_at_end(properties: &KafkaProperties) -> bool {
     let mut values = (RESET_PROPERTIES.iter()).filter_map(|name| properties.get(*name));
     values.all(|value| matches!(&*value.to_lowercase(), "latest" | "largest" | "end"))
+}
+
+/// The key of a document about the records that a subscription reads from one source with one consumer group.
+pub(crate) fn metadata_key(prefix: &str, subscription: &Subscription, group: &str) -> String {
+    let origin = xxh3_64(format!("{}\0{group}", subscription.source()).as_bytes());
+    format!("{prefix}/{}/{origin:016x}", subscription.id)
 }
 
 /// The first offset of each partition that existed when the subscription began.
@@ -63,8 +69,7 @@ impl StartOffsets {
         group: &str,
         consumer: &Arc<StreamConsumer<impl ConsumerContext + 'static>>,
     ) -> Result<Self, StartError> {
-        let origin = xxh3_64(format!("{}\0{group}", subscription.source()).as_bytes());
-        let key = format!("subscription-start/{}/{origin:016x}", subscription.id);
+        let key = metadata_key("subscription-start", subscription, group);
         loop {
             if let Some(stored) = metadata.read(&key).await? {
                 return Ok(serde_json::from_slice(&stored.value)?);
@@ -163,16 +168,4 @@ fn partitions(
         Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(Vec::new()),
         Some(code) => Err(KafkaError::MetadataFetch(code)),
     }
-}
-
-/// The offsets in an answer of the brokers, without the partitions that have none.
-fn offsets(answer: &TopicPartitionList) -> KafkaResult<BTreeMap<i32, i64>> {
-    let mut offsets = BTreeMap::new();
-    for element in answer.elements() {
-        element.error()?;
-        if let Offset::Offset(offset) = element.offset() {
-            offsets.insert(element.partition(), offset);
-        }
-    }
-    Ok(offsets)
 }

@@ -8,6 +8,7 @@ use abide_partition_client::PartitionClient;
 use abide_schema::{KafkaProperties, Schema, Subscription};
 use tokio::sync::watch;
 
+use crate::continuity::Continuity;
 use crate::options::KafkaOptions;
 use crate::outages::Reporter;
 
@@ -25,4 +26,15 @@ pub(crate) struct Reader {
     pub(crate) schema: watch::Receiver<Arc<Schema>>,
     pub(crate) metadata: Metadata,
     pub(crate) reporter: Reporter,
+}
+
+impl Reader {
+    /// The consumer group.
+    pub(crate) fn group(&self) -> &str {
+        self.properties.get("group.id").map_or("", String::as_str)
+    }
+
+    pub(crate) fn continuity(&self) -> Continuity {
+        Continuity::new(&self.metadata, &self.subscription, self.group())
+    }
 }

@@ -59,9 +59,16 @@ impl KafkaIngress {
 
     /// Runs until `stop`. Then commits the stored offsets and leaves the consumer groups.
     pub async fn run(mut self, stop: CancellationToken) {
+        let mut views = self.metadata.watch();
         loop {
-            self.reconcile();
+            let is_paused = views.borrow_and_update().is_paused();
+            self.reconcile(is_paused);
+            let toggled = async {
+                let view = views.wait_for(|view| view.is_paused() != is_paused).await;
+                view.is_ok()
+            };
             tokio::select! {
+                is_open = toggled => if !is_open { break },
                 () = stop.cancelled() => break,
                 changed = self.schema.changed() => if changed.is_err() { break },
             }
@@ -76,17 +83,20 @@ impl KafkaIngress {
     }
 
     /// Starts, restarts and stops readers so that they match the schema.
-    fn reconcile(&mut self) {
+    ///
+    /// A paused cluster has no readers. It can be a test of a backup, and its consumers would join the groups of the original
+    /// cluster, take records away from it and commit their offsets.
+    fn reconcile(&mut self, is_paused: bool) {
         let schema = self.schema.borrow_and_update().clone();
         self.report_unknown_clusters(&schema);
         self.readers.retain(|id, running| {
-            let wanted = schema.subscription(*id).is_some();
+            let wanted = !is_paused && schema.subscription(*id).is_some();
             if !wanted {
                 running.stop.cancel();
             }
             wanted
         });
-        for subscription in schema.subscriptions() {
+        for subscription in schema.subscriptions().filter(|_| !is_paused) {
             let properties = schema.consumer_properties(subscription);
             let running = self.readers.get(&subscription.id);
             if running.map(|running| &running.properties) == properties.as_ref() {

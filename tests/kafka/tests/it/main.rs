@@ -6,5 +6,6 @@ mod encodings;
 mod exactly_once;
 mod outages;
 mod records;
+mod restores;
 mod setup;
 mod starts;

@@ -103,3 +103,36 @@ async fn the_status_names_a_damaged_batch_until_it_is_deleted() {
     wait_for(&setup.endpoint, "behind", 1).await;
     wait_for_problem(&setup, None).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_topic_stops_its_subscription_until_that_is_replaced() {
+    let mut setup = Setup::start().await;
+    setup.broker.create_topic("orders", 1).await;
+    let options = json!({ "auto.offset.reset": "earliest" });
+    let mut id = setup.subscribe("k/orders", options.clone()).await;
+    for _ in 0..2 {
+        setup.write("orders", 0, b"a", "old").await;
+    }
+    wait_for(&setup.endpoint, "old", 2).await;
+
+    // First a shorter topic under a running consumer, then a longer one that the node finds after a restart.
+    for (body, count, restarts) in [("shorter", 1, false), ("longer", 5, true)] {
+        if restarts {
+            setup.cluster.kill(0);
+        }
+        setup.broker.recreate_topic("orders", 1).await;
+        for _ in 0..count {
+            setup.write("orders", 0, b"a", body).await;
+        }
+        if restarts {
+            setup.start_node().await;
+        }
+        wait_for_problem(&setup, Some("deleted and created again")).await;
+        assert_eq!(setup.endpoint.received(body), []);
+
+        setup.unsubscribe(&id).await;
+        id = setup.subscribe("k/orders", options.clone()).await;
+        wait_for(&setup.endpoint, body, count).await;
+        wait_for_problem(&setup, None).await;
+    }
+}
