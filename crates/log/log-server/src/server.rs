@@ -500,6 +500,10 @@ impl LocalLog for LogServer {
         counted.max(in_database + self.reader.journal_bytes(partition, &records))
     }
 
+    fn is_full(&self) -> bool {
+        self.space.is_full()
+    }
+
     fn store_chain(&self, partition: PartitionId, chain: PublishedChain, reply: Answer<StorageId>) {
         // If the writer has stopped, the reply is dropped, which informs the caller.
         let _ = self

@@ -102,6 +102,11 @@ pub trait LocalLog: Send + Sync + 'static {
         0
     }
 
+    /// Whether its disk is so full that it rejects ordinary records.
+    fn is_full(&self) -> bool {
+        false
+    }
+
     /// Durably stores a copy of the log's chain unless a newer one is stored, then replies.
     fn store_chain(&self, partition: PartitionId, chain: PublishedChain, reply: Answer<StorageId>);
 

@@ -153,9 +153,7 @@ impl LogReader {
                 continue;
             };
             let is_open = segment.end().is_none();
-            let local = self.client.local().is_some();
-            let follows =
-                is_open && local && segment.nodes().any(|node| node == self.client.node());
+            let follows = is_open && self.arrives_locally(segment);
             let mut sources = self.sources(segment, from);
             let fetched = if follows && !silent {
                 // The leader sends commit notices to the local server. The others do not know more.
@@ -209,6 +207,14 @@ impl LogReader {
                 }
             }
         }
+    }
+
+    /// Whether the local log server receives the records of an open segment. With a full disk, it rejects those that the
+    /// others can commit without it. The reader needs them anyway, because they can be the deletions that free the disk.
+    fn arrives_locally(&self, segment: &Segment) -> bool {
+        let is_member = segment.nodes().any(|node| node == self.client.node());
+        let is_alone = segment.members().len() == 1;
+        is_member && (self.client.local()).is_some_and(|local| is_alone || !local.is_full())
     }
 
     /// Notes that no replica has the record. Returns for how long that has been so.

@@ -58,19 +58,36 @@ impl Compactions {
         if !self.begin(name, database.bytes()) {
             return;
         }
-        let started = check_free_space(state, database).and_then(|()| self.spawn(database.clone()));
-        if let Err(problem) = started {
+        let log_server = state.member.get().and_then(|it| it.log_server.clone());
+        let room = move || {
+            log_server
+                .as_ref()
+                .map_or(u64::MAX, |it| it.room_for_deletions())
+        };
+        if let Err(problem) = self.spawn(database.clone(), room) {
             self.end(name, problem);
         }
     }
 
-    fn spawn(self: &Arc<Self>, database: Database) -> Result<(), String> {
+    /// `room` returns the disk space that the compaction may use. That includes the reserve of a full disk.
+    fn spawn(
+        self: &Arc<Self>,
+        database: Database,
+        room: impl Fn() -> u64 + Send + 'static,
+    ) -> Result<(), String> {
         let name = database.name();
         let compactions = Arc::clone(self);
-        let work = move || {
-            database.compact();
-            compactions.end(name, String::new());
-            tracing::info!(database = name, bytes = database.bytes(), "compacted");
+        let work = move || match database.compact(&room) {
+            Ok(()) => {
+                compactions.end(name, String::new());
+                tracing::info!(database = name, bytes = database.bytes(), "compacted");
+            }
+            Err(needed) => {
+                let (needed, room) = (needed.div_ceil(1 << 20), room() >> 20);
+                let problem =
+                    format!("not enough disk space: needs {needed} MiB, {room} MiB are available");
+                compactions.end(name, problem);
+            }
         };
         // A plain thread, because a stopping node waits for blocking tasks of the runtime. RocksDB's files are
         // consistent at every moment.
@@ -129,25 +146,6 @@ impl Compactions {
     }
 }
 
-/// A compaction writes all files again before it deletes the old ones.
-fn check_free_space(state: &NodeState, database: &Database) -> Result<(), String> {
-    let member = state.member.get();
-    let log_server = member.and_then(|member| member.log_server.as_ref());
-    let Some(free) = log_server.and_then(|server| server.free_bytes()) else {
-        return Ok(());
-    };
-    let reserved = state.config.log_server.min_free_space.0;
-    let needed = database.bytes().saturating_add(reserved);
-    match needed <= free {
-        true => Ok(()),
-        false => Err(format!(
-            "not enough disk space: needs {} MiB, {} MiB are free",
-            needed >> 20,
-            free >> 20
-        )),
-    }
-}
-
 fn databases(state: &NodeState) -> Vec<Database> {
     let member = state.member.get();
     let stores = member.and_then(|member| member.stores.as_ref()?.upgrade());
@@ -193,12 +191,15 @@ impl Database {
         bytes.unwrap_or(0)
     }
 
-    fn compact(&self) {
+    /// Fails with the space that it needs, if that exceeds `room`. A compaction writes new files before it deletes the old ones.
+    fn compact(&self, room: &dyn Fn() -> u64) -> Result<(), u64> {
         match self {
-            Self::Partitions(stores) => stores.compact(),
+            Self::Partitions(stores) => return stores.reclaim(room),
+            _ if room() < self.bytes() => return Err(self.bytes()),
             Self::Log(server) => server.compact(),
             Self::Metadata(server) => server.compact(),
         }
+        Ok(())
     }
 }
 

@@ -155,9 +155,9 @@ impl Cluster {
     pub async fn kill(&mut self, node: u32) {
         let service = self.net.0.lock().remove(&NodeId(node));
         let (client, server) = self.nodes.remove(&node).unwrap();
-        let gone = Arc::downgrade(&server);
-        drop((service, client, server));
-        while gone.strong_count() > 0 {
+        drop((service, client));
+        // The last reference is dropped here, which waits until the files are closed.
+        while Arc::strong_count(&server) > 1 {
             tokio::task::yield_now().await;
         }
     }

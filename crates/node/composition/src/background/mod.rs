@@ -3,6 +3,7 @@
 //! [`hand_over`] runs once, when the node stops.
 
 pub(crate) mod access;
+pub(crate) mod disk;
 pub(crate) mod figures;
 pub(crate) mod hand_over;
 pub(crate) mod header_key;

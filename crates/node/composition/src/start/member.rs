@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use super::databases::Databases;
 use super::running::Running;
 use crate::background::instances::RegisteredInstances;
-use crate::background::{figures, header_key, schema_watch};
+use crate::background::{disk, figures, header_key, schema_watch};
 use crate::options;
 
 /// The parts that the ingress and the admin API use.
@@ -74,6 +74,7 @@ impl<'a> MemberParts<'a> {
             .state
             .member
             .get_or_init(|| self.member(&databases));
+        disk::start(member, &self.running.background);
         let (schema, schema_refresh) = schema_watch::follow(
             &self.metadata,
             options::schema_defaults(&self.running.state.config),
@@ -199,7 +200,7 @@ impl<'a> MemberParts<'a> {
         Dependencies {
             disk_full: Arc::new(move || {
                 let server = log_server.as_ref();
-                server.is_some_and(|server| server.status().is_full)
+                server.is_some_and(|server| !server.has_room_to_apply())
             }),
             node: member.incarnation(),
             partitions,

@@ -227,6 +227,8 @@ pub const FAMILIES: &[Family] = &[
     counter("abide_log_server_refused_total", &["reason"], "Rejected appends by reason: disk-full, overloaded.").when(LOG_SERVER),
     counter("abide_log_server_reads_total", &["from"], "Reads by source: memory, disk.").when(LOG_SERVER),
     counter("abide_log_server_corrupt_records_total", &[], "Reads that found a record with an invalid checksum.").when(LOG_SERVER),
+    counter("abide_log_server_checked_bytes_total", &[], "Bytes that the background check for damage has read.").when(LOG_SERVER),
+    counter("abide_log_server_restored_records_total", &[], "Damaged records that were restored from other replicas.").when(LOG_SERVER),
     counter("abide_log_server_fences_total", &[], "Fences by new leaders.").when(LOG_SERVER),
     counter("abide_log_server_trims_total", &[], "Trims that removed records.").when(LOG_SERVER),
     counter("abide_log_server_journal_rotations_total", &[], "Journal files that were closed because they were full.").when(LOG_SERVER),

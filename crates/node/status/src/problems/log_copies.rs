@@ -1,11 +1,11 @@
-//! Checks that log servers have the records that leaders send them.
+//! Checks that log servers have the records that leaders send them, and can still read them.
 //!
 //! The replicas of a partition can apply the log from any copy. They can therefore be up to date although a copy lacks
 //! records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_rpc::proto::cluster::ClusterStatus;
+use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, NodeEntry};
 
 use super::report::{
     Report, Severity, duration, is_reachable, list_partitions, name_of, node_name, node_subject,
@@ -30,6 +30,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     }
     // Copies on dead nodes are covered by the problem of the node.
     for node in cluster.nodes.iter().filter(|node| is_reachable(node)) {
+        check_damage(node, report);
         let lost = node.status.as_ref().map_or(&[][..], |it| &it.lost_logs);
         let lacks = match behind.remove(&node.node) {
             _ if !lost.is_empty() => {
@@ -51,6 +52,44 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             "check the disk and the log of the node, and its connections to the leaders; until it has caught up, these partitions have less redundancy",
         );
     }
+}
+
+/// Reports the records that a log server cannot read, or else those that it has restored recently.
+fn check_damage(node: &NodeEntry, report: &mut Report) {
+    let logs = node.status.as_ref().map_or(&[][..], |it| &it.logs);
+    let affected = |count: fn(&LogStatus) -> u64| {
+        let logs = logs.iter().filter(|log| 0 < count(log));
+        let partitions: Vec<u32> = logs.clone().map(|log| log.partition).collect();
+        (!partitions.is_empty()).then(|| (logs.map(count).sum::<u64>(), partitions))
+    };
+    let found = affected(|log| log.damaged_records);
+    let is_damaged = found.is_some();
+    let Some((count, partitions)) = found.or_else(|| affected(|log| log.restored_records)) else {
+        return;
+    };
+    let (name, plural) = (node_name(node), if count == 1 { "" } else { "s" });
+    let records = format!(
+        "{count} damaged record{plural} of {}",
+        list_partitions(&partitions)
+    );
+    let (severity, code, message, advice) = match is_damaged {
+        true => (
+            Severity::Warning,
+            "log-copies-damaged",
+            format!("the log server of {name} has {records}"),
+            "check the disk of the node, and keep its files; the node restores the records as soon as it reaches an intact copy. Without one, create a backup",
+        ),
+        false => (
+            Severity::Notice,
+            "log-copies-restored",
+            format!("the log server of {name} has restored {records}"),
+            "check the disk of the node, and replace it if this happens again",
+        ),
+    };
+    let subjects = vec![node_subject(node.node)];
+    (report.add(severity, code, subjects, message, advice))
+        .partitions(&partitions)
+        .with("records", &count.to_string());
 }
 
 /// Reports leaders that reach a quorum and still cannot commit.
@@ -82,4 +121,55 @@ pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
         )
         .partitions(&partitions)
         .with("nodes", &slow);
+}
+
+#[cfg(test)]
+mod tests {
+    use abide_rpc::proto::cluster::NodeStatus;
+
+    use super::*;
+
+    /// The problems of a node whose logs have these numbers of damaged and of restored records.
+    fn problems(logs: &[(u64, u64)]) -> Vec<String> {
+        let log = |(partition, (damaged, restored)): (u32, &(u64, u64))| LogStatus {
+            partition,
+            damaged_records: *damaged,
+            restored_records: *restored,
+            ..LogStatus::default()
+        };
+        let node = NodeEntry {
+            node: 2,
+            name: "node2".to_owned(),
+            status: Some(NodeStatus {
+                logs: (0..).zip(logs).map(log).collect(),
+                ..NodeStatus::default()
+            }),
+            ..NodeEntry::default()
+        };
+        let cluster = ClusterStatus {
+            nodes: vec![node],
+            ..ClusterStatus::default()
+        };
+        let mut report = Report::default();
+        check(&cluster, &mut report);
+        let problems = report.into_problems().into_iter();
+        (problems.map(|it| format!("{} {}: {}", it.severity, it.code, it.message))).collect()
+    }
+
+    #[test]
+    fn damage_is_a_warning_until_it_is_restored_and_then_a_notice() {
+        assert_eq!(problems(&[(0, 0)]), [""; 0]);
+        assert_eq!(
+            problems(&[(3, 0), (0, 9), (4, 1)]),
+            [
+                "warning log-copies-damaged: the log server of N2 (node2) has 7 damaged records of partitions 0, 2"
+            ]
+        );
+        assert_eq!(
+            problems(&[(0, 0), (0, 1)]),
+            [
+                "notice log-copies-restored: the log server of N2 (node2) has restored 1 damaged record of partition 1"
+            ]
+        );
+    }
 }

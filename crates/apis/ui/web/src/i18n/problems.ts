@@ -65,9 +65,17 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             `${names} 发生了内部错误，部分请求或连接因此中断`,
             "请附上该节点日志中的错误信息，提交缺陷报告",
         ],
+        "log-copies-damaged": [
+            `${names} 的日志服务器中有 ${values.records} 条记录已损坏：${partitions}`,
+            "请检查该节点的磁盘，并保留其文件；节点连上完好的副本后会自动恢复这些记录。如果没有完好的副本，请创建备份",
+        ],
+        "log-copies-restored": [
+            `${names} 的日志服务器已恢复 ${values.records} 条损坏的记录：${partitions}`,
+            "请检查该节点的磁盘；如果再次发生，请更换磁盘",
+        ],
         "disk-full": [
             `${names} 磁盘空间不足，拒绝写入`,
-            "释放磁盘空间后会自动恢复写入。下限由 `log-server.min-free-space` 设置",
+            "释放磁盘空间、清除调用或等待数据过期后，会自动恢复写入。下限由 `log-server.min-free-space` 设置",
         ],
         "disk-nearly-full": [`${names} 磁盘空间即将用尽`, "请释放磁盘空间"],
         "metadata-at-risk": [

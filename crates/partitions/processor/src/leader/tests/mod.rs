@@ -1,6 +1,7 @@
 //! What clients and handlers see of a partition's leader.
 
 mod backlog;
+mod full_disk;
 mod lazy;
 mod memory_log;
 mod memory_rows;

@@ -1,0 +1,71 @@
+//! Looks after the disk of a log server: repairs damaged records, and frees the space of deleted rows while the disk is full.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use abide_log::LogChain;
+use abide_log_server::{LogServer, Scrubber};
+use abide_metadata::keys;
+use abide_node_status::state::Member;
+use abide_partition_store::PartitionStores;
+use futures::FutureExt as _;
+use tokio_util::sync::CancellationToken;
+
+/// The time between two checks of the free space, and the shortest pause between two compactions.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// The pause after a compaction is this many times as long as the compaction, so that a disk that stays full is not
+/// rewritten all the time.
+const PAUSE_FACTOR: u32 = 3;
+
+/// Starts the tasks, unless the node has no log server.
+pub(crate) fn start(member: &Member, stop: &CancellationToken) {
+    let Some(server) = &member.log_server else {
+        return;
+    };
+    let metadata = member.metadata.clone();
+    // The status reports a chain that does not parse.
+    let chain_of =
+        move |log| LogChain::from_json(&metadata.view().raw(&keys::log(log))?.value).ok();
+    let scrubber = Scrubber::new(
+        Arc::clone(server),
+        Arc::clone(&member.log),
+        Box::new(chain_of),
+    );
+    let scrub = stop.clone().run_until_cancelled_owned(scrubber.run());
+    abide_supervisor::spawn("log scrubber", stop, scrub.map(drop));
+    if let Some(stores) = member.stores.clone() {
+        let (server, stop) = (Arc::downgrade(server), stop.clone());
+        // A thread of its own, because a stopping node waits for the blocking tasks of the runtime.
+        let work = move || free_space(&server, &stores, &stop);
+        if let Err(error) = abide_supervisor::spawn_thread("full-disk", work) {
+            tracing::error!(%error, "cannot start the thread that frees a full disk; run `abidectl storage compact` instead");
+        }
+    }
+}
+
+/// Compacts the partition stores while the disk is full. The log server frees its own files.
+fn free_space(server: &Weak<LogServer>, stores: &Weak<PartitionStores>, stop: &CancellationToken) {
+    let mut next_compaction = Instant::now();
+    while !stop.is_cancelled() {
+        if let Some((server, stores)) = server.upgrade().zip(stores.upgrade()) {
+            let room = || server.room_for_deletions();
+            // This also tells an idle log server that its disk has become full, or has space again.
+            room();
+            stores.set_disk_full(server.is_full());
+            let begun = Instant::now();
+            if server.is_full() && next_compaction <= begun {
+                if let Err(needed) = stores.reclaim(&room) {
+                    tracing::warn!(
+                        needed,
+                        room = room(),
+                        "cannot compact all partitions on the full disk; free space by hand"
+                    );
+                    next_compaction = begun + 10 * CHECK_INTERVAL;
+                }
+                next_compaction =
+                    next_compaction.max(Instant::now() + PAUSE_FACTOR * begun.elapsed());
+            }
+        }
+        std::thread::sleep(CHECK_INTERVAL);
+    }
+}

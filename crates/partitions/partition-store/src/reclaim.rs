@@ -1,0 +1,168 @@
+//! Returns the space of deleted rows to a disk that is nearly full.
+//!
+//! Deleting a row frees nothing until the deletion is flushed and a compaction has rewritten the file with the row. RocksDB
+//! starts compactions only after many writes, which a node with a full disk does not accept. A compaction also needs space,
+//! because it deletes its old files last. Start at [`PartitionStores::reclaim`].
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use abide_types::PartitionId;
+use parking_lot::Mutex;
+use rocksdb::{AsColumnFamilyRef, BottommostLevelCompaction, CompactOptions};
+
+use crate::stores::{PartitionStores, family_name};
+
+/// While the disk is full, changes are flushed within this time.
+const FLUSH_WITHIN: Duration = Duration::from_secs(2);
+/// The space that one step of a compaction can need with [`SMALL_STEPS`]: one file and the files below it.
+const STEP_BYTES_MAX: u64 = 384 << 20;
+
+/// An option of RocksDB, its value during a compaction, and its usual value.
+type Override = (&'static str, &'static str, &'static str);
+
+/// Makes RocksDB delete old files after every 128 MiB instead of every 800 MiB.
+const SMALL_STEPS: [Override; 1] = [("max_compaction_bytes", "134217728", "838860800")];
+/// Makes a compaction copy the live values of all blob files, so that these files can be deleted.
+const REWRITE_BLOBS: [Override; 2] = [
+    ("enable_blob_garbage_collection", "true", "false"),
+    ("blob_garbage_collection_age_cutoff", "1.0", "0.5"),
+];
+
+/// What the stores of a node share about a full disk.
+#[derive(Default)]
+pub(crate) struct Reclaim {
+    is_disk_full: AtomicBool,
+    /// Held during [`PartitionStores::reclaim`], because two calls would count on the same free space.
+    running: Mutex<()>,
+}
+
+impl Reclaim {
+    /// The time within which changes must be flushed, if a full disk limits it.
+    pub(crate) fn flush_limit(&self) -> Option<Duration> {
+        (self.is_disk_full.load(Ordering::Relaxed)).then_some(FLUSH_WITHIN)
+    }
+}
+
+impl PartitionStores {
+    /// Tells the stores whether their disk is full. While it is, they flush their changes within seconds, so that
+    /// [`Self::reclaim`] finds the deletions and the logs can be trimmed.
+    pub fn set_disk_full(&self, is_full: bool) {
+        (self.reclaim.is_disk_full).store(is_full, Ordering::Relaxed);
+    }
+
+    /// Compacts the open, intact partitions whose compaction fits into `room`, which returns the bytes that may be used now.
+    /// The smallest partition is first, because its gain can make room for a larger one. Blocks.
+    ///
+    /// # Errors
+    /// Some partitions did not fit. The error is the space that the smallest of them needs.
+    pub fn reclaim(&self, room: &dyn Fn() -> u64) -> Result<(), u64> {
+        let _running = self.reclaim.running.lock();
+        let is_intact = |partition: &PartitionId| self.health(*partition).damage().is_none();
+        let names = (self.open_partitions().into_iter().filter(is_intact)).map(family_name);
+        let mut families: Vec<_> = names.filter_map(|it| self.db().cf_handle(&it)).collect();
+        families.sort_by_cached_key(|family| self.step_bytes(family));
+        let results = families.iter().map(|it| self.reclaim_family(it, room));
+        results.filter_map(Result::err).min().map_or(Ok(()), Err)
+    }
+
+    fn reclaim_family(
+        &self,
+        family: &impl AsColumnFamilyRef,
+        room: &dyn Fn() -> u64,
+    ) -> Result<(), u64> {
+        let require = |bytes: u64| if bytes <= room() { Ok(()) } else { Err(bytes) };
+        require(self.step_bytes(family))?;
+        // This deletes the blob files without live values, and counts the garbage in the others.
+        self.compact_with(family, &SMALL_STEPS, &CompactOptions::default());
+        let blobs = self.number(family, "rocksdb.live-blob-file-size");
+        let garbage = self.number(family, "rocksdb.live-blob-file-garbage-size");
+        if garbage <= blobs / 4 {
+            return Ok(());
+        }
+        require(self.step_bytes(family) + blobs.saturating_sub(garbage))?;
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.compact_with(
+            family,
+            &[&SMALL_STEPS[..], &REWRITE_BLOBS].concat(),
+            &options,
+        );
+        Ok(())
+    }
+
+    fn compact_with(
+        &self,
+        family: &impl AsColumnFamilyRef,
+        overrides: &[Override],
+        options: &CompactOptions,
+    ) {
+        let set = |values: Vec<(&str, &str)>| {
+            if let Err(error) = self.db().set_options_cf(family, &values) {
+                tracing::warn!(%error, "cannot change the options of a compaction");
+            }
+        };
+        set(overrides.iter().map(|it| (it.0, it.1)).collect());
+        let everything = None::<&[u8]>;
+        (self.db()).compact_range_cf_opt(family, everything, everything, options);
+        set(overrides.iter().map(|it| (it.0, it.2)).collect());
+    }
+
+    /// The most space that a compaction of the table files needs at one time.
+    fn step_bytes(&self, family: &impl AsColumnFamilyRef) -> u64 {
+        (self.number(family, "rocksdb.live-sst-files-size")).min(STEP_BYTES_MAX)
+    }
+
+    fn number(&self, family: &impl AsColumnFamilyRef, property: &str) -> u64 {
+        let value = self.db().property_int_value_cf(family, property);
+        value.ok().flatten().unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use abide_types::Lsn;
+
+    use super::*;
+    use crate::stores::StoreOptions;
+
+    const VALUE_BYTES: u64 = 64 << 10;
+
+    /// Bytes that cannot be compressed.
+    fn value(mut state: u64) -> Vec<u8> {
+        let words = (0..VALUE_BYTES / 8).flat_map(|_| {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            state.to_le_bytes()
+        });
+        words.collect()
+    }
+
+    #[test]
+    fn deleted_values_free_their_files_as_far_as_there_is_room() {
+        let directory = tempfile::tempdir().unwrap();
+        let stores = PartitionStores::open(directory.path(), StoreOptions::default()).unwrap();
+        stores.allow_blobs();
+        let mut store = stores.partition(PartitionId(0)).unwrap();
+        for row in 0..20 {
+            store.put(vec![1, row], value(row.into()));
+        }
+        store.set_applied(Lsn(1));
+        store.flush().unwrap();
+        // Two values keep the file of all others.
+        for row in 2..20 {
+            store.delete(vec![1, row]);
+        }
+        store.set_applied(Lsn(2));
+        store.flush().unwrap();
+        let values = || stores.property("rocksdb.live-blob-file-size").unwrap() / VALUE_BYTES;
+
+        assert!(stores.reclaim(&|| 0).is_err());
+        let needed = stores.reclaim(&|| VALUE_BYTES).unwrap_err();
+        assert_eq!((needed / VALUE_BYTES, values()), (2, 20));
+        assert_eq!((stores.reclaim(&|| needed), values()), (Ok(()), 2));
+        assert_eq!(store.get(&[1, 1]).unwrap().unwrap(), value(1));
+    }
+}
