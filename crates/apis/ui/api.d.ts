@@ -151,6 +151,11 @@ export type ClusterStats = {
     problems: Array<ClusterProblem>;
     replication: ClusterReplication;
     status: "healthy" | "degraded" | "critical";
+    tolerance: ClusterTolerance | null;
+};
+export type ClusterTolerance = {
+    nodes: number;
+    zones: number | null;
 };
 export type CreateKafkaClusterRequest = {
     name: string;

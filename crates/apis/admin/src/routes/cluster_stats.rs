@@ -32,6 +32,8 @@ pub struct ClusterStats {
     replication: ClusterReplication,
     #[schema(required = true)]
     moves: Option<ClusterMoves>,
+    #[schema(required = true)]
+    tolerance: Option<ClusterTolerance>,
     members: Vec<ClusterMember>,
     partitions: Vec<ClusterPartition>,
     problems: Vec<ClusterProblem>,
@@ -57,6 +59,16 @@ struct ClusterMoves {
     leaders_waiting: u32,
     /// Bytes that the unfinished copies have fetched so far.
     copied_bytes: u64,
+}
+
+/// How many more failures can happen at the same time without preventing a write or a takeover.
+#[derive(Serialize, ToSchema)]
+struct ClusterTolerance {
+    /// Nodes that can fail.
+    nodes: u32,
+    /// Zones that can fail instead of these nodes. Null if a node has no location.
+    #[schema(required = true)]
+    zones: Option<u32>,
 }
 
 /// A node.
@@ -273,6 +285,10 @@ impl ClusterStats {
                 replicas_waiting: moves.replicas_waiting,
                 leaders_waiting: moves.leaders_waiting,
                 copied_bytes: moves.copied_bytes,
+            }),
+            tolerance: cluster.tolerance.map(|tolerance| ClusterTolerance {
+                nodes: tolerance.nodes,
+                zones: tolerance.zones,
             }),
             members: cluster.nodes.iter().map(member).collect(),
             partitions: (cluster.partitions.iter())

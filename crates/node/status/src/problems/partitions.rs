@@ -70,6 +70,8 @@ pub(super) fn check(
 struct Partitions {
     unplaced: Vec<u32>,
     without_quorum: Vec<u32>,
+    /// Whether one of those may lack records. A recovery refuses logs that have all.
+    needs_recovery: bool,
     without_leader: Vec<u32>,
     failing_over: Vec<u32>,
     at_risk: Vec<u32>,
@@ -91,6 +93,7 @@ impl Partitions {
             if !judged.has_quorum {
                 // Without a quorum there is no leader either. One problem is enough.
                 groups.without_quorum.push(partition);
+                groups.needs_recovery |= !judged.has_all_records;
                 continue;
             }
             match leadership(cluster, entry) {
@@ -117,7 +120,10 @@ impl Partitions {
             "partitions-without-quorum",
             &self.without_quorum,
             |partitions| format!("too few reachable replicas to commit: {partitions}"),
-            "start the dead nodes again; if their disks are lost for good, run `abidectl recover logs` when the metadata servers have a majority",
+            match self.needs_recovery {
+                true => "start the dead nodes again; if their disks are lost for good, run `abidectl recover logs` when the metadata servers have a majority",
+                false => "start the dead nodes again; if they are lost for good, remove them, because the other replicas have all records",
+            },
         );
         report.add_partitions(
             Severity::Critical,

@@ -91,6 +91,12 @@ export const en = {
         copying: (replicas: number, bytes: string) => `Copying ${plural(replicas, "replica")} (${bytes} so far).`,
         leftToMove: (replicas: number, leaders: number) =>
             `About ${plural(replicas, "replica")} and ${plural(leaders, "leader")} are left to move.`,
+        tolerance: (nodes: number, zones: number | null) => {
+            if (nodes === 0) return "No node and no zone can fail now.";
+            if (zones === null) return `${plural(nodes, "node")} can fail now; the zones are unknown.`;
+            if (zones === 0) return `${plural(nodes, "node")} can fail now, but no zone.`;
+            return `${plural(nodes, "node")} or ${plural(zones, "zone")} can fail now.`;
+        },
         balancing: "The cluster is balancing its nodes",
         oneNode: "This cluster has one node",
         oneNodeText:

@@ -100,7 +100,19 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "partitions-without-quorum": [
             `${partitions}可用副本不足，无法提交`,
-            "请重新启动失联的节点；如果磁盘已无法恢复，请在元数据服务器构成多数后运行 `abidectl recover logs`",
+            "请重新启动失联的节点；如果磁盘已无法恢复，请将其移除；如果移除被拒绝，请在元数据服务器构成多数后运行 `abidectl recover logs`",
+        ],
+        "copies-not-replaced": [
+            `${partitions}在已移除节点上的副本尚未完全补齐`,
+            "请等待补齐后再停止或替换其他节点；如果一直没有恢复，请检查新副本所在节点的日志",
+        ],
+        "too-few-zones": [
+            `${partitions}的副本所在的可用区或区域少于设定的数量`,
+            "请在缺少的位置启动节点或取消其迁出，为每个节点设置 `location`，或降低要求；未冻结的副本随后会自动迁移",
+        ],
+        "locations-unknown": [
+            `${values.count} 个节点没有位置信息，一个可用区故障就可能使集群停止`,
+            "请在每个节点上将 `location` 设为 region.zone 并重启；如果所有节点都在同一个可用区，请为它们设置相同的位置",
         ],
         "partitions-without-leader": [
             `${partitions}没有领导者，请求正在等待`,
@@ -114,6 +126,14 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         "replica-stopped": [
             `${subjects[0]} 上${partitions} 的副本已停止${cause}`,
             "请保留该节点的数据目录和日志，并提交缺陷报告；其他副本会继续提供服务",
+        ],
+        "store-damaged": [
+            `${subjects[0]} 上${partitions} 的存储文件已损坏${cause}`,
+            "请稍候，该节点会从其他副本复制数据；请检查它的磁盘",
+        ],
+        "last-store-damaged": [
+            `${subjects[0]} 上${partitions} 的存储文件已损坏，且没有可用的完好副本${cause}`,
+            "请启动其他副本并检查磁盘。如果快照未能修复，请运行 `abidectl storage salvage`，它会先列出将丢失的数据",
         ],
         "replicas-rebuilding": [
             `${names} 正在从快照、备份或其他副本复制数据`,

@@ -91,6 +91,12 @@ export const zh: Messages = {
         measuring: "测量中…",
         copying: (replicas, bytes) => `正在复制 ${number(replicas)} 个副本（已复制 ${bytes}）。`,
         leftToMove: (replicas, leaders) => `约有 ${number(replicas)} 个副本和 ${number(leaders)} 个领导者等待迁移。`,
+        tolerance: (nodes, zones) => {
+            if (nodes === 0) return "当前无法容忍任何节点或可用区故障。";
+            if (zones === null) return `当前可容忍 ${number(nodes)} 个节点故障；可用区未知。`;
+            if (zones === 0) return `当前可容忍 ${number(nodes)} 个节点故障，但无法容忍可用区故障。`;
+            return `当前可容忍 ${number(nodes)} 个节点或 ${number(zones)} 个可用区故障。`;
+        },
         balancing: "集群正在均衡各节点的负载",
         oneNode: "此集群只有一个节点",
         oneNodeText:

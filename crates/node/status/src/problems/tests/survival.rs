@@ -81,6 +81,25 @@ fn a_cluster_is_healthy_only_when_no_segment_depends_on_a_removed_node() {
 }
 
 #[test]
+fn a_recovery_is_advised_only_if_records_may_be_lost() {
+    let advice = |write_quorum, dead: &[u32]| {
+        let mut cluster = healthy();
+        cluster.write_quorum = write_quorum;
+        dead.iter().for_each(|id| kill(&mut cluster, *id));
+        let problems = find::all(&cluster);
+        assert!(
+            problems
+                .iter()
+                .any(|it| it.code == "partitions-without-quorum")
+        );
+        let advises = |command| problems.iter().any(|it| it.advice.contains(command));
+        (advises("recover logs"), advises("nodes remove N3"))
+    };
+    assert_eq!(advice(3, &[3]), (false, true));
+    assert_eq!(advice(2, &[2, 3]), (true, false));
+}
+
+#[test]
 fn a_damaged_copy_is_not_complete() {
     let copies = |cluster: &ClusterStatus| {
         let survival = Layout::of(cluster, &[].into()).survival();

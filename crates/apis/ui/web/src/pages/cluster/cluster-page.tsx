@@ -41,6 +41,7 @@ function Summary({ stats }: { stats: ClusterStats }) {
         <div class="row wrap status-line">
             <Badge tone={healthTones[health]}>{t.cluster.states[health]}</Badge>
             <span>{t.operate.summary(nodes, partitions)}</span>
+            {stats.tolerance && <span>{t.operate.tolerance(stats.tolerance.nodes, stats.tolerance.zones)}</span>}
         </div>
     );
 }
