@@ -20,9 +20,10 @@ pub(crate) async fn run(node: &Node, wanted: &Salvage, cli: &Cli) -> Result<Stri
         let plan = format!(
             "{} will replace the damaged store of partition {partition} with its readable rows.\n{}",
             output::node(reply.node),
-            losses(&reply).trim_end()
+            losses(&reply)
         );
-        confirm(&[plan], &Answer::Word(partition.to_string()), cli.yes)?;
+        let plan: Vec<_> = plan.lines().map(str::to_owned).collect();
+        confirm(&plan, &Answer::Word(partition.to_string()), cli.yes)?;
         reply = send(node, partition, false).await?;
     }
     if cli.json {

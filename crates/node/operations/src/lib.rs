@@ -21,6 +21,7 @@ mod logs;
 mod nodes;
 mod partitions;
 mod recover_metadata;
+mod salvage;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod samples;

@@ -19,6 +19,7 @@ mod error;
 mod export;
 mod files;
 mod flush_times;
+mod full_disk;
 mod health;
 mod idle;
 mod layout;

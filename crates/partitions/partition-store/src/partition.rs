@@ -429,7 +429,7 @@ impl PartitionStore {
 
     /// The part of the maintenance that depends on the time and the files.
     fn check_limits(&mut self, now: Instant, bytes_max: usize) -> Result<(), StoreError> {
-        if let Some(limit) = self.shared.stores.reclaim.flush_limit() {
+        if let Some(limit) = self.shared.stores.full_disk.flush_limit() {
             self.flush_within(limit);
         }
         let written = self.join_writer(false)?;

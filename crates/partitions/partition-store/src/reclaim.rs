@@ -4,17 +4,13 @@
 //! starts compactions only after many writes, which a node with a full disk does not accept. A compaction also needs space,
 //! because it deletes its old files last. Start at [`PartitionStores::reclaim`].
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use abide_types::PartitionId;
-use parking_lot::Mutex;
 use rocksdb::{AsColumnFamilyRef, BottommostLevelCompaction, CompactOptions};
 
 use crate::stores::{PartitionStores, family_name};
 
-/// While the disk is full, changes are flushed within this time.
-const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 /// The space that one step of a compaction can need with [`SMALL_STEPS`]: one file and the files below it.
 const STEP_BYTES_MAX: u64 = 384 << 20;
 
@@ -29,26 +25,11 @@ const REWRITE_BLOBS: [Override; 2] = [
     ("blob_garbage_collection_age_cutoff", "1.0", "0.5"),
 ];
 
-/// What the stores of a node share about a full disk.
-#[derive(Default)]
-pub(crate) struct Reclaim {
-    is_disk_full: AtomicBool,
-    /// Held during [`PartitionStores::reclaim`], because two calls would count on the same free space.
-    running: Mutex<()>,
-}
-
-impl Reclaim {
-    /// The time within which changes must be flushed, if a full disk limits it.
-    pub(crate) fn flush_limit(&self) -> Option<Duration> {
-        (self.is_disk_full.load(Ordering::Relaxed)).then_some(FLUSH_WITHIN)
-    }
-}
-
 impl PartitionStores {
     /// Tells the stores whether their disk is full. While it is, they flush their changes within seconds, so that
     /// [`Self::reclaim`] finds the deletions and the logs can be trimmed.
     pub fn set_disk_full(&self, is_full: bool) {
-        (self.reclaim.is_disk_full).store(is_full, Ordering::Relaxed);
+        (self.full_disk.is_full).store(is_full, Ordering::Relaxed);
     }
 
     /// Compacts the open, intact partitions whose compaction fits into `room`, which returns the bytes that may be used now.
@@ -57,7 +38,7 @@ impl PartitionStores {
     /// # Errors
     /// Some partitions did not fit. The error is the space that the smallest of them needs.
     pub fn reclaim(&self, room: &dyn Fn() -> u64) -> Result<(), u64> {
-        let _running = self.reclaim.running.lock();
+        let _running = self.full_disk.reclaiming.lock();
         let is_intact = |partition: &PartitionId| self.health(*partition).damage().is_none();
         let names = (self.open_partitions().into_iter().filter(is_intact)).map(family_name);
         let mut families: Vec<_> = names.filter_map(|it| self.db().cf_handle(&it)).collect();

@@ -17,9 +17,9 @@ use rocksdb::{
 use crate::current::{self, CURRENT_FILE};
 use crate::engine::{Budget, Db, Parallelism, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
+use crate::full_disk::FullDisk;
 use crate::health::Health;
 use crate::layout::{APPLIED_KEY, decode_applied};
-use crate::reclaim::Reclaim;
 use crate::scrub::Scrubber;
 use crate::writers::Writers;
 
@@ -100,7 +100,7 @@ pub struct PartitionStores {
     /// The memory used by all overlays, as of each partition's last maintenance.
     overlays_bytes: AtomicUsize,
     allows_blobs: AtomicBool,
-    pub(crate) reclaim: Reclaim,
+    pub(crate) full_disk: FullDisk,
 }
 
 impl PartitionStores {
@@ -165,7 +165,7 @@ impl PartitionStores {
             open: Mutex::default(),
             overlays_bytes: AtomicUsize::new(0),
             allows_blobs: AtomicBool::new(false),
-            reclaim: Reclaim::default(),
+            full_disk: FullDisk::default(),
         }))
     }
 

@@ -1,4 +1,4 @@
-//! The gRPC service for snapshots of partitions and backups of the cluster.
+//! The gRPC service for snapshots of partitions and backups of the cluster, and for the salvage of a partition that has neither.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::backups::{read_key, salvage, verify};
-use crate::{commit, snapshots};
+use crate::backups::{read_key, verify};
+use crate::{commit, salvage, snapshots};
 
 /// A warning before the deletion of a backup from which this cluster was restored.
 const RESTORED_FROM_IT: &str = "this cluster was restored from this backup: until the first snapshot, a replica that loses its state can only be rebuilt from it or from another replica";

@@ -1,5 +1,6 @@
 //! Each test breaks a healthy cluster in one way.
 
+mod damage;
 mod scaling;
 mod survival;
 

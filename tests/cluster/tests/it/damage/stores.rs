@@ -118,6 +118,33 @@ async fn the_damaged_last_copy_serves_its_intact_objects_and_is_salvaged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_last_copy_that_cannot_start_keeps_its_files_and_is_salvaged() {
+    let mut cluster = start(1, "").await;
+    store_document(&cluster, 0).await;
+    cluster.terminate(0).await;
+    // The first block of the latest file has the position of the store, followed by rows of invocations.
+    let tables = files(&cluster.data(0).join("partitions"), |it| {
+        it.ends_with(".sst")
+    });
+    let latest = tables.iter().max().unwrap();
+    let file = File::options().write(true).open(latest).unwrap();
+    file.write_all_at(b"8 bytes!", 64).unwrap();
+    cluster.start_node(0);
+    observe::problem(&cluster, 0, "last-store-damaged").await;
+    assert!(latest.exists());
+
+    let salvaged = cluster.operator("--yes storage salvage 0").await;
+    assert_eq!(salvaged[0]["may_lose_more"], true);
+    observe::healthy(&cluster).await;
+    let stored = cluster.api().get(&document_url(&cluster, 0)).await;
+    let is_named = salvaged[0]["losses"]
+        .to_string()
+        .contains("large: document");
+    assert_eq!(stored.text() == document(), !is_named, "{salvaged:?}");
+    assert_eq!(drill::add(&cluster, 0, "cart", 2).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_replaces_a_damaged_store_only_if_the_log_continues_it() {
     let place = TempDir::new().unwrap();
     let config = format!(

@@ -133,7 +133,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "last-store-damaged": [
             `${subjects[0]} 上${partitions} 的存储文件已损坏，且没有可用的完好副本${cause}`,
-            "请启动其他副本并检查磁盘。如果快照未能修复，请运行 `abidectl storage salvage`，它会先列出将丢失的数据",
+            "请启动其他副本并检查磁盘。如果快照未能修复，请抢救该分区中可读的数据。`abidectl status` 会给出完整的命令",
         ],
         "replicas-rebuilding": [
             `${names} 正在从快照、备份或其他副本复制数据`,

@@ -1,0 +1,24 @@
+//! The state that the stores of a node share while their disk is full; see [`crate::reclaim`].
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+/// While the disk is full, changes are flushed within this time.
+const FLUSH_WITHIN: Duration = Duration::from_secs(2);
+
+/// What the stores of a node share about a full disk.
+#[derive(Default)]
+pub(crate) struct FullDisk {
+    pub(crate) is_full: AtomicBool,
+    /// Held during [`crate::PartitionStores::reclaim`], because two calls would count on the same free space.
+    pub(crate) reclaiming: Mutex<()>,
+}
+
+impl FullDisk {
+    /// The time within which changes must be flushed, if a full disk limits it.
+    pub(crate) fn flush_limit(&self) -> Option<Duration> {
+        (self.is_full.load(Ordering::Relaxed)).then_some(FLUSH_WITHIN)
+    }
+}
