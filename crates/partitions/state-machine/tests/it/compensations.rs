@@ -140,7 +140,7 @@ fn callers_that_compensate_for_an_interrupted_callee_are_spared() {
             "inv3",
         );
         match operation {
-            None => drop(cancel_in_bulk(&mut world, &hotel)),
+            None => assert_eq!(cancel_in_bulk(&mut world, &hotel), OperateOutcome::Appended),
             Some(operation) => drop(world.operate(&hotel, operation)),
         }
         act(&mut world, &hotel, vec![failure(), end()]);
@@ -179,7 +179,10 @@ fn a_caller_passes_only_a_cancellation_by_id_on_to_a_compensation() {
         cancel_in_bulk(&mut world, &hotel);
         act(&mut world, &hotel, vec![failure(), end()]);
         match is_bulk {
-            true => drop(cancel_in_bulk(&mut world, &agency)),
+            true => assert_eq!(
+                cancel_in_bulk(&mut world, &agency),
+                OperateOutcome::Appended
+            ),
             false => drop(world.operate(&agency, Operation::Cancel)),
         }
         act(&mut world, &agency, vec![cancel(&trip)]);
