@@ -497,6 +497,7 @@ impl Drive<'_> {
         mailbox: Arc<Mailbox>,
     ) -> Result<Taken, TakeOverError> {
         let partition = self.request.partition;
+        takeover.begin_publishing();
         let version = loop {
             match self.store.publish(partition, expected, &chain).await {
                 Ok(version) => break version,

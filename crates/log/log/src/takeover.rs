@@ -41,6 +41,8 @@ pub struct Takeover {
     limits: SequencerLimits,
     /// The first LSN of a log without segments.
     origin: Lsn,
+    /// Whether the chain may already contain the new segment.
+    is_publishing: bool,
     phase: Phase,
 }
 
@@ -129,7 +131,8 @@ pub enum Wants {
     },
     /// Send the requests of [`Takeover::sequencer`] and pass in the replies.
     Write,
-    /// Replace the chain. Then call [`Takeover::on_published`] or [`Takeover::on_conflict`].
+    /// Call [`Takeover::begin_publishing`], and replace the chain. Then call [`Takeover::on_published`] or
+    /// [`Takeover::on_conflict`].
     Publish {
         /// The expected version of the current chain.
         expected: u64,
@@ -193,6 +196,7 @@ impl Takeover {
             write_quorum,
             limits,
             origin: Lsn::FIRST,
+            is_publishing: false,
             phase: Phase::Done,
         };
         takeover.begin()?;
@@ -402,13 +406,21 @@ impl Takeover {
 
     /// Processes a log server's reply to an append of the suffix.
     pub fn on_append_reply(&mut self, from: NodeId, reply: AppendReply) -> Result<(), Refused> {
-        let Some(sequencer) = self.sequencer() else {
+        let is_publishing = self.is_publishing;
+        let Some(sequencer) = self.sequencer().filter(|_| !is_publishing) else {
             return Ok(());
         };
         match sequencer.on_ack(from, reply) {
             Ok(_) => Ok(()),
             Err(Fenced { promised, .. }) => self.check_fenced(promised),
         }
+    }
+
+    /// Fixes the voters of the new segment by ignoring further replies. A replica whose first reply came later would count for
+    /// this writer, although the chain does not record it. The next takeover could then miss the records that it has helped to
+    /// commit. Such a replica becomes a voter through [`crate::promote_voters`] instead.
+    pub fn begin_publishing(&mut self) {
+        self.is_publishing = true;
     }
 
     /// Reports that the chain was published, which commits the suffix. Returns the chain and the

@@ -73,7 +73,7 @@ impl Model for Space {
                     },
                 ),
             ],
-            chain: LogChain::default().extended(segment),
+            chain: self.first_chain(&segment),
             version: 1,
             committed: BTreeMap::new(),
             discarded: BTreeMap::new(),
@@ -191,6 +191,10 @@ impl Model for Space {
                 },
             ),
             Property::always(
+                "a learner reads only committed records",
+                |space: &Self, state: &State| space.learners_read_committed(state),
+            ),
+            Property::always(
                 "a new candidate that reaches all replicas takes over",
                 |space: &Self, state: &State| !space.progress || space.can_take_over(state),
             ),
@@ -200,5 +204,33 @@ impl Model for Space {
                 second && led(1) && (led(2) || space.candidates == 1)
             }),
         ]
+    }
+}
+
+impl Space {
+    /// The chain in which the first leader has published `segment`.
+    fn first_chain(&self, segment: &Segment) -> LogChain {
+        let mut members = segment.members().to_vec();
+        if self.mutation == Mutation::LearnerVotes {
+            members.pop();
+        }
+        let published = Segment::open(Epoch(1), Lsn::FIRST, members, self.write_quorum);
+        LogChain::default().extended(published.unwrap())
+    }
+
+    /// Whether each record that a replica would send to a reader of an open segment is committed. The chain of the reader can
+    /// be outdated, so this covers all epochs.
+    fn learners_read_committed(&self, state: &State) -> bool {
+        state.replicas.iter().all(|replica| {
+            let mut sent = replica.records.iter().filter(|((epoch, lsn), _)| {
+                *lsn < replica.log.committed(*epoch) && replica.log.trim_point() <= *lsn
+                    || self.mutation == Mutation::LearnerReadsAhead
+            });
+            sent.all(|((_, lsn), value)| {
+                [&state.committed, &state.discarded]
+                    .iter()
+                    .any(|known| known.get(lsn) == Some(value))
+            })
+        })
     }
 }

@@ -22,6 +22,7 @@
 //!   which deletes everything and creates a new storage ID.
 //! - In some spaces, replicas trim committed records, a copy of a record becomes unreadable, and
 //!   candidates do not reach all replicas when they read.
+//! - A learner is in no segment. At any time, it may read from any replica what that replica knows to be committed.
 //! - If too many disks are lost for a takeover, an operator may order one without them. When it is
 //!   published, records beyond the longest remaining replica no longer count as committed.
 //!
@@ -71,6 +72,12 @@ enum Mutation {
     /// A candidate reads the suffix from the wrong epoch, as if segments were not stored
     /// separately.
     EpochsMixed,
+    /// The first leader counts the acknowledgements of its last replica, which the chain does not name.
+    LearnerVotes,
+    /// A candidate counts a new replica whose first reply arrives after the chain was published.
+    LateReplicaVotes,
+    /// A learner reads all records of a replica, also those that are not known to be committed.
+    LearnerReadsAhead,
 }
 
 /// The bounds of a check.
@@ -341,6 +348,56 @@ fn replica_sets_may_change() {
             ..space(1, 1)
         },
     );
+}
+
+/// A move with a learner replaces a voter in one epoch. An older controller needs two, and a newer one can finish its move.
+#[test]
+fn moves_with_and_without_learners_lose_nothing() {
+    let moves = [
+        (1, [vec![0], vec![1], vec![1]], 2),
+        (1, [vec![0], vec![0, 1], vec![1]], 2),
+        (1, [vec![0, 1], vec![1], vec![2]], 2),
+        (2, [vec![0, 1, 2, 3], vec![0, 1, 3], vec![0, 1, 3]], 1),
+    ];
+    for (write_quorum, sets, candidates) in moves {
+        check(
+            &format!("a move through {sets:?}"),
+            Space {
+                sets,
+                write_quorum,
+                candidates,
+                progress: true,
+                ..space(1, 1)
+            },
+        );
+    }
+}
+
+#[test]
+fn a_learner_must_not_count_before_the_chain_names_it() {
+    let sets = [vec![0, 1, 2, 3], three(), three()];
+    refute(
+        Mutation::LearnerVotes,
+        Space {
+            sets,
+            ..space(1, 0)
+        },
+    );
+}
+
+#[test]
+fn a_replica_that_replies_after_the_chain_was_published_must_not_count() {
+    let space = Space {
+        sets: [vec![0], vec![0, 1], vec![1]],
+        write_quorum: 1,
+        ..space(1, 1)
+    };
+    refute(Mutation::LateReplicaVotes, space);
+}
+
+#[test]
+fn a_learner_must_read_only_committed_records() {
+    refute(Mutation::LearnerReadsAhead, space(1, 0));
 }
 
 #[test]

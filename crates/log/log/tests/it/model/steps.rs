@@ -110,6 +110,9 @@ impl Space {
         let Wants::Publish { expected, chain } = takeover.wants() else {
             return None;
         };
+        if self.mutation != Mutation::LateReplicaVotes {
+            takeover.begin_publishing();
+        }
         let sequencer = takeover.sequencer().unwrap();
         let suffix: Vec<(Lsn, u8)> = sequencer
             .held()
