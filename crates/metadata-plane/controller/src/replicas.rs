@@ -65,7 +65,8 @@ impl<'a> Replicas<'a> {
         self.cluster.rule(partition).placement_frozen && !self.sets[&partition].is_empty()
     }
 
-    /// Plans a move again, from the voters and the remaining learners, if a learner has died, is stopping or is drained.
+    /// Takes back the move to a learner that has died, is stopping or is drained. The voter that it should have replaced is
+    /// kept. If that voter has to leave, [`Self::fill`] finds another successor.
     fn drop_failed_learners(&mut self, partition: PartitionId) {
         let cluster = self.cluster;
         let Some(placement) = cluster.table.get(&partition) else {
@@ -78,10 +79,12 @@ impl<'a> Replicas<'a> {
         };
         for learner in placement.learners().filter(has_failed) {
             self.remove(partition, learner);
-            for voter in &placement.replicas {
-                if !self.sets[&partition].contains(voter) {
-                    self.add(partition, *voter);
-                }
+            let set = &self.sets[&partition];
+            let departing = (placement.replicas.iter().copied()).filter(|node| !set.contains(node));
+            let replaced = departing
+                .min_by_key(|node| (cluster.health(*node).is_dead(), self.neighbours(set, *node)));
+            if let Some(voter) = replaced {
+                self.add(partition, voter);
             }
         }
     }

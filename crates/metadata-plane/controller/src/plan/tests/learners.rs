@@ -96,6 +96,20 @@ fn one_of_two_successors_replaces_the_replica_in_its_zone_if_the_other_dies() {
 }
 
 #[test]
+fn the_failure_of_one_learner_does_not_undo_the_move_to_another() {
+    let zones = ["eu.a", "eu.b", "eu.c", "eu.a", "eu.c", "eu.a"];
+    let mut test = TestCluster::located(1, &zones);
+    test.step();
+    let placement = test.cluster.table.get_mut(&PartitionId(0)).unwrap();
+    placement.next = [2, 4, 5].map(id).into();
+    test.member(1).eligible = false;
+    test.health(4, Health::Dead);
+    test.check(expect![[r#"
+        0 e2 N2:1 of N1 N2 N3, then N2 N5 N6
+    "#]]);
+}
+
+#[test]
 fn a_learner_does_not_lead_when_the_leader_dies() {
     let mut test = draining(1, 2);
     test.health(1, Health::Dead);
