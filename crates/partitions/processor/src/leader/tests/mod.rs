@@ -5,6 +5,7 @@ mod full_disk;
 mod lazy;
 mod memory_log;
 mod memory_rows;
+mod paused;
 mod samples;
 mod services;
 mod world;
