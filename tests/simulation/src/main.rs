@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use abide_probe::Probe;
+use abide_probe::flaw::{self, Flaw};
 use abide_simulation::coverage::Coverage;
 use abide_simulation::partitions::scale::{self, Size};
 use abide_simulation::runner::{Failure, Scenario, Summary, default_threads, run_all};
@@ -51,6 +52,9 @@ struct Arguments {
     #[arg(long, value_name = "MINUTES", num_args = 0..=1, default_missing_value = "30")]
     #[arg(conflicts_with_all = ["scenario", "seed", "seeds", "from"])]
     search: Option<u64>,
+    /// Turn a deliberate defect on, such as CutWithoutHold, to see which seeds find it.
+    #[arg(long, value_parser = parse_flaw, conflicts_with = "search")]
+    flaw: Option<Flaw>,
     /// Print how often the seeds have reached each rare path.
     #[arg(long, conflicts_with = "seed")]
     paths: bool,
@@ -66,6 +70,11 @@ struct Arguments {
     /// Messages in the trace, as in the variable RUST_LOG. Those of openraft appear only if the filter names them.
     #[arg(long, default_value = "debug")]
     filter: String,
+}
+
+fn parse_flaw(name: &str) -> Result<Flaw, String> {
+    let found = Flaw::ALL.into_iter().find(|it| format!("{it:?}") == name);
+    found.ok_or_else(|| format!("use one of {:?}", Flaw::ALL))
 }
 
 fn main() -> ExitCode {
@@ -95,6 +104,7 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
         Scenario::Scale => scale::run(seed, size, &|figures| println!("{figures}")),
         _ => scenario.run(seed),
     };
+    let run = || flaw::with(arguments.flaw, run);
     let (outcome, trace) = match trace::record(&arguments.filter, run) {
         Ok(recorded) => recorded,
         Err(error) => {
@@ -145,7 +155,7 @@ fn run_many(
     let threads = arguments.threads.unwrap_or_else(default_threads);
     let on_failure = |failure: &Failure| {
         println!("{failure}");
-        if let Some(path) = &arguments.keep {
+        if let Some(path) = arguments.keep.as_ref().filter(|_| failure.flaw.is_none()) {
             let problem = failure.violation.0.replace('\n', " ");
             let line = format!("{} {} {problem}\n", scenario.name(), failure.seed);
             let file = OpenOptions::new().create(true).append(true).open(path);
@@ -154,7 +164,13 @@ fn run_many(
             }
         }
     };
-    let summary = run_all(scenario, seeds, threads, arguments.max_failures, on_failure);
+    let summary = run_all(
+        (scenario, arguments.flaw),
+        seeds,
+        threads,
+        arguments.max_failures,
+        on_failure,
+    );
     let (name, seconds) = (scenario.name(), begun.elapsed().as_secs_f64());
     let (seeds, failures) = (summary.seeds, summary.failures);
     let faults = match summary.coverage.faults {

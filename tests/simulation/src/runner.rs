@@ -2,6 +2,7 @@
 
 use std::{fmt, thread};
 
+use abide_probe::flaw::{self, Flaw};
 use clap::ValueEnum;
 use parking_lot::Mutex;
 
@@ -34,6 +35,8 @@ pub struct Failure {
     pub scenario: Scenario,
     /// The seed.
     pub seed: u64,
+    /// The deliberate defect of the run.
+    pub flaw: Option<Flaw>,
     /// The violated rule.
     pub violation: Violation,
 }
@@ -49,7 +52,7 @@ impl Scenario {
             Self::Control => control::scenario::run(seed),
             Self::Partitions => partitions::scenario::run(seed),
             Self::Operations => partitions::promises::scenario::run(seed),
-            Self::Backups => partitions::operators::backups::run(seed),
+            Self::Backups => partitions::scenario::run_backup(seed),
             Self::Scale => scale::run(seed, Size::SMALL, &|_| {}),
         }
     }
@@ -89,7 +92,8 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, seed, violation) = (self.scenario.name(), self.seed, &self.violation);
         writeln!(f, "seed {seed}: {violation}")?;
-        write!(f, "  scripts/sim --scenario {name} --seed {seed}")
+        write!(f, "  scripts/sim --scenario {name} --seed {seed}")?;
+        (self.flaw).map_or(Ok(()), |flaw| write!(f, " --flaw {flaw:?}"))
     }
 }
 
@@ -109,9 +113,10 @@ pub fn default_threads() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Runs `seeds` on `threads` threads and passes each failure to `on_failure`. Stops after `failures_max` of them.
+/// Runs `seeds` of a scenario on `threads` threads, with or without a deliberate defect. Passes each failure to
+/// `on_failure`, and stops after `failures_max` of them.
 pub fn run_all(
-    scenario: Scenario,
+    (scenario, flaw): (Scenario, Option<Flaw>),
     seeds: impl Iterator<Item = u64> + Send,
     threads: usize,
     failures_max: u64,
@@ -123,7 +128,7 @@ pub fn run_all(
         for _ in 0..threads {
             scope.spawn(|| {
                 while let Some(seed) = next() {
-                    let outcome = scenario.run(seed);
+                    let outcome = flaw::with(flaw, || scenario.run(seed));
                     let mut summary = summary.lock();
                     summary.seeds += 1;
                     summary.coverage.add(coverage::take());
@@ -132,6 +137,7 @@ pub fn run_all(
                         on_failure(&Failure {
                             scenario,
                             seed,
+                            flaw,
                             violation,
                         });
                     }

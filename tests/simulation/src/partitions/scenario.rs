@@ -9,6 +9,7 @@ use abide_probe::Probe;
 use super::faults::Faults;
 use super::lasting::{self, Lasting};
 use super::node::engine::Engine;
+use super::operators::backups::restore_backup_of_failover;
 use super::operators::commands::{end_drains, operate};
 use super::operators::losses::{lose_all_stores, lose_last_records, wait_until_trimmed};
 use super::operators::waits::{wait_for, wait_until_complete, wait_until_idle};
@@ -80,6 +81,15 @@ pub fn run(seed: u64) -> Result<(), Violation> {
         }
         Ok(())
     })
+}
+
+/// Runs one seed of the scenario `backups`: a backup of four partitions during a failover, and its restore.
+///
+/// # Errors
+/// A rule did not hold, or code panicked.
+pub fn run_backup(seed: u64) -> Result<(), Violation> {
+    let settings = Settings::sized(seed, 3, 4).with_usual_queues();
+    run_settled(settings, restore_backup_of_failover)
 }
 
 /// Runs a scenario on a cluster that has leaders and clients. When it ends, the cluster must recover.

@@ -5,6 +5,7 @@
 mod control_plane;
 mod log;
 mod partitions;
+mod promises;
 mod scale;
 mod seeds;
 

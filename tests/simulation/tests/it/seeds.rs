@@ -9,7 +9,7 @@ pub fn check(scenario: Scenario, count: u64) -> Coverage {
     seeds.retain(|seed| count <= *seed);
     seeds.extend(0..count);
     let (count, threads) = (seeds.len() as u64, default_threads());
-    let summary = run_all(scenario, seeds.into_iter(), threads, 3, |failure| {
+    let summary = run_all((scenario, None), seeds.into_iter(), threads, 3, |failure| {
         eprintln!("{failure}");
     });
     assert_eq!(summary.failures, 0, "the commands above replay them");

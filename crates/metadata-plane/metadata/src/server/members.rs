@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_probe::flaw::{self, Flaw};
 use abide_types::{NodeId, Role};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, EmptyNode};
@@ -97,6 +98,7 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
 /// Whether more than half of `voters` are among `answering`.
 fn has_majority(voters: &BTreeSet<u64>, answering: &BTreeSet<u64>) -> bool {
     voters.len() / 2 < voters.intersection(answering).count()
+        || flaw::is_planted(Flaw::VotersWithoutMajority)
 }
 
 /// Updates the membership while this server is the leader. Ends with raft.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use abide_controller::{Cluster, Health, Placement, plan};
 use abide_metadata::{Nodes, PartitionRules, VoterSelection};
+use abide_probe::flaw::{self, Flaw};
 use abide_rpc::proto::cluster::ClusterStatus;
 use abide_types::{NodeId, PartitionId};
 
@@ -70,6 +71,9 @@ impl Forecast {
             };
             let next = vec![Quorum::majority(selection.next(&last.nodes))];
             if next == layout.voter_sets {
+                break;
+            }
+            if flaw::is_planted(Flaw::VotersWithoutMajority) {
                 break;
             }
             outage.metadata |= !Quorum::all_met(&next, |node| layout.answers(node));

@@ -3,6 +3,7 @@
 //! [`Layout::survival`] is the only place that counts quorums and copies. The status calls it for the cluster as it is
 //! ([`Layout::of`]). Commands call it for the cluster as it would be after their change ([`Forecast::of`]).
 
+mod flaws;
 mod forecast;
 mod layout;
 mod observed;

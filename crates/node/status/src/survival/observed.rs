@@ -80,6 +80,7 @@ impl Layout {
             voter_sets: voter_sets(reports.values().copied()),
             partitions,
         }
+        .with_planted_flaw()
     }
 }
 

@@ -146,7 +146,11 @@ impl Composition {
             schema,
             options: settings.processor.clone(),
             archive: Arc::clone(&self.node.snapshots),
-            disk_full: Arc::new(move || log_server.as_ref().is_some_and(|it| it.status().is_full)),
+            disk_full: Arc::new(move || {
+                log_server
+                    .as_ref()
+                    .is_some_and(|it| !it.has_room_to_apply())
+            }),
             fatal: Arc::new(move |reason| {
                 tracing::warn!(reason, "fatal error of a partition store");
                 fail();

@@ -8,6 +8,7 @@ use abide_metadata::{Nodes, Supports};
 use abide_node_operations::commit;
 use abide_node_status::peer_calls;
 use abide_node_status::state::Member;
+use abide_probe::flaw::{self, Flaw};
 use abide_processor::STATE_MACHINE_VERSION;
 use abide_rpc::proto::cluster::notice;
 use abide_types::Feature;
@@ -25,7 +26,11 @@ const LEAVING: (Duration, u32) = (Duration::from_millis(100), 20);
 /// Writes to the metadata which version of the state machine this node supports. A node with an earlier version
 /// announces no features.
 pub(super) async fn support(member: &Member, version: u32) {
-    let features = Feature::names().filter(|_| version == STATE_MACHINE_VERSION);
+    // Both defects were possible before a cluster had learners.
+    let flaws = [Flaw::IncompleteCopyVotes, Flaw::WaitIgnoresCopies];
+    let withheld = (Feature::Learners.name()).filter(|_| flaws.into_iter().any(flaw::is_planted));
+    let features = Feature::names();
+    let features = features.filter(|it| version == STATE_MACHINE_VERSION && Some(*it) != withheld);
     let supports = Supports {
         state_machine: version,
         features: features.map(str::to_owned).collect(),

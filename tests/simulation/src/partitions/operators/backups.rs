@@ -11,6 +11,7 @@ use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
 use abide_rpc::proto::snapshots::backup_progress::Step;
 use abide_rpc::proto::snapshots::snapshots_client::SnapshotsClient;
 use abide_rpc::proto::snapshots::{CreateBackupRequest, PlanRestoreRequest};
+use abide_types::NodeId;
 use futures::FutureExt as _;
 use tonic::Status;
 
@@ -21,8 +22,6 @@ use crate::control::hosts::HostId;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
-use crate::partitions::scenario::run_settled;
-use crate::partitions::settings::Settings;
 use crate::world::Violation;
 
 /// How many milliseconds packets are delayed. A node counts as failed only after a longer silence.
@@ -32,13 +31,27 @@ const STARTED_AFTER: Duration = Duration::from_millis(200);
 /// After this time, the clients have received all results of nodes that were lost.
 const RESULTS_RECEIVED: Duration = Duration::from_millis(10);
 
-/// Runs one seed of the scenario `backups`: a backup of four partitions during a failover, and its restore.
-///
-/// # Errors
-/// A rule did not hold, or code panicked.
-pub fn run(seed: u64) -> Result<(), Violation> {
-    let settings = Settings::sized(seed, 3, 4).with_usual_queues();
-    run_settled(settings, restore_backup)
+/// How leaders change during a backup.
+#[derive(Clone, Copy)]
+enum Failover {
+    None,
+    /// A node restarts at any time.
+    Restart,
+    /// The leaders change between their holds and their cuts.
+    BeforeCuts,
+}
+
+impl Failover {
+    const ALL: [Self; 3] = [Self::None, Self::Restart, Self::BeforeCuts];
+}
+
+/// Like [`restore_backup`], but the leaders change between the holds and the cuts of the backup.
+pub(crate) fn restore_backup_of_failover(
+    cluster: &mut ControlPlane,
+    parts: &Parts,
+) -> Result<(), Violation> {
+    let backup = create_backup(cluster, parts, Failover::BeforeCuts)?;
+    lose_all_and_restore(cluster, parts, backup)
 }
 
 /// Creates backups while clients call the cluster, loses all machines, and restores the last backup to new ones.
@@ -46,11 +59,20 @@ pub fn run(seed: u64) -> Result<(), Violation> {
 /// # Errors
 /// A rule did not hold, for example because a result was lost.
 pub fn restore_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    let mut backup = create_backup(cluster, parts)?;
+    let [first, second] = [(); 2].map(|()| cluster.random().one_of(Failover::ALL));
+    let mut backup = create_backup(cluster, parts, first)?;
     if cluster.random().chance(0.3) {
         // Uploads only the files that have changed.
-        backup = create_backup(cluster, parts)?;
+        backup = create_backup(cluster, parts, second)?;
     }
+    lose_all_and_restore(cluster, parts, backup)
+}
+
+fn lose_all_and_restore(
+    cluster: &mut ControlPlane,
+    parts: &Parts,
+    backup: String,
+) -> Result<(), Violation> {
     let until_loss = cluster.random().millis(0..3000);
     cluster.run_for(until_loss)?;
     cluster.lose_all();
@@ -69,8 +91,12 @@ pub fn restore_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
     wait_until_complete(cluster, parts, MOVED_MAX)
 }
 
-/// Returns the ID of a backup during which leaders have probably changed.
-fn create_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<String, Violation> {
+/// Returns the ID of the backup.
+fn create_backup(
+    cluster: &mut ControlPlane,
+    parts: &Parts,
+    failover: Failover,
+) -> Result<String, Violation> {
     cluster.settle(RECOVERY_MAX)?;
     let leader = cluster.metadata_leader().unwrap_or(0);
     let host = (leader + 1 + cluster.random().index(cluster.count() - 1)) % cluster.count();
@@ -79,9 +105,9 @@ fn create_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<String, Vi
     parts.clients.begin_relays();
     cluster.run_for(Duration::from_millis(100))?;
     let backup = cluster.begin(create(cluster.ctl(host), parts.surroundings.url("backups")));
-    match cluster.random().index(4) {
-        0 => {}
-        1 => {
+    match failover {
+        Failover::None => {}
+        Failover::Restart => {
             // The backup starts again if this node led a partition.
             let pause = cluster.random().millis(0..400);
             cluster.run_for(pause)?;
@@ -89,16 +115,17 @@ fn create_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<String, Vi
             cluster.kill(other);
             cluster.start(other);
         }
-        _ => change_leaders_before_cuts(cluster, host, leader)?,
+        Failover::BeforeCuts => change_leaders_before_cuts(cluster, parts, host, leader)?,
     }
     let id = cluster.finish(backup)?;
     id.map_err(|error| Violation(format!("no backup: {}", error.message())))
 }
 
-/// Gives all partitions new leaders after their holds, while the answers to `coordinator` are delayed. Then its requests
+/// Gives the partitions new leaders after their holds, while the answers to `coordinator` are delayed. Then its requests
 /// for the cuts reach one node late, so that the partitions have time to exchange messages between their cuts.
 fn change_leaders_before_cuts(
     cluster: &mut ControlPlane,
+    parts: &Parts,
     coordinator: HostId,
     via: HostId,
 ) -> Result<(), Violation> {
@@ -111,23 +138,28 @@ fn change_leaders_before_cuts(
         cluster.set_cut(*other, coordinator, true);
     }
     cluster.run_for(first / 4)?;
-    cluster.operate(via, renew_epochs)?;
+    // A leader on the coordinator would learn of its new epoch after its cut, and the backup would start again.
+    let spared = cluster.node(coordinator);
+    cluster.operate(via, move |metadata| renew_epochs(metadata, spared))?;
     cluster.run_for(first)?;
     cluster.set_cut(coordinator, late, true);
     for other in &others {
         cluster.set_cut(*other, coordinator, false);
     }
+    parts.clients.begin_relays();
     cluster.run_for(second)?;
     cluster.set_cut(coordinator, late, false);
     Ok(())
 }
 
-/// Lets each leader take over again, as the controller does after a failed takeover. The command for it would wait for the
-/// delayed status of the coordinator.
-async fn renew_epochs(metadata: Metadata) {
+/// Lets the leaders on all nodes but `spared` take over again, as the controller does after a failed takeover. The command
+/// for it would wait for the delayed status of the coordinator.
+async fn renew_epochs(metadata: Metadata, spared: Option<NodeId>) {
     let renew = |table: &mut PartitionTable| {
         for entry in table.partitions.values_mut() {
-            entry.epoch = entry.epoch.next();
+            if entry.leader.map(|leader| leader.node) != spared {
+                entry.epoch = entry.epoch.next();
+            }
         }
         Ok(true)
     };

@@ -85,6 +85,7 @@ impl Command {
             } => {
                 let request = ChangeNode {
                     node: nodes.remove(0),
+                    further_nodes: nodes,
                     change: change.into(),
                     force,
                     ..ChangeNode::default()
@@ -190,9 +191,19 @@ pub(crate) fn wait_for_status(
     })
 }
 
-/// Whether `abidectl status` fails because of a problem.
-pub(crate) fn is_unhealthy(problem: &Problem) -> bool {
-    problem.severity != "notice"
+/// Repeats `abidectl status` until it is healthy and allows a node to fail.
+pub(crate) fn wait_until_healthy(cluster: &mut ControlPlane, via: HostId) -> Result<(), Violation> {
+    let ctl = cluster.ctl(via);
+    let find = |status: ClusterStatus| {
+        let mut problems = status.problems.into_iter();
+        let found = problems.find(|problem| problem.severity != "notice");
+        let has_spare = status.tolerance.is_some_and(|it| 0 < it.nodes);
+        (found.map(|problem| problem.message))
+            .or_else(|| (!has_spare).then(|| "no node may fail".to_owned()))
+    };
+    poll(cluster, "status does not become healthy", || {
+        ctl.status().map(move |status| status.map(find)).boxed()
+    })
 }
 
 /// Repeats a request until its reply names nothing that is left to do.

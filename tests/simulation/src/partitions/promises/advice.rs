@@ -6,13 +6,12 @@ use abide_rpc::proto::operations::change_node::Change;
 
 use super::commands::{command, undo_node_changes};
 use super::operator::{NOTICED_AFTER, Operator};
-use crate::control::cluster::ControlPlane;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::coverage;
 use crate::partitions::operators::machines::{forced_removal, lose_machine};
 use crate::partitions::operators::recover_logs::survey_logs;
 use crate::partitions::operators::requests::{
-    Answer, Command, is_unhealthy, wait_for_drain, wait_for_replication, wait_for_status,
+    Answer, Command, wait_for_drain, wait_for_replication, wait_for_status, wait_until_healthy,
 };
 use crate::world::Violation;
 
@@ -144,13 +143,7 @@ pub(super) fn replace_machines(operator: &mut Operator<'_>, count: usize) -> Res
     let hosts = (operator.cluster.random()).sample(operator.running(), count);
     for host in hosts {
         let via = (host + 1) % operator.cluster.count();
-        wait_for_status(operator.cluster, via, is_unhealthy)?;
-        // Status can be healthy while a new metadata server still waits for its vote.
-        (operator.cluster).wait(
-            "no voter is spare",
-            RECOVERY_MAX,
-            ControlPlane::has_spare_voter,
-        )?;
+        wait_until_healthy(operator.cluster, via)?;
         coverage::count_fault();
         lose_machine(operator.cluster, operator.parts, host)?;
         forced_removal(host).insist(operator.cluster, via)?;

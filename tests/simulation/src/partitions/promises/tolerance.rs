@@ -18,8 +18,8 @@ const COMMITTED_AFTER: Duration = Duration::from_millis(100);
 
 /// How many further nodes, and how many zones, may fail according to a status.
 pub(super) fn claim(status: &ClusterStatus) -> (usize, usize) {
-    let _ = status;
-    (0, 0)
+    let tolerance = status.tolerance.unwrap_or_default();
+    (tolerance.nodes as usize, tolerance.zones() as usize)
 }
 
 /// Fails as many nodes or zones as status allows now. Everything must still serve. The nodes stay down.
@@ -89,6 +89,10 @@ pub(super) fn lose_disks_after_wait(
         coverage::count_fault();
         operator.cluster.cut_power(*host);
         operator.parts.engines[*host].wipe();
+    }
+    if operator.cluster.random().chance(0.5) {
+        // The promise is about disks, so the memory of the other nodes must not be needed.
+        operator.cluster.cut_all_power();
     }
     operator.cluster.start_all();
     operator.cluster.run_for(NOTICED_AFTER)?;

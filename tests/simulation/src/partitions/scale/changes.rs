@@ -81,7 +81,7 @@ impl State {
         let mut begun = Vec::new();
         for (partition, entry) in &view.partition_table.partitions {
             let before = &last.partition_table.partitions[partition];
-            let (stored, new) = (&before.replicas, &entry.replicas);
+            let [stored, new] = [before, entry].map(|it| Vec::from_iter(it.holders()));
             for node in new.iter().filter(|node| !stored.contains(node)) {
                 self.copying.insert((*partition, *node));
                 begun.push((*partition, *node));
@@ -89,7 +89,8 @@ impl State {
             for node in stored.iter().filter(|node| !new.contains(node)) {
                 self.copying.remove(&(*partition, *node));
             }
-            let whole = (new.iter()).filter(|node| !self.copying.contains(&(*partition, **node)));
+            let whole = (entry.replicas.iter())
+                .filter(|node| !self.copying.contains(&(*partition, **node)));
             let zones = whole.filter_map(|node| Some(&view.nodes.get(*node)?.location));
             if zones.collect::<BTreeSet<_>>().len() < ZONES.len() {
                 return Err(format!(

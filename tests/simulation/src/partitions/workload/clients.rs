@@ -23,7 +23,7 @@ use crate::random::Random;
 /// No job begins while this many run.
 const JOBS_MAX: usize = 8;
 /// The number of relays, and of the calls that each one makes.
-const RELAYS: (usize, usize) = (4, 12);
+const RELAYS: (usize, usize) = (6, 4);
 /// The interval of an instance's heartbeats.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::Response;
+use abide_probe::flaw::{self, Flaw};
 use abide_rpc::proto::partition::{ArchiveReply, Begun, archive_reply::Kind as Answer};
 use abide_snapshots::SnapshotRef;
 use abide_types::{Lsn, error_chain};
@@ -36,6 +37,17 @@ struct Hold {
     waiting: Vec<Responder>,
     /// Ticket and position of the cut, after it was made.
     cut: Option<(u64, Lsn)>,
+}
+
+impl Hold {
+    fn new(id: u64, lease: Duration) -> Self {
+        Self {
+            id,
+            until: abide_clock::now() + lease.min(LEASE_MAX),
+            waiting: Vec::new(),
+            cut: None,
+        }
+    }
 }
 
 /// Answers a request about snapshots.
@@ -70,14 +82,7 @@ impl Backup {
             }
             // A repeated request does not extend the lease.
             Some(hold) => hold.waiting.push(responder),
-            None => {
-                self.0 = Some(Hold {
-                    id,
-                    until: abide_clock::now() + lease.min(LEASE_MAX),
-                    waiting: vec![responder],
-                    cut: None,
-                });
-            }
+            None => self.0.insert(Hold::new(id, lease)).waiting.push(responder),
         }
     }
 
@@ -126,7 +131,8 @@ impl Backup {
         let epoch = partition.epoch.0;
         let hold =
             (self.0.as_mut()).filter(|hold| hold.id == id && partition.proposals.is_applied());
-        let Some(hold) = hold else {
+        let mut unheld = flaw::is_planted(Flaw::CutWithoutHold).then(|| Hold::new(id, LEASE_MAX));
+        let Some(hold) = hold.or(unheld.as_mut()) else {
             return Answer::Refused("the partition is no longer held for this backup".to_owned());
         };
         if let Some((ticket, Lsn(lsn))) = hold.cut {

@@ -1,0 +1,73 @@
+//! Deliberate defects that the simulation can turn on, to prove that its checks find them.
+//!
+//! The simulation calls [`with`] around a run, and the code under test asks [`is_planted`] where the defect would be.
+//! A program of a release has no debug assertions, so the compiler removes these branches from it. In other builds, a flaw
+//! applies only to a thread with a simulated clock, which a server never has.
+
+use std::cell::Cell;
+
+use abide_clock::simulated;
+
+thread_local! {
+    static PLANTED: Cell<Option<Flaw>> = const { Cell::new(None) };
+}
+
+/// A deliberate defect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flaw {
+    /// A drain is accepted, and the metadata leader proposes the remaining voters, although most of them are down.
+    VotersWithoutMajority,
+    /// `config set --wait` returns as soon as the partition table has the new replicas.
+    WaitIgnoresCopies,
+    /// Status is healthy while a log depends on a removed node, and a removal counts that node against the next one.
+    RemovedNodeStillCounts,
+    /// A new replica votes while it copies.
+    IncompleteCopyVotes,
+    /// A new leader cuts a backup, although the hold has ended with its predecessor.
+    CutWithoutHold,
+}
+
+impl Flaw {
+    /// All defects.
+    pub const ALL: [Self; 5] = [
+        Self::VotersWithoutMajority,
+        Self::WaitIgnoresCopies,
+        Self::RemovedNodeStillCounts,
+        Self::IncompleteCopyVotes,
+        Self::CutWithoutHold,
+    ];
+}
+
+/// Runs a simulation on this thread with a defect, or without any.
+pub fn with<T>(flaw: Option<Flaw>, run: impl FnOnce() -> T) -> T {
+    let former = PLANTED.replace(flaw);
+    let outcome = run();
+    PLANTED.set(former);
+    outcome
+}
+
+/// Whether the simulation on this thread has turned a defect on.
+#[inline]
+pub fn is_planted(flaw: Flaw) -> bool {
+    cfg!(debug_assertions) && simulated::is_active() && PLANTED.get() == Some(flaw)
+}
+
+#[cfg(test)]
+mod tests {
+    use abide_clock::simulated::Simulated;
+
+    use super::*;
+
+    #[test]
+    fn a_flaw_applies_only_to_its_run_on_a_simulated_clock() {
+        let flaw = Flaw::CutWithoutHold;
+        assert!(!with(Some(flaw), || is_planted(flaw)));
+        let _clock = Simulated::begin();
+        assert_eq!(
+            with(Some(flaw), || is_planted(flaw)),
+            cfg!(debug_assertions)
+        );
+        assert!(!with(Some(Flaw::WaitIgnoresCopies), || is_planted(flaw)));
+        assert!(!is_planted(flaw));
+    }
+}
