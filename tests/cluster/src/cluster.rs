@@ -141,9 +141,15 @@ impl Cluster {
 
     /// Starts a new node, which joins the cluster. Does not wait until it serves.
     pub fn add_node(&mut self) -> usize {
+        let index = self.prepare_node();
+        self.start_node(index);
+        index
+    }
+
+    /// Adds a node without starting it, so that it can get another program or environment first.
+    pub fn prepare_node(&mut self) -> usize {
         let index = self.nodes.len();
         self.nodes.push(Node::new(index + 1));
-        self.start_node(index);
         index
     }
 

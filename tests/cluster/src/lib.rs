@@ -18,6 +18,7 @@ mod cluster;
 pub mod disk;
 pub mod drill;
 pub mod hostile;
+pub mod large_values;
 mod network;
 pub mod observe;
 pub mod official_cli;

@@ -5,15 +5,10 @@ use std::time::Duration;
 
 use abide_test_cluster::observe::{self, eventually, require, within};
 use abide_test_cluster::under_load::UnderLoad;
-use abide_test_cluster::{Cluster, Load, Options};
-use http::Method;
-use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use abide_test_cluster::{Cluster, Load, Options, large_values};
 use serde_json::Value;
 
 const WITHIN: Duration = Duration::from_secs(180);
-const VALUES: u64 = 96;
-const VALUE_BYTES: usize = 256 << 10;
 /// Copies take seconds, so that a kill interrupts them.
 const SLOW_COPIES: &str = "worker.copy-bandwidth-limit = \"2 MiB\"\n\
     worker.storage.flush-interval = \"1s\"\n";
@@ -31,37 +26,6 @@ async fn start_with(options: Options) -> UnderLoad {
         ..Load::default()
     };
     UnderLoad::with(Cluster::prepare(3, options), load).await
-}
-
-fn value(key: u64) -> Vec<u8> {
-    let mut value = vec![0; VALUE_BYTES];
-    StdRng::seed_from_u64(key).fill_bytes(&mut value);
-    value
-}
-
-fn value_url(cluster: &Cluster, key: u64) -> String {
-    let admin = cluster.admin(0);
-    format!("{admin}/api/v1/state/DrillCounter/large-{key}/value")
-}
-
-async fn write_values(cluster: &Cluster) {
-    for key in 0..VALUES {
-        let url = value_url(cluster, key);
-        // The version of the state machine is raised shortly after the start.
-        eventually(&url, async || {
-            let set = cluster.api().request(Method::PUT, &url, &[], value(key));
-            let set = set.await.map_err(|error| error.to_string())?;
-            require(set.status == 200, set.text())
-        })
-        .await;
-    }
-}
-
-async fn check_values(cluster: &Cluster) {
-    for key in 0..VALUES {
-        let found = cluster.api().get(&value_url(cluster, key)).await;
-        assert!(found.expect_status(200).body == value(key), "value {key}");
-    }
 }
 
 /// Waits until `nodes` nodes share the leaders and replicas evenly. Fails if a partition ever has fewer than three replicas.
@@ -143,7 +107,7 @@ async fn scale_with_kills(mut drill: UnderLoad) {
         drill.cluster.wait_until_serving().await;
     }
     wait_until_balanced(&drill.cluster, 9).await;
-    check_values(&drill.cluster).await;
+    large_values::check(&drill.cluster).await;
 
     let drain = format!("nodes drain {NEW_NODES} --yes");
     drill.cluster.operator(&*drain).await;
@@ -153,14 +117,14 @@ async fn scale_with_kills(mut drill: UnderLoad) {
         drill.cluster.wait_until_serving().await;
     }
     wait_until_balanced(&drill.cluster, 3).await;
-    check_values(&drill.cluster).await;
+    large_values::check(&drill.cluster).await;
     remove_new_nodes(drill).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_moves_from_other_replicas_in_spite_of_kills() {
     let drill = start(SLOW_COPIES.to_owned()).await;
-    write_values(&drill.cluster).await;
+    large_values::write(&drill.cluster).await;
     scale_with_kills(drill).await;
 }
 
@@ -170,7 +134,7 @@ async fn state_moves_from_snapshots_in_spite_of_kills() {
     let destination = format!("file://{}", folder.path().display());
     let config = format!("{SLOW_COPIES}worker.snapshots.destination = \"{destination}\"");
     let drill = start(config).await;
-    write_values(&drill.cluster).await;
+    large_values::write(&drill.cluster).await;
     eventually("all logs are trimmed", async || {
         (drill.cluster.try_operator("snapshots create --trim-log")).await?;
         let logs = drill.cluster.try_operator("logs describe").await?;
@@ -187,13 +151,13 @@ async fn the_zone_in_which_replicas_move_can_be_lost() {
         ..Options::default().with_config(SLOW_COPIES)
     };
     let mut drill = start_with(options).await;
-    write_values(&drill.cluster).await;
+    large_values::write(&drill.cluster).await;
     let zone = [2, drill.cluster.add_node()];
     drill.cluster.wait_until_serving().await;
     drill.cluster.operator("nodes drain node3 --yes").await;
     wait_for_copied_bytes(&drill.cluster).await;
     zone.into_iter().for_each(|node| drill.cluster.kill(node));
-    check_values(&drill.cluster).await;
+    large_values::check(&drill.cluster).await;
     drill.wait_for_progress("without a zone").await;
     (zone.into_iter()).for_each(|node| drill.cluster.start_node(node));
     wait_until_balanced(&drill.cluster, 3).await;
@@ -206,14 +170,14 @@ async fn the_only_replica_keeps_serving_when_a_new_node_dies_during_its_copy() {
         replication: "1".to_owned(),
         ..Options::default().with_partitions(2)
     };
-    let options = options.with_config(SLOW_COPIES.replace("2 MiB", "1 MiB"));
+    let options = options.with_config(SLOW_COPIES);
     let load = Load {
         ingresses: Some(1),
         clients: 2,
         ..Load::default()
     };
     let mut drill = UnderLoad::with(Cluster::prepare(1, options), load).await;
-    write_values(&drill.cluster).await;
+    large_values::write(&drill.cluster).await;
     let show = "partitions placement show";
     let before = drill.cluster.operator(show).await;
     let new = drill.cluster.add_node();
@@ -224,7 +188,7 @@ async fn the_only_replica_keeps_serving_when_a_new_node_dies_during_its_copy() {
             false => drill.cluster.terminate(new).await,
         }
         observe::rows(&drill.cluster, show, |rows| *rows == before).await;
-        check_values(&drill.cluster).await;
+        large_values::check(&drill.cluster).await;
         drill.wait_for_progress("without the new node").await;
         drill.cluster.start_node(new);
     }
@@ -234,7 +198,7 @@ async fn the_only_replica_keeps_serving_when_a_new_node_dies_during_its_copy() {
         require(rows.iter().any(has_moved), &rows)
     })
     .await;
-    check_values(&drill.cluster).await;
+    large_values::check(&drill.cluster).await;
     drill.finish().await;
 }
 

@@ -3,11 +3,13 @@
 use std::path::Path;
 
 use abide_test_cluster::drill::{self, wait_until_known};
-use abide_test_cluster::{Api, Clients, Cluster, Load, Options};
+use abide_test_cluster::{Api, Clients, Cluster, Load, Options, large_values, observe};
 use abide_test_compatibility::{Draws, Programs, Release, compare_replicas};
+use serde_json::{Value, json};
 
 const NODES: usize = 3;
 const USERS_PER_INGRESS: usize = 4;
+const PLACEMENT: &str = "partitions placement show";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_fails_no_request() {
@@ -80,4 +82,53 @@ async fn start(server: &Path) -> (Cluster, Clients) {
     let users = Clients::start(api, cluster.ingresses(), ledger, load);
     users.wait_for_progress("at the start").await;
     (cluster, users)
+}
+
+/// Release 0.3.0 lets a new replica vote at once, and later versions make it a learner. A move can begin under the first rule
+/// and end under the second.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_continues_across_a_rolling_upgrade() {
+    let commit = "09ad67a".to_owned();
+    let old = Release { commit }.programs().path("abide-server");
+    let (mut cluster, users) = start(&old).await;
+    large_values::write(&cluster).await;
+    // The successor copies too slowly to finish before the upgrade does.
+    let limits = [
+        ("COPY_BANDWIDTH_LIMIT", "256 KiB"),
+        ("CONCURRENT_COPIES_LIMIT", "1"),
+    ];
+    let limits = limits.map(|(name, value)| (format!("ABIDE_WORKER__{name}"), value.to_owned()));
+    let successor = cluster.prepare_node();
+    cluster.set_program(successor, old);
+    cluster.set_environment(successor, limits.into());
+    cluster.start_node(successor);
+    cluster.wait_until_node_serves(successor).await;
+    cluster.operator("nodes drain node3 --yes").await;
+    observe::rows(&cluster, PLACEMENT, is_moving).await;
+
+    for node in 0..cluster.len() {
+        cluster.terminate(node).await;
+        cluster.set_program(node, Programs::current().path("abide-server"));
+        cluster.start_node(node);
+        cluster.wait_until_node_serves(node).await;
+        users.wait_for_progress("with the node upgraded").await;
+    }
+    let has_learners = |rows: &[Value]| json!(rows).to_string().contains("learners");
+    observe::rows(&cluster, "config get", has_learners).await;
+    assert!(is_moving(&cluster.operator(PLACEMENT).await));
+
+    cluster.terminate(successor).await;
+    cluster.set_environment(successor, Vec::new());
+    cluster.start_node(successor);
+    cluster.operate_until_done("nodes drain node3").await;
+    cluster.operator("nodes remove node3 --yes").await;
+    users.stop_and_audit().await;
+    // Each partition now depends on the copy of the successor.
+    cluster.kill(1);
+    observe::all_partitions_serve(&cluster, &[0, successor]).await;
+    large_values::check(&cluster).await;
+}
+
+fn is_moving(placements: &[Value]) -> bool {
+    placements.iter().any(|row| !row["next"][0].is_null())
 }
