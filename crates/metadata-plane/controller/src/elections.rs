@@ -60,7 +60,12 @@ impl Elections {
         self.failed = Some((leader, since));
         let earlier = answering.iter().position(|node| *node == monitor.own())?;
         let election = ELECTION_TIME + monitor.longest_round_trip() * 2;
-        let turn = since + election * u32::try_from(earlier).ok()?;
+        // A leader whose port refuses connections has ended. A silent one may only be as overloaded as this node.
+        let patience = match monitor.is_refused_by(leader) {
+            true => Duration::ZERO,
+            false => server.patience(),
+        };
+        let turn = since + patience + election * u32::try_from(earlier).ok()?;
         if now < turn {
             return Some(turn);
         }
@@ -79,7 +84,9 @@ impl Elections {
 
     /// Makes a voter with fewer broken links the leader. Takeovers need a connection to it.
     fn hand_over(&mut self, now: Instant, server: &MetadataServer, monitor: &Monitor) {
-        let own = monitor.broken_links_of(monitor.own());
+        // The connections of overloaded nodes time out again and again. Those of the successor would, too.
+        let patience = server.patience();
+        let own = monitor.broken_links_of(monitor.own(), patience, now);
         if own == 0 || (self.handed_over_at).is_some_and(|at| now < at + HAND_OVER_INTERVAL) {
             return;
         }
@@ -87,7 +94,7 @@ impl Elections {
         let voters = server.status().voters.into_iter();
         let voters = voters.filter(|node| health.get(node).is_some_and(|it| it.answers()));
         let best = voters
-            .map(|node| (monitor.broken_links_of(node), node))
+            .map(|node| (monitor.broken_links_of(node, Duration::ZERO, now), node))
             .min();
         if let Some((_, successor)) = best.filter(|(broken, _)| *broken < own) {
             tracing::info!(%successor, "another metadata server reaches more nodes; handing over");

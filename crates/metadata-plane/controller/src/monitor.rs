@@ -127,9 +127,10 @@ impl Monitor {
         self.peers.longest_round_trip()
     }
 
-    /// The number of broken links of `node`.
-    pub(crate) fn broken_links_of(&self, node: NodeId) -> usize {
-        links::unlinked(&self.broken, node).count()
+    /// The number of links of `node` that have been broken for at least `age`.
+    pub(crate) fn broken_links_of(&self, node: NodeId, age: Duration, now: Instant) -> usize {
+        let is_old = |other: &NodeId| self.broken[&link(node, *other)] + age <= now;
+        links::unlinked(&self.broken, node).filter(is_old).count()
     }
 
     /// Whether a link of `node` was broken so recently that it may break again.

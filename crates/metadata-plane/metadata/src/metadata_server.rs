@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use abide_types::{Generation, NodeId};
 use tokio::sync::watch;
@@ -115,6 +116,12 @@ impl MetadataServer {
     /// server without a vote.
     pub async fn trigger_election(&self) {
         self.core.trigger_election().await;
+    }
+
+    /// How much longer than usual the caller should wait before it replaces a leader that does not answer. It is zero unless
+    /// this process has stalled repeatedly, which suggests that the leader is only overloaded as well.
+    pub fn patience(&self) -> Duration {
+        self.core.patience()
     }
 
     /// Asks another voter to lead. Has no effect unless this server is the leader.

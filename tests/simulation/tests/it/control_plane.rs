@@ -1,9 +1,14 @@
 //! The control plane under faults.
 
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use abide_simulation::control::cluster::ControlPlane;
+use abide_clock::{now, sleep};
+use abide_metadata::Txn;
+use abide_simulation::control::cluster::{self, ControlPlane};
 use abide_simulation::control::scenario::{
     NODES, RECOVERY_MAX, cause_fault, check_moves, run_settled,
 };
@@ -78,6 +83,77 @@ fn a_stalled_node_does_not_move_leaders_back_and_forth() {
         cluster.run_for(secs(30))?;
         check_moves(cluster, 1)?;
         cluster.settle(secs(1)).map(drop)
+    });
+}
+
+/// Lets each node run only in short turns, with stalls of up to `stall_max` milliseconds between them. Returns how often the
+/// leader of the metadata plane has changed.
+fn overload(cluster: &mut ControlPlane, stall_max: u64, time: Duration) -> Result<u32, Violation> {
+    let (end, mut stalls_at) = (now() + time, vec![now(); cluster.count()]);
+    let (mut leader, mut changes) = (cluster.metadata_leader(), 0);
+    while now() < end {
+        for (host, at) in stalls_at.iter_mut().enumerate().filter(|it| *it.1 <= now()) {
+            let stall = cluster.random().millis(0..stall_max);
+            cluster.freeze(host, stall);
+            *at = now() + stall + cluster.random().millis(100..600);
+        }
+        cluster.run_for(Duration::from_millis(20))?;
+        let found = cluster.metadata_leader().or(leader);
+        changes += u32::from(leader.is_some() && leader != found);
+        leader = found;
+    }
+    Ok(changes)
+}
+
+/// Writes to the metadata through a node until the scenario ends. Returns the number of commits so far.
+fn keep_writing(cluster: &mut ControlPlane, host: usize) -> Arc<AtomicU32> {
+    let commits = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&commits);
+    cluster.begin_command(host, |metadata| async move {
+        loop {
+            let committed = metadata.commit(Txn::new().put("probe", vec![1])).await;
+            counted.fetch_add(committed.is_ok().into(), Relaxed);
+            sleep(Duration::from_millis(200)).await;
+        }
+    });
+    commits
+}
+
+#[test]
+fn an_overloaded_cluster_keeps_its_metadata_leader_until_that_fails() {
+    const HOSTS: usize = 5;
+    for (seed, stall_max) in [(0, 1200), (1, 2000)] {
+        let scenario = |cluster: &mut ControlPlane| {
+            cluster.start_all();
+            cluster.wait("too few voters", RECOVERY_MAX, |it| it.voters() == HOSTS)?;
+            cluster.settle(RECOVERY_MAX)?;
+            let changes = overload(cluster, stall_max, secs(120))?;
+            // The servers can change their leader once, before they have noticed their own stalls.
+            assert!(changes <= 1, "the leader has changed {changes} times");
+
+            cluster.wait("no leader", secs(10), |it| it.metadata_leader().is_some())?;
+            let leader = cluster.metadata_leader().unwrap();
+            cluster.cut_power(leader);
+            let commits = keep_writing(cluster, (leader + 1) % HOSTS);
+            overload(cluster, stall_max, secs(60))?;
+            assert!(0 < commits.load(Relaxed), "the leader was not replaced");
+            Ok(())
+        };
+        let outcome = cluster::run(seed, HOSTS, 6, |_, _, _, _| None, scenario);
+        assert_eq!(outcome, Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_metadata_leader_that_can_send_but_not_receive_is_replaced() {
+    check(0..2, |cluster| {
+        let leader = cluster.metadata_leader().unwrap();
+        for other in 1..NODES {
+            cluster.set_cut((leader + other) % NODES, leader, true);
+        }
+        let commits = keep_writing(cluster, (leader + 1) % NODES);
+        cluster.wait("no write", secs(6), |_| 0 < commits.load(Relaxed))?;
+        Ok(())
     });
 }
 

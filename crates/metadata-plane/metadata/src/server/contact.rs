@@ -41,7 +41,7 @@ impl Core {
 }
 
 /// When a majority last confirmed this leader. `None` if it has just been elected.
-fn confirmed_at(raft: &Raft) -> Option<Instant> {
+pub(super) fn confirmed_at(raft: &Raft) -> Option<Instant> {
     let server = raft.server_metrics().borrow_watched().clone();
     let mut voters = server.membership_config.voter_ids();
     if voters.all(|voter| voter == server.id) {

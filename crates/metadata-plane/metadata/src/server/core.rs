@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_rpc::proto::metadata as pb;
@@ -17,6 +18,7 @@ use tokio::task::JoinSet;
 use super::addresses::AddressBook;
 use super::foreign::ForeignServers;
 use super::progress::Progress;
+use super::stalls::Stalls;
 use super::status::{Conflicts, ServerState, ServerStatus};
 use super::storage::{Database, SharedState, State, StateMachine};
 use super::types::{RaftTypes, to_node};
@@ -43,6 +45,9 @@ pub(crate) struct Core {
     pub(crate) joining_lock: tokio::sync::Mutex<()>,
     /// When a leader in contact with a majority last sent a message.
     pub(super) last_contact: Mutex<Instant>,
+    pub(super) stalls: Mutex<Stalls>,
+    /// Whether this leader has lost its majority, and sends no heartbeats so that the others can elect a new one.
+    pub(super) is_silent: AtomicBool,
     /// Held while the leader changes the membership.
     pub(super) membership_lock: tokio::sync::Mutex<()>,
     pub(super) progress: watch::Sender<Progress>,
@@ -82,6 +87,8 @@ impl Core {
             registered: watch::Sender::new(false),
             joining_lock: tokio::sync::Mutex::new(()),
             last_contact: Mutex::new(abide_clock::now()),
+            stalls: Mutex::default(),
+            is_silent: AtomicBool::new(false),
             membership_lock: tokio::sync::Mutex::new(()),
             progress: watch::Sender::new(progress),
             foreign: Mutex::default(),
@@ -170,6 +177,11 @@ impl Core {
         if !*self.stopping.borrow() {
             tasks.spawn(task);
         }
+    }
+
+    /// How much longer than usual this server waits before it replaces a leader that does not answer.
+    pub(crate) fn patience(&self) -> Duration {
+        self.stalls.lock().patience()
     }
 
     /// Starts an election immediately. The caller must know that the leader has failed.

@@ -24,6 +24,7 @@ pub(crate) mod recovery;
 mod replay;
 mod runtime;
 pub(crate) mod service;
+mod stalls;
 mod start;
 mod status;
 mod storage;

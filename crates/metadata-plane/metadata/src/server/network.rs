@@ -1,6 +1,7 @@
 //! Sends raft's calls to the other metadata servers. Start at [`Network`].
 
 use std::future::Future;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -149,6 +150,10 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<RaftTypes>, RpcError> {
         use pb::append_reply::Outcome;
+        let core = self.network.core.upgrade();
+        if rpc.entries.is_empty() && core.is_some_and(|core| core.is_silent.load(Relaxed)) {
+            return Err(unreachable_peer("the leader has lost its majority"));
+        }
         let timeout = if rpc.entries.is_empty() {
             option.hard_ttl()
         } else {

@@ -3,8 +3,6 @@
 //! If it has replaced an outdated directory, old entries name it as a voter, and the first ones as the only voter. It would
 //! elect itself and overwrite the history of the cluster. Start at [`Core::is_replaying`].
 
-use std::sync::Arc;
-
 use openraft::async_runtime::WatchReceiver;
 
 use super::core::{Core, Raft};
@@ -36,13 +34,13 @@ impl Core {
     }
 }
 
-/// Lets raft start elections when the replay has ended.
-pub(super) async fn enable_elections(core: Arc<Core>, raft: Raft) {
+/// Waits until the replay has ended. Returns false if raft has stopped.
+pub(super) async fn wait_for_end(core: &Core, raft: &Raft) -> bool {
     let mut metrics = raft.metrics();
-    while core.is_replaying(&raft) {
+    while core.is_replaying(raft) {
         if metrics.changed().await.is_err() {
-            return;
+            return false;
         }
     }
-    raft.runtime_config().elect(true);
+    true
 }

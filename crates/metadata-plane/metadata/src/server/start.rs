@@ -16,7 +16,7 @@ use super::core::{Core, Raft};
 use super::network::Network;
 use super::storage::{Database, LogStore, StateMachine};
 use super::types::to_node;
-use super::{announce, marks, members, pace, recovery, replay};
+use super::{announce, marks, members, pace, recovery};
 use crate::documents::{Document as _, Nodes};
 use crate::errors::{ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription};
@@ -141,15 +141,11 @@ impl Core {
         self.spawn(guard("metadata addresses", follow_addresses(core())));
         self.spawn(guard(
             "metadata heartbeats",
-            pace::send_heartbeats(core(), raft.clone()),
+            pace::keep(core(), raft.clone()),
         ));
         self.spawn(guard(
             "first metadata election",
             pace::elect_first(core(), raft.clone()),
-        ));
-        self.spawn(guard(
-            "metadata replay",
-            replay::enable_elections(core(), raft.clone()),
         ));
         self.spawn(guard("metadata members", members::manage(core(), raft)));
         self.spawn(guard("metadata announcements", announce::run(core())));
@@ -223,10 +219,10 @@ fn raft_config(cluster_name: &str, options: &MetadataOptions) -> Result<Config, 
         // It must not write others in their place, so each start of a leader needs a new term.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
-        // Until the replay has ended.
+        // `pace` enables elections.
         enable_elect: false,
-        // A leader without a majority pauses its heartbeats. The followers that it reaches would otherwise refuse to vote.
-        quorum_loss_probe_interval: Some(millis(options.election_timeout_max).saturating_mul(2)),
+        // `pace` pauses the heartbeats of a leader that has lost its majority.
+        quorum_loss_probe_interval: None,
         // A copy of a directory that is too recent to be recognized catches up.
         allow_log_reversion: Some(true),
         backoff: format!(

@@ -1,0 +1,67 @@
+//! Measures how often the process of a server stalls, and derives how much longer it should wait for other servers.
+//!
+//! On overloaded machines, each server misses its timeouts again and again. Replacing the leader does not help then, because its
+//! successor stalls as well, and each election stops all writes. A server that stalls itself is therefore patient with the
+//! others. A healthy one is not, so it replaces a failed leader as fast as ever. Start at [`Stalls::patience`].
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use abide_clock::Instant;
+
+/// A timer that is late by less than this is no stall.
+const STALL_MIN: Duration = Duration::from_millis(200);
+/// How long a stall is remembered.
+const MEMORY: Duration = Duration::from_secs(30);
+/// A single stall, such as a suspended machine, is no sign of overload.
+const STALLS_MIN: usize = 2;
+/// Other servers can stall for longer than this one, and an exchange with them can meet several stalls.
+const PATIENCE_PER_STALL: u32 = 4;
+const PATIENCE_MAX: Duration = Duration::from_secs(10);
+
+/// The recent stalls of this process: when each has ended, and how long it was.
+#[derive(Debug, Default)]
+pub(super) struct Stalls(VecDeque<(Instant, Duration)>);
+
+impl Stalls {
+    /// Records that a timer has fired `late`. Call it regularly, so that old stalls are forgotten.
+    pub(super) fn observe(&mut self, now: Instant, late: Duration) {
+        self.0.retain(|(at, _)| now < *at + MEMORY);
+        if STALL_MIN <= late {
+            self.0.push_back((now, late));
+        }
+    }
+
+    /// The time to add to each timeout that ends in an election. Zero unless this process has stalled repeatedly.
+    pub(super) fn patience(&self) -> Duration {
+        let mut lengths: Vec<Duration> = self.0.iter().map(|(_, length)| *length).collect();
+        lengths.sort_unstable();
+        let typical = lengths.iter().nth_back(STALLS_MIN - 1);
+        typical.map_or(Duration::ZERO, |length| {
+            (*length * PATIENCE_PER_STALL).min(PATIENCE_MAX)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_repeated_stalls_make_a_server_patient() {
+        let (start, mut stalls) = (abide_clock::now(), Stalls::default());
+        let mut patience = |second, late| {
+            stalls.observe(
+                start + Duration::from_secs(second),
+                Duration::from_millis(late),
+            );
+            stalls.patience().as_millis()
+        };
+        assert_eq!(patience(5, 5000), 0);
+        assert_eq!(patience(6, 150), 0);
+        assert_eq!(patience(7, 500), 2000);
+        assert_eq!(patience(11, 4000), 10_000);
+        assert_eq!(patience(36, 0), 2000);
+        assert_eq!(patience(38, 0), 0);
+    }
+}
