@@ -2,6 +2,8 @@
 //!
 //! The tests need root privileges, network namespaces, nftables, loop devices and libfaketime.
 
+mod disks;
+
 use std::sync::Arc;
 
 use abide_test_cluster::disk::SmallDisk;
