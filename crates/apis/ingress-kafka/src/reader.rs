@@ -156,6 +156,10 @@ async fn close(consumer: Arc<Consumer>) {
     let (sender, closed) = oneshot::channel();
     let thread = std::thread::Builder::new().name("kafka-close".to_owned());
     let spawned = thread.spawn(move || {
+        // A request for offsets may still use the client on another thread, and would close it too late.
+        while 1 < Arc::strong_count(&consumer) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
         drop(consumer);
         let _ = sender.send(());
     });
