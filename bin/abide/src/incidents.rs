@@ -83,7 +83,7 @@ pub(crate) async fn after_rollback(
 }
 
 /// The options of this command line that another one needs to reach the same server. A token is not repeated.
-fn target_options(target: &Target) -> String {
+pub(crate) fn target_options(target: &Target) -> String {
     let authority = target.cacert.as_ref().map(|it| it.display().to_string());
     let mut options = String::new();
     for (option, value) in [
@@ -153,7 +153,8 @@ fn advice(incident: &Incident) -> &'static str {
     }
 }
 
-fn move_command(from: &str, to: &str) -> String {
+/// The command that moves the invocations of one deployment to another.
+pub(crate) fn move_command(from: &str, to: &str) -> String {
     format!("abide deployments move {from} --to {to}")
 }
 

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::traffic::Shares;
 use crate::cli::{Check, Cli, Filter, Move};
 use crate::failure::{Failure, confirm};
+use crate::incidents::{move_command, target_options};
 use crate::invocations::{Pages, first_line};
 use crate::progress::Progress;
 use crate::server::{Server, route};
@@ -31,6 +32,8 @@ struct Counts {
     other_results: usize,
     incompatible: usize,
     others: usize,
+    /// Those of the others that a move with `--force` would take.
+    awaiting: usize,
 }
 
 /// The results that have not passed, by handler, verdict and cause: their number, and the line about the first one.
@@ -110,6 +113,7 @@ pub(super) async fn check(
         other_results,
         incompatible,
         others,
+        ..
     } = replay(server, &path, json!({}), all, json).await?;
     let mut summary = format!("{passed} compatible, {incompatible} incompatible, {others} unknown");
     if 0 < other_results {
@@ -159,6 +163,7 @@ pub(super) async fn move_all(
         passed,
         incompatible,
         others,
+        awaiting,
         ..
     } = replay(server, &path, body, vec![pages], cli.json).await?;
     let verb = if options.dry_run {
@@ -173,6 +178,7 @@ pub(super) async fn move_all(
                 "{summary}; {incompatible} incompatible, {others} with another reason"
             ),
             hint: Some(match from.address {
+                _ if 0 < awaiting => force_hint(&from.id, &to.id, options, cli),
                 Some(address) => format!("keep {address} running until the others have moved or completed"),
                 None => "their deployment is deleted: register its code again, and move the others there".to_owned(),
             }),
@@ -183,6 +189,16 @@ pub(super) async fn move_all(
     } else {
         summary + "\n"
     })
+}
+
+/// Says how to move the invocations that wait for an awakeable.
+fn force_hint(from: &str, to: &str, options: &Move, cli: &Cli) -> String {
+    let (command, target) = (move_command(from, to), target_options(&cli.target));
+    let resume = if options.resume { " --resume" } else { "" };
+    let dry_run = if options.dry_run { " --dry-run" } else { "" };
+    format!(
+        "keep their deployment running; if both versions create the same awakeables in the same order, run `{command} --force{resume}{dry_run}{target}`"
+    )
 }
 
 /// Prints all results as JSON, or the causes of those that have not passed as text.
@@ -267,7 +283,11 @@ impl Counts {
                 self.passed += 1;
                 return None;
             }
-            ("compatible", Some(false)) => "not moved",
+            ("compatible", Some(false)) => {
+                let reason = result.reason.as_deref().unwrap_or_default();
+                self.awaiting += usize::from(reason.contains("awakeable"));
+                "not moved"
+            }
             (verdict, _) => verdict,
         };
         *(if verdict == "incompatible" {

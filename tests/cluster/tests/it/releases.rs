@@ -285,7 +285,9 @@ async fn invocations_are_found_by_name_and_repaired() {
     let (first, good) = (shop.url("first"), shop.standby("good"));
     let command = ["deployments", "move", &first, "--to", &good];
     abide.rejects(&command, 1, "1 of 2 moved");
-    abide.prints(&[&command[..], &["--force", "--yes"]].concat());
+    let refusal = abide.run(&command).stderr;
+    let (_, advised) = refusal.split_once("run `abide ").unwrap();
+    abide.prints(&format!("{} --yes", advised.split('`').next().unwrap()));
 
     abide.rejects(&["invocations", "wake", &awaiting], 1, "sleep");
     abide.prints("invocations wake Order/A-1042");
