@@ -56,6 +56,8 @@ services:
       <<: *environment
       ABIDE_ADVERTISED_ADDRESS: node1:5122
       ABIDE_AUTO_PROVISION: "true"
+      # Longer than a start may take. With a lost volume, the node therefore never creates a second cluster.
+      ABIDE_AUTO_PROVISION_TIMEOUT: 1d
     ports:
       - "127.0.0.1:${ADMIN_PORT_OVERRIDE:-9070}:9070"
       - "127.0.0.1:${NODE_PORT_OVERRIDE:-5122}:5122"

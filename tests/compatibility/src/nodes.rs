@@ -39,9 +39,7 @@ impl Nodes {
     /// Creates a new cluster.
     pub(crate) async fn create(programs: Programs) -> Nodes {
         let mut nodes = Nodes::prepare(programs, Era::Before, false).await;
-        // The first node creates the cluster only after the second one has answered.
-        nodes.cluster.start_nodes().await;
-        nodes.wait_until_active().await;
+        nodes.start().await;
         for (partition, node) in [(0, "node1"), (1, "node2")] {
             let place = format!(
                 "partitions placement set {partition} --replicas {node} --freeze recording"

@@ -39,10 +39,15 @@ pub struct Config {
     pub location: String,
     /// Directory for the data of this node, which is stored in `<base-dir>/<node-name>`.
     pub base_dir: PathBuf,
-    /// Forms a new cluster at the first start, when all nodes in `metadata-client.addresses` have
-    /// answered that they have none. Enable it on one node at most. Two nodes that do not list each
-    /// other would form two clusters.
+    /// Forms a new cluster at the first start, unless a node in `metadata-client.addresses` has one.
+    /// Enable it on one node at most. Two nodes that do not list each other would form two clusters.
     pub auto_provision: bool,
+    /// Time that `auto-provision` waits for nodes in `metadata-client.addresses` that do not answer,
+    /// before it forms a cluster without them. Higher values keep a node that has lost its disk from
+    /// forming a second cluster; above `initialization-timeout`, it never does. Lower values let a
+    /// first node start sooner without the others.
+    #[serde(with = "duration")]
+    pub auto_provision_timeout: Duration,
     /// Number of partitions of a new cluster. It cannot be changed later. Higher values spread the
     /// load over more cores and nodes. Lower values reduce the work of idle nodes.
     pub default_num_partitions: u16,
@@ -171,6 +176,7 @@ impl Default for Config {
             location: String::new(),
             base_dir: PathBuf::from("abide-data"),
             auto_provision: true,
+            auto_provision_timeout: Duration::from_secs(30),
             default_num_partitions: 24,
             default_replication: ReplicationSpec::default(),
             default_thread_pool_size: None,

@@ -19,8 +19,10 @@ pub struct MetadataOptions {
     /// `host:port` of the nodes to contact first, optionally with the prefix `http://`. May include
     /// this server's own address.
     pub addresses: Vec<String>,
-    /// Creates a cluster at the first start, when all nodes at `addresses` have answered that they have none.
+    /// Creates a cluster at the first start, unless a node at `addresses` has one.
     pub auto_provision: Option<ProvisionSettings>,
+    /// How long `auto_provision` waits for the nodes at `addresses` that do not answer.
+    pub auto_provision_timeout: Duration,
     /// The default settings for an operator who creates a cluster with this server.
     pub provision_defaults: ProvisionSettings,
     /// The random number of an outdated directory of this node. The server takes its place in the cluster.
@@ -68,6 +70,7 @@ impl Default for MetadataOptions {
             disk: Arc::new(LocalDisk),
             addresses: Vec::new(),
             auto_provision: None,
+            auto_provision_timeout: Duration::from_secs(30),
             provision_defaults: ProvisionSettings::default(),
             former_directory: None,
             clock_offset_max: Duration::from_millis(500),

@@ -17,6 +17,7 @@ pub fn metadata_options(state: &NodeState) -> MetadataOptions {
         addresses: client.hosts_and_ports(),
         connector: Arc::clone(&state.connector),
         auto_provision: config.auto_provision.then(|| provision(config)),
+        auto_provision_timeout: config.auto_provision_timeout,
         provision_defaults: provision(config),
         heartbeat_interval: server.heartbeat_interval,
         election_timeout_min: server.min_election_timeout,

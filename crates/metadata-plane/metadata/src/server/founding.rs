@@ -1,7 +1,7 @@
 //! Decides whether this server may create a cluster. Start at [`Core::wait_for_turn`].
 //!
-//! An empty directory does not show whether a cluster is new or a disk was lost. A server therefore creates a cluster only
-//! after every configured address has answered that it has none.
+//! An empty directory does not show whether a cluster is new or a disk was lost. A server therefore asks every configured
+//! address before it creates a cluster. [`Silence`] says whether it may proceed without an answer.
 //!
 //! Several empty servers can get these answers at the same time. So a server first raises a flag, which it shows to every
 //! caller, and then asks again. It proceeds only if no other server shows a flag. Of two servers with a flag, the one with
@@ -20,7 +20,8 @@ use crate::errors::ProvisionError;
 pub(super) enum Silence {
     /// Its node may have the data of a cluster, so none is created.
     Blocks,
-    /// The operator restores a backup, usually because machines are lost.
+    /// The cluster is created without it. An operator restores a backup, usually because machines are lost, or the automatic
+    /// provisioning has waited long enough.
     Expected,
 }
 

@@ -30,13 +30,17 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 impl Core {
     /// Creates a cluster as soon as all configured addresses have answered that they have none. Also returns if one of
     /// them has a cluster, which the caller then joins.
+    ///
+    /// A script may start the other nodes only after the first one is ready. After `auto_provision_timeout`, the server
+    /// therefore creates the cluster without the silent nodes. If they had one, both clusters report that when they meet.
     pub(crate) async fn provision_automatically(
         self: &Arc<Self>,
         settings: ProvisionSettings,
     ) -> Result<(), JoinError> {
-        let mut log_at = abide_clock::now() + FIRST_LOG_AFTER;
+        let begun = abide_clock::now();
+        let (mut log_at, mut silence) = (begun + FIRST_LOG_AFTER, Silence::Blocks);
         loop {
-            let provisioned = self.provision(settings, Vec::new()).await;
+            let provisioned = self.create(settings, Vec::new(), silence).await;
             let is_waiting = matches!(provisioned, Err(ProvisionError::Waiting(_)));
             let obstacle = provisioned.as_ref().err().filter(|_| is_waiting);
             *self.provisioning_obstacle.lock() = obstacle.map(ToString::to_string);
@@ -48,6 +52,15 @@ impl Core {
                 Err(error @ ProvisionError::Unavailable { .. }) => {
                     tracing::warn!(%error, "provisioning is not complete; retrying");
                     return Ok(());
+                }
+                Err(ProvisionError::Waiting(silent))
+                    if self.options.auto_provision_timeout <= abide_clock::now() - begun =>
+                {
+                    silence = Silence::Expected;
+                    tracing::warn!(
+                        silent,
+                        "creating a cluster without the nodes that have not answered within `auto-provision-timeout`; if they have a cluster, stop this node and move its data away"
+                    );
                 }
                 Err(ProvisionError::Waiting(silent)) if log_at <= abide_clock::now() => {
                     log_at = abide_clock::now() + LOG_INTERVAL;
@@ -72,13 +85,22 @@ impl Core {
         settings: ProvisionSettings,
         documents: Vec<pb::FirstDocument>,
     ) -> Result<u64, ProvisionError> {
-        settings.validate().map_err(ProvisionError::Invalid)?;
-        let _guard = self.joining_lock.lock().await;
-        self.check_not_a_member()?;
         let silence = match documents.is_empty() {
             true => Silence::Blocks,
             false => Silence::Expected,
         };
+        self.create(settings, documents, silence).await
+    }
+
+    async fn create(
+        self: &Arc<Self>,
+        settings: ProvisionSettings,
+        documents: Vec<pb::FirstDocument>,
+        silence: Silence,
+    ) -> Result<u64, ProvisionError> {
+        settings.validate().map_err(ProvisionError::Invalid)?;
+        let _guard = self.joining_lock.lock().await;
+        self.check_not_a_member()?;
         let _turn = self.wait_for_turn(silence).await?;
         // The server may have joined a cluster while it was asking.
         self.check_not_a_member()?;

@@ -16,6 +16,10 @@ async fn start() -> Cluster {
     cluster
 }
 
+fn waiting_for_others(timeout: &str) -> Vec<(String, String)> {
+    vec![("ABIDE_AUTO_PROVISION_TIMEOUT".into(), timeout.into())]
+}
+
 /// Waits until the first node is not ready, with a reason that contains `text`.
 async fn first_is_unready(cluster: &Cluster, text: &str) {
     eventually(text, async || {
@@ -30,6 +34,7 @@ async fn a_first_node_that_starts_alone_with_a_new_disk_waits_for_the_others() {
     let mut cluster = start().await;
     (0..3).for_each(|node| cluster.kill(node));
     cluster.wipe(0);
+    cluster.set_environment(0, waiting_for_others("1d"));
     cluster.start_node(0);
     first_is_unready(&cluster, &cluster.node_address(2)).await;
     // A load balancer tries the next node.
@@ -40,6 +45,26 @@ async fn a_first_node_that_starts_alone_with_a_new_disk_waits_for_the_others() {
     observe::exit(&mut cluster, 0).await;
     assert!(cluster.output(0).contains("the name 'node1' belongs to N1"));
     observe::problem(&cluster, 1, "node-dead").await;
+    observe::leaders_leave(&cluster, 1, &[0]).await;
+    count_to(&cluster, 1, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_cluster_that_was_created_after_the_timeout_is_reported() {
+    let mut cluster = start().await;
+    (0..3).for_each(|node| cluster.kill(node));
+    cluster.wipe(0);
+    cluster.set_environment(0, waiting_for_others("1s"));
+    cluster.start_node(0);
+    observe::logged(&cluster, 0, "creating a cluster without the nodes").await;
+    observe::until("node1 is ready", async || {
+        observe::is_ready(&cluster, 0).await
+    })
+    .await;
+
+    (1..3).for_each(|node| cluster.start_node(node));
+    first_is_unready(&cluster, "belongs to a second cluster").await;
+    observe::problem(&cluster, 1, "two-clusters").await;
     observe::leaders_leave(&cluster, 1, &[0]).await;
     count_to(&cluster, 1, 2).await;
 }
