@@ -190,9 +190,7 @@ impl OperationError {
             Self::StillHolds { node, .. } => format!(
                 "run `abidectl nodes drain {node} --wait` to replace its replicas first, or use `--force` to remove it now and replace them afterwards; other nodes have every record"
             ),
-            Self::WouldStop { .. } => {
-                "run `abidectl status`; start or remove the nodes that are down, or add a node, and repeat the command".into()
-            }
+            Self::WouldStop { .. } => "start or remove the nodes that `abidectl status` reports, or add a node".into(),
             Self::RecordsAtRisk { .. } => {
                 "start a lost node again with its disk; `abidectl logs describe` shows what each node stores".into()
             }

@@ -65,7 +65,7 @@ async fn a_refused_drain_of_two_nodes_changes_neither() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_drain_of_the_only_node_of_a_zone_is_reported() {
     let options = Options {
-        replication: "{zone: 3, node: 3}".to_owned(),
+        replication: "\"{zone: 3, node: 3}\"".to_owned(),
         locations: ["eu.a", "eu.b", "eu.c", "eu.a"].map(str::to_owned).to_vec(),
         ..Options::default()
     };
@@ -98,7 +98,7 @@ async fn a_second_disk_is_replaced_as_soon_as_the_cluster_is_healthy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_disk_can_be_lost_when_the_wait_for_more_replicas_has_returned() {
     // Few records, which take seconds to copy.
-    let slow_copies = Options::default().with_config("worker.copy-bandwidth-limit = \"1 MiB\"");
+    let slow_copies = Options::default().with_config("worker.copy-bandwidth-limit = \"2 MiB\"");
     let mut cluster = start(1, slow_copies).await;
     let _ledger = drill::register(&cluster).await;
     let value = |key| {
@@ -107,7 +107,7 @@ async fn the_first_disk_can_be_lost_when_the_wait_for_more_replicas_has_returned
         value
     };
     let path = |key| format!("/api/v1/state/DrillCounter/large-{key}/value");
-    for key in 0..16 {
+    for key in 0..32 {
         let url = cluster.admin(0) + &path(key);
         // The version of the state machine is raised shortly after the start.
         eventually(&url, async || {
@@ -128,7 +128,7 @@ async fn the_first_disk_can_be_lost_when_the_wait_for_more_replicas_has_returned
     cluster.kill(0);
     cluster.wipe(0);
     observe::leaders_leave(&cluster, 1, &[0]).await;
-    for key in 0..16 {
+    for key in 0..32 {
         let found = cluster.api().get(&(cluster.admin(1) + &path(key))).await;
         assert!(found.expect_status(200).body == value(key), "value {key}");
     }
