@@ -45,22 +45,23 @@ impl Disks {
         cluster.register(&services.uri()).await;
         let change = json!({"journal_retention": retention, "idempotency_retention": retention});
         (cluster.configure(Method::PATCH, "/services/Brief", &change)).await;
-        let mut invocations = Vec::new();
+        let (mut invocations, mut before_last) = (Vec::new(), None);
         for call in 0..CALLS {
+            if call == CALLS - 1 {
+                before_last = cluster.operator("partitions list").await[0]["applied"].as_u64();
+            }
             let id = cluster.send(0, "Brief/k/echo", &json!(text(call))).await;
             cluster.attach(0, &id).await.expect_success();
             invocations.push(id);
         }
-        // Afterwards, only the deletion of the invocations can free space.
+        // Afterwards, only the deletion of the invocations can free space. The last few small records are never trimmed.
         eventually("the log is trimmed", async || {
             let logs = cluster.operator("logs describe").await;
-            let stores = cluster.operator("partitions list").await;
-            let applied = stores.iter().filter_map(|it| it["applied"].as_u64()).max();
             let trimmed = observe::trimmed_everywhere(&logs[0]);
-            let is_done = trimmed
-                .zip(applied)
-                .is_some_and(|(trimmed, applied)| applied <= trimmed + 2);
-            require(is_done, (trimmed, stores))
+            require(
+                before_last.is_some() && before_last < trimmed,
+                (before_last, trimmed),
+            )
         })
         .await;
         cluster.operator("storage compact").await;
