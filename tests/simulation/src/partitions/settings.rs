@@ -119,9 +119,8 @@ impl Settings {
             1 => Vec::from_iter((0..6).map(|_| random.one_of(["eu.a", "eu.b", "eu.c"]))),
             _ => Vec::new(),
         };
-        // The partitions are small, so only a slow copy lasts long enough to meet a command or a fault. A download must
-        // end before the next snapshot replaces its files, and snapshots follow each other within seconds here.
-        if random.chance(0.5) && !settings.has_snapshots {
+        // The partitions are small, so only a slow copy lasts long enough to meet a command or a fault.
+        if random.chance(0.5) {
             settings.processor.copy_bytes_per_second = 32 << 10;
         }
         settings.with_usual_queues()

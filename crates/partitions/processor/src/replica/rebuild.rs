@@ -4,6 +4,7 @@
 //! log alone. `evidence` decides what is recent enough. The store keeps its own rows until the new ones are complete (see
 //! [`PartitionStore::begin_load`]), so a source can fail at any moment. Start at [`rebuild`]; `readers::transfer` has the sender.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use abide_log::ReadError;
@@ -128,12 +129,23 @@ pub(super) async fn rebuild(
     cause: &Cause,
 ) -> Result<bool, PartitionError> {
     let partition = store.partition();
+    tokio::select! {
+        biased;
+        never = hold_back_trimming(context, partition) => match never {},
+        rebuilt = try_sources(context, store, cause) => rebuilt,
+    }
+}
+
+async fn try_sources(
+    context: &Context,
+    store: &mut PartitionStore,
+    cause: &Cause,
+) -> Result<bool, PartitionError> {
+    let partition = store.partition();
     let requirement = cause.requirement(store);
     let mut backoff = Backoff::new(RETRY_AFTER.0, RETRY_AFTER.1);
     let mut warn_at = abide_clock::now();
     loop {
-        // The leader must not trim the records that this replica needs next.
-        report_nothing_durable(context, partition);
         let mut failures = Vec::new();
         if restore::restore_latest(context, store, &requirement, &mut failures).await? {
             return Ok(true);
@@ -180,13 +192,19 @@ async fn is_log_complete(context: &Context, requirement: &Requirement) -> bool {
     empty.await.is_ok()
 }
 
-/// Tells the leader that no record is durable here, whatever the present store has.
-fn report_nothing_durable(context: &Context, partition: PartitionId) {
-    let progress = Progress {
-        partition: partition.0.into(),
-        ..Progress::default()
-    };
-    context.post(partition, post::Kind::Progress(progress));
+/// Keeps telling the leader that no record is durable here, whatever the present store has.
+///
+/// The leader trims its log without regard to a silent replica. If a copy took longer than the time between two snapshots, the
+/// records after it would then be gone when it ends, and the rebuild would start again forever.
+async fn hold_back_trimming(context: &Context, partition: PartitionId) -> Infallible {
+    loop {
+        let progress = Progress {
+            partition: partition.0.into(),
+            ..Progress::default()
+        };
+        context.post(partition, post::Kind::Progress(progress));
+        abide_clock::sleep(context.options.progress_interval).await;
+    }
 }
 
 fn other_replicas(context: &Context, partition: PartitionId) -> Vec<NodeId> {
