@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 
-/// A timer that is late by less than this is no stall.
+/// A timer must be at least this late to count as a stall.
 const STALL_MIN: Duration = Duration::from_millis(200);
 /// How long a stall is remembered.
 const MEMORY: Duration = Duration::from_secs(30);
-/// A single stall, such as a suspended machine, is no sign of overload.
+/// A single stall, such as a suspended machine, does not show an overload.
 const STALLS_MIN: usize = 2;
 /// Other servers can stall for longer than this one, and an exchange with them can meet several stalls.
 const PATIENCE_PER_STALL: u32 = 4;
