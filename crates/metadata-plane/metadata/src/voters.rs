@@ -16,6 +16,9 @@ pub struct VoterSelection<'a> {
     pub nodes: &'a Nodes,
     /// The servers without a vote that answer and have nearly all log entries.
     pub caught_up: &'a BTreeSet<NodeId>,
+    /// The draining servers that answer and still have replicas of partitions. They keep their votes until their data has
+    /// moved. Otherwise the death of a successor during its copy would cost a vote, although all former nodes run.
+    pub still_serving: &'a BTreeSet<NodeId>,
     /// The leader keeps its vote unless it must leave, so that no election is needed.
     pub leader: NodeId,
     /// The selection adds no voters beyond this number.
@@ -28,7 +31,11 @@ impl VoterSelection<'_> {
     /// The selection ignores whether the remaining voters answer. The caller must check that a majority of them does.
     pub fn next(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let may_vote: BTreeSet<NodeId> = (self.nodes.with_role(Role::MetadataServer))
-            .filter(|(_, entry)| entry.state == NodeState::Active && !entry.never_votes)
+            .filter(|(_, entry)| !entry.never_votes)
+            .filter(|(node, entry)| {
+                entry.state == NodeState::Active
+                    || voters.contains(node) && self.still_serving.contains(node)
+            })
             .map(|(node, _)| node)
             .collect();
         let staying = voters & &may_vote;

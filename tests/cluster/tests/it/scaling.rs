@@ -203,6 +203,32 @@ async fn the_only_replica_keeps_serving_when_a_new_node_dies_during_its_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_drain_can_be_undone_after_its_only_successor_has_died() {
+    let options = Options {
+        replication: "1".to_owned(),
+        ..Options::default().with_partitions(2)
+    };
+    let options = options.with_config(SLOW_COPIES.replace("2 MiB", "1 MiB"));
+    let load = Load {
+        ingresses: Some(1),
+        clients: 2,
+        ..Load::default()
+    };
+    let mut drill = UnderLoad::with(Cluster::prepare(1, options), load).await;
+    large_values::write(&drill.cluster).await;
+    let successor = drill.cluster.add_node();
+    drill.cluster.wait_until_node_serves(successor).await;
+    drill.cluster.operator("nodes drain node1 --yes").await;
+    wait_for_copied_bytes(&drill.cluster).await;
+    drill.cluster.kill(successor);
+    // This needs the metadata plane, whose only vote must not have moved before the data.
+    drill.cluster.operator("nodes undrain node1 --yes").await;
+    large_values::check(&drill.cluster).await;
+    drill.cluster.start_node(successor);
+    drill.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_whose_nodes_have_all_stalled_becomes_balanced() {
     let mut drill = start(String::new()).await;
     (3..7).for_each(|_| _ = drill.cluster.add_node());

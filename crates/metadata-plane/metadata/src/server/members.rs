@@ -17,7 +17,7 @@ use openraft::{ChangeMembers, EmptyNode};
 
 use super::core::{Core, Raft};
 use super::types::to_node;
-use crate::documents::{NodeState, Nodes};
+use crate::documents::{NodeState, Nodes, PartitionTable};
 use crate::voters::VoterSelection;
 
 /// Maximum number of missing log entries with which a learner can become a voter without delaying
@@ -27,7 +27,7 @@ const LAG_MAX: u64 = 64;
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// The current membership.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Members {
     pub(crate) leader: u64,
     /// One set, or two while a change is in progress.
@@ -37,6 +37,8 @@ pub(crate) struct Members {
     pub(crate) caught_up: BTreeSet<u64>,
     /// The leader, and the voters and learners that have answered it recently.
     pub(crate) answering: BTreeSet<u64>,
+    /// The draining nodes that still have replicas of partitions.
+    pub(crate) with_replicas: BTreeSet<u64>,
 }
 
 /// A change of the membership.
@@ -73,6 +75,7 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
     let selection = VoterSelection {
         nodes,
         caught_up: &ids(&members.caught_up),
+        still_serving: &ids(&(&members.with_replicas & &members.answering)),
         leader: to_node(members.leader),
         voters_max,
     };
@@ -178,7 +181,27 @@ fn members(core: &Core, raft: &Raft) -> Members {
             .collect(),
         learners,
         answering,
+        with_replicas: draining_with_replicas(core),
     }
+}
+
+/// Parses the partition table only during a drain, because it is large and changes often.
+fn draining_with_replicas(core: &Core) -> BTreeSet<u64> {
+    let nodes = core.nodes();
+    let draining = nodes
+        .members()
+        .filter(|(_, it)| it.state == NodeState::Draining);
+    let mut draining: Vec<NodeId> = draining.map(|(node, _)| node).collect();
+    if !draining.is_empty() {
+        let table: PartitionTable = core.document().unwrap_or_default();
+        draining.retain(|node| {
+            table
+                .partitions
+                .values()
+                .any(|it| it.replicas.contains(node))
+        });
+    }
+    draining.into_iter().map(|node| node.0.into()).collect()
 }
 
 /// The leader, and the servers that have acknowledged a message whose time of sending `is_recent`.
@@ -293,6 +316,7 @@ mod tests {
             learners: learners.iter().copied().collect(),
             caught_up: caught_up.iter().copied().collect(),
             answering: voters.iter().chain(learners).copied().collect(),
+            ..Members::default()
         };
         next_change(&nodes(states), &members, 5)
     }
@@ -308,6 +332,7 @@ mod tests {
             caught_up: &learners & &answering,
             learners,
             answering,
+            ..Members::default()
         };
         next_change(&nodes(states), &members, 5)
     }
@@ -329,6 +354,7 @@ mod tests {
                     caught_up: learners.clone(),
                     answering: &voters | &learners,
                     learners,
+                    ..Members::default()
                 };
                 match next_change(&nodes, &members, 5) {
                     Some(Change::SetVoters(next)) if next.contains(&1) && round < 5 => {
@@ -441,13 +467,30 @@ mod tests {
     }
 
     #[test]
+    fn a_draining_server_keeps_its_vote_until_its_replicas_have_moved_or_it_fails() {
+        let change = |with_replicas: &[u64], answering: &[u64]| {
+            let members = Members {
+                leader: 1,
+                voter_sets: vec![BTreeSet::from([1, 2, 3])],
+                learners: BTreeSet::from([4]),
+                caught_up: BTreeSet::from([4]),
+                answering: answering.iter().copied().collect(),
+                with_replicas: with_replicas.iter().copied().collect(),
+            };
+            next_change(&nodes("aada"), &members, 5)
+        };
+        assert_eq!(change(&[3], &[1, 2, 3, 4]), None);
+        assert_eq!(change(&[], &[1, 2, 3, 4]), voters(&[1, 2, 4]));
+        assert_eq!(change(&[3], &[1, 2, 4]), voters(&[1, 2, 4]));
+    }
+
+    #[test]
     fn an_interrupted_change_is_completed() {
         let members = Members {
             leader: 1,
             voter_sets: vec![BTreeSet::from([1]), BTreeSet::from([1, 2, 3])],
-            learners: BTreeSet::new(),
-            caught_up: BTreeSet::new(),
             answering: BTreeSet::from([1, 2, 3]),
+            ..Members::default()
         };
         assert_eq!(
             next_change(&Nodes::default(), &members, 5),

@@ -62,6 +62,8 @@ impl Forecast {
         let selection = VoterSelection {
             nodes: input.nodes,
             caught_up: &caught_up,
+            // The forecast is about the end of each drain.
+            still_serving: &BTreeSet::new(),
             leader: NodeId(input.status.metadata_leader),
             voters_max: input.voters_max,
         };
