@@ -26,6 +26,7 @@ pub(crate) fn show(cluster: &ClusterSnapshot) -> ClusterConfig {
     let unreconciled = unreconciled(cluster, &layout);
     let mut problems = problems(cluster, &layout);
     problems.extend(missing_nodes(cluster, &layout, &unreconciled));
+    problems.extend(frozen_placements(cluster, &unreconciled));
     ClusterConfig {
         cluster_name: document.name.clone(),
         partitions: document.partitions.into(),
@@ -212,6 +213,23 @@ fn missing_nodes(
     })
 }
 
+/// Names the `unreconciled` partitions whose replicas the controller may not change.
+fn frozen_placements(cluster: &ClusterSnapshot, unreconciled: &[PartitionId]) -> Option<String> {
+    let is_frozen = |id: &PartitionId| {
+        let rule = cluster.rules.partitions.get(id);
+        rule.is_some_and(|rule| rule.placement_frozen.is_some())
+    };
+    let frozen: Vec<PartitionId> = unreconciled.iter().copied().filter(is_frozen).collect();
+    (!frozen.is_empty()).then(|| {
+        let numbers: Vec<String> = frozen.iter().map(PartitionId::to_string).collect();
+        format!(
+            "The placement of {} is frozen. Run `abidectl partitions placement unfreeze {}`.",
+            list_partitions(frozen),
+            numbers.join(" ")
+        )
+    })
+}
+
 fn problems(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<String> {
     let replication = cluster.document.replication;
     let mut problems = Vec::new();
@@ -297,6 +315,16 @@ mod tests {
         let shown = show(&cluster);
         assert_eq!(shown.unreconciled, [0]);
         assert!(shown.problems[0].contains("nodes that do not answer: N2."));
+    }
+
+    #[test]
+    fn a_frozen_placement_is_named_if_it_differs_from_the_settings() {
+        let mut cluster = cluster(3);
+        let rules = &mut Arc::make_mut(&mut cluster.rules).partitions;
+        rules.entry(PartitionId(0)).or_default().placement_frozen = Some("audit".to_owned());
+        assert_eq!(show(&cluster).problems, [""; 0]);
+        place(&mut cluster, &[1], &[(1, &[1])]);
+        assert!(show(&cluster).problems[0].contains("placement unfreeze 0`"));
     }
 
     #[test]

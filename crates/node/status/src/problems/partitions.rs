@@ -161,7 +161,7 @@ impl Partitions {
             "partitions-under-replicated",
             &self.under_replicated,
             |partitions| format!("fewer than {target} reachable replicas: {partitions}"),
-            "start the dead nodes again; the cluster adds replicas on its own where nodes are available",
+            "start the dead nodes, if there are any; the cluster adds replicas on its own where nodes are available, unless `abidectl partitions placement show` lists a partition as frozen",
         );
         report.add_partitions(
             Severity::Warning,
