@@ -192,8 +192,20 @@ impl Transaction<'_> {
     }
 }
 
-/// Whether the invocation is part of a compensation, and therefore everything that it calls from now on.
-pub(crate) fn is_compensation(invocation: &Invocation) -> bool {
+/// Whether a call that `caller` makes now is part of a compensation.
+///
+/// A loop that starts its own handler again has tolerated the failure of its callee and continues its work. Otherwise one
+/// killed callee would protect all later rounds from bulk cancellations.
+pub(crate) fn calls_compensation(caller: &Invocation, callee: Option<&proto::Target>) -> bool {
+    let is_next_round = (caller.target.as_ref().zip(callee))
+        .is_some_and(|(own, to)| own.service == to.service && own.handler == to.handler);
+    caller.cancelled
+        || !caller.compensating_caller.is_empty()
+        || caller.has_interrupted_callee && !is_next_round
+}
+
+/// Whether the invocation is part of a compensation.
+fn is_compensation(invocation: &Invocation) -> bool {
     invocation.cancelled
         || invocation.has_interrupted_callee
         || !invocation.compensating_caller.is_empty()

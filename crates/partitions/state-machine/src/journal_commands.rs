@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::action::Action;
 use crate::apply::Transaction;
-use crate::cancellation::is_compensation;
+use crate::cancellation::calls_compensation;
 use crate::convert::outcome_to_stored;
 use crate::keys::{self, TimerKey, TimerKind};
 use crate::lifecycle::read_outcome;
@@ -309,6 +309,8 @@ impl Transaction<'_> {
             }
             Reply::None { at } => (at.0, None, self.trace_of_send(invocation, &callee_id)),
         };
+        let is_compensation = self.has(Feature::Compensations)
+            && calls_compensation(invocation, callee.target.as_ref());
         let invoke = proto::Invoke {
             id: Bytes::from(callee_id),
             target: callee.target,
@@ -322,7 +324,7 @@ impl Transaction<'_> {
             invoked_by_target: invocation.target.clone().map(Box::new),
             flow,
             trace,
-            is_compensation: self.has(Feature::Compensations) && is_compensation(invocation),
+            is_compensation,
             ..Default::default()
         };
         self.send(&callee_id, proto::message::Kind::Invoke(invoke));

@@ -160,6 +160,18 @@ fn callers_that_compensate_for_an_interrupted_callee_are_spared() {
 }
 
 #[test]
+fn the_next_round_of_a_loop_that_has_tolerated_a_killed_callee_is_cancelled() {
+    let mut world = World::new(4);
+    let poll = world.invoke("Poll", None, "round");
+    let fetch = callee(&mut world, &poll, call("Feed", Some("a"), "get", 1), "inv2");
+    world.operate(&fetch, Operation::Kill);
+    world.deliver(2);
+    let next = callee(&mut world, &poll, send("Poll", None, "round", 0, 3), "inv3");
+    assert_eq!(cancel_in_bulk(&mut world, &poll), OperateOutcome::Spared);
+    assert_eq!(cancel_in_bulk(&mut world, &next), OperateOutcome::Appended);
+}
+
+#[test]
 fn a_caller_passes_only_a_cancellation_by_id_on_to_a_compensation() {
     for is_bulk in [true, false] {
         let mut world = World::new(4);
