@@ -78,7 +78,13 @@ pub(crate) async fn after_rollback(
         ),
     };
     let target = target_options(target);
-    let moves = (successors.iter()).map(|to| format!("\n  {}{target}", move_command(id, to)));
+    // An invocation that the release has paused would otherwise stay paused on the successor.
+    let has_paused = found.incidents.iter().any(|it| {
+        0 < it.paused && it.cause.is_some() && it.deployments.iter().any(|on| on.id == id)
+    });
+    let resume = if has_paused { " --resume" } else { "" };
+    let command = |to: &&str| format!("\n  {}{resume}{target}", move_command(id, to));
+    let moves = successors.iter().map(command);
     format!("{remaining}; {MOVE_ADVICE}:{}", moves.collect::<String>())
 }
 

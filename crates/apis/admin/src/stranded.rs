@@ -30,9 +30,11 @@ struct Count {
     withdrawn: BTreeSet<(DeploymentId, String)>,
     /// The time of the last release, which distinguishes two rollbacks of one deployment.
     released_at: u64,
-    /// The counts, and until when they are reused. `None` if a partition did not answer.
-    result: Shared<BoxFuture<'static, Option<(Arc<Stranded>, Instant)>>>,
+    result: Shared<BoxFuture<'static, Counted>>,
 }
+
+/// The counts, and until when they are reused. `None` if a partition did not answer.
+type Counted = Option<(Arc<Stranded>, Instant)>;
 
 impl StrandedCounts {
     /// The stranded invocations. `None` if a partition does not answer, or if the count takes long.
