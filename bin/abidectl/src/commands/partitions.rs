@@ -185,7 +185,7 @@ fn row(cluster: &ClusterStatus, entry: &PartitionEntry) -> Vec<String> {
         or_dash(status.map(|status| status.tail)),
         or_dash(status.map(lag)),
         state(cluster, entry),
-        or_dash(status.and_then(complete_copies)),
+        or_dash(status.and_then(|status| complete_copies(cluster, status))),
         nodes(&entry.replicas),
     ]
 }
@@ -219,10 +219,18 @@ fn copy_object(copy: &LogCopy) -> Value {
     })
 }
 
-/// How many log servers have all committed records, such as `2/3`. Only leaders know it.
-fn complete_copies(status: &ReplicaStatus) -> Option<String> {
+/// How many log servers have all committed records and can read them, such as `2/3`. `status` is that of the leader.
+fn complete_copies(cluster: &ClusterStatus, status: &ReplicaStatus) -> Option<String> {
     let copies = &status.log_copies;
-    let is_complete = |copy: &&LogCopy| copy.behind_ms <= IN_FLIGHT_MS_MAX;
+    let is_damaged = |id: u32| {
+        let nodes = cluster.nodes.iter().filter(|entry| entry.node == id);
+        let mut logs = nodes
+            .flat_map(|entry| &entry.status)
+            .flat_map(|it| &it.logs);
+        logs.any(|log| log.partition == status.partition && 0 < log.damaged_records)
+    };
+    let is_complete =
+        |copy: &&LogCopy| copy.behind_ms <= IN_FLIGHT_MS_MAX && !is_damaged(copy.node);
     let complete = copies.iter().filter(is_complete).count();
     (!copies.is_empty()).then(|| format!("{complete}/{}", copies.len()))
 }
@@ -295,6 +303,7 @@ pub(crate) fn lag(status: &ReplicaStatus) -> u64 {
 mod tests {
     use super::*;
     use crate::commands::samples;
+    use abide_rpc::proto::cluster::LogStatus;
     use expect_test::expect;
 
     #[test]
@@ -305,6 +314,16 @@ mod tests {
             1          N3      node3  4      -        -        -         -     -    unreachable  -       N1 N2 N3
         "#]]
         .assert_eq(&list(&samples::cluster(), Sort::Partition, false));
+    }
+
+    #[test]
+    fn a_damaged_log_is_not_a_complete_copy() {
+        let mut cluster = samples::cluster();
+        cluster.nodes[1].status.as_mut().unwrap().logs = vec![LogStatus {
+            damaged_records: 1,
+            ..LogStatus::default()
+        }];
+        assert!(list(&cluster, Sort::Partition, false).contains(" 1/3 "));
     }
 
     #[test]
