@@ -121,8 +121,9 @@ async fn a_move_continues_across_a_rolling_upgrade() {
     cluster.set_environment(successor, Vec::new());
     cluster.start_node(successor);
     cluster.operate_until_done("nodes drain node3").await;
-    cluster.operator("nodes remove node3 --yes").await;
+    // The clients use the ingress of the drained node too, and a removal ends its process.
     users.stop_and_audit().await;
+    cluster.operator("nodes remove node3 --yes").await;
     // Each partition now depends on the copy of the successor.
     cluster.kill(1);
     observe::all_partitions_serve(&cluster, &[0, successor]).await;
