@@ -261,7 +261,7 @@ async fn a_node_rejects_a_damaged_log_and_restores_it_once_it_is_moved_away() {
     // The process has exited. This tells the harness.
     world.cluster.kill(VICTIM);
     assert!(logged.contains(&format!("{name} is damaged")), "{logged}");
-    assert!(logged.contains("move the log directory away"), "{logged}");
+    assert!(logged.contains("keep the log directory"), "{logged}");
     world.count(1).await;
 
     // An empty replica counts towards a quorum only after the leader has copied the segment and updated the chain.
