@@ -28,6 +28,23 @@ async fn start_with(options: Options) -> UnderLoad {
     UnderLoad::with(Cluster::prepare(3, options), load).await
 }
 
+/// Starts one node with two partitions whose copies take seconds.
+async fn start_single_node() -> UnderLoad {
+    let options = Options {
+        replication: "1".to_owned(),
+        ..Options::default().with_partitions(2)
+    };
+    let options = options.with_config(SLOW_COPIES);
+    let load = Load {
+        ingresses: Some(1),
+        clients: 2,
+        ..Load::default()
+    };
+    let drill = UnderLoad::with(Cluster::prepare(1, options), load).await;
+    large_values::write(&drill.cluster).await;
+    drill
+}
+
 /// Waits until `nodes` nodes share the leaders and replicas evenly. Fails if a partition ever has fewer than three replicas.
 async fn wait_until_balanced(cluster: &Cluster, nodes: usize) {
     within(WITHIN, "leaders and replicas are balanced", async || {
@@ -166,18 +183,7 @@ async fn the_zone_in_which_replicas_move_can_be_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_only_replica_keeps_serving_when_a_new_node_dies_during_its_copy() {
-    let options = Options {
-        replication: "1".to_owned(),
-        ..Options::default().with_partitions(2)
-    };
-    let options = options.with_config(SLOW_COPIES);
-    let load = Load {
-        ingresses: Some(1),
-        clients: 2,
-        ..Load::default()
-    };
-    let mut drill = UnderLoad::with(Cluster::prepare(1, options), load).await;
-    large_values::write(&drill.cluster).await;
+    let mut drill = start_single_node().await;
     let show = "partitions placement show";
     let before = drill.cluster.operator(show).await;
     let new = drill.cluster.add_node();
@@ -204,18 +210,7 @@ async fn the_only_replica_keeps_serving_when_a_new_node_dies_during_its_copy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drain_can_be_undone_after_its_only_successor_has_died() {
-    let options = Options {
-        replication: "1".to_owned(),
-        ..Options::default().with_partitions(2)
-    };
-    let options = options.with_config(SLOW_COPIES.replace("2 MiB", "1 MiB"));
-    let load = Load {
-        ingresses: Some(1),
-        clients: 2,
-        ..Load::default()
-    };
-    let mut drill = UnderLoad::with(Cluster::prepare(1, options), load).await;
-    large_values::write(&drill.cluster).await;
+    let mut drill = start_single_node().await;
     let successor = drill.cluster.add_node();
     drill.cluster.wait_until_node_serves(successor).await;
     drill.cluster.operator("nodes drain node1 --yes").await;
