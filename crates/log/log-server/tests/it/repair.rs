@@ -5,8 +5,10 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use abide_log::ReadOutcome;
+use abide_log_server::LogServer;
+use abide_types::PartitionId;
 
-use crate::space::{KIB, read, wait_until};
+use crate::space::{KIB, append, read, wait_until};
 use crate::three::{Cluster, LOG};
 
 /// Ten of them fill a journal file.
@@ -23,12 +25,21 @@ async fn filled(seals: bool) -> Cluster {
     let mut cluster = Cluster::new();
     for node in (1..=3).filter(|_| seals) {
         cluster.server(node).seal_journal();
+        fill_first_files(cluster.server(node));
     }
     cluster.store(1, (1..=RECORDS).map(payload)).await;
     for node in 1..=3 {
         restart(&mut cluster, node).await;
     }
     cluster
+}
+
+/// Makes the next large record begin a file. A server leaves its first, unsalted file as soon as another one is ready, so the
+/// number of records in that file would depend on the speed of the disk.
+fn fill_first_files(server: &LogServer) {
+    for (lsn, bytes, trimmed) in [(1, 1000 * KIB, 0), (2, 1000 * KIB, 0), (3, 8, 4)] {
+        append(server, PartitionId(9), lsn, bytes, trimmed);
+    }
 }
 
 async fn restart(cluster: &mut Cluster, node: u32) {
