@@ -49,6 +49,7 @@ impl<'a> Replicas<'a> {
             }
             self.drop_failed_learners(partition);
             self.turn_back(partition);
+            self.redirect_learners(partition);
             self.fill(partition);
             self.spread(partition);
             self.shrink(partition);
@@ -104,6 +105,27 @@ impl<'a> Replicas<'a> {
             if let Some(dead) = dead {
                 self.remove(partition, dead);
                 self.add(partition, *departing);
+            }
+        }
+    }
+
+    /// Replaces a learner if another node would spread the partition better. For example, the learner is in a crowded zone
+    /// because the only free node of another zone was down, and that node has returned.
+    fn redirect_learners(&mut self, partition: PartitionId) {
+        let cluster = self.cluster;
+        let pinned = cluster.rule(partition).pinned;
+        let placed = cluster.table.get(&partition);
+        for learner in placed.iter().flat_map(|placement| placement.learners()) {
+            let mut others = self.sets[&partition].clone();
+            if Some(learner) == pinned || !others.contains(&learner) {
+                continue;
+            }
+            others.retain(|node| *node != learner && cluster.keeps_replicas(*node));
+            if let Some(best) = self.best_node(&others)
+                && self.neighbours(&others, best) < self.neighbours(&others, learner)
+            {
+                self.remove(partition, learner);
+                self.add(partition, best);
             }
         }
     }

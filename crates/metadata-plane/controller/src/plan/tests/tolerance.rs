@@ -163,6 +163,21 @@ impl History {
     }
 }
 
+#[test]
+fn a_drain_uses_the_better_zone_when_its_node_returns() {
+    use Event::*;
+    let mut history = History::new(5, 3);
+    let rounds: [&[Event]; 3] = [
+        &[Kill(4), Start(6), Kill(5), Lose(5)],
+        &[Drain(6), Start(7)],
+        &[Start(5), Start(4), Copy(7)],
+    ];
+    for events in rounds {
+        events.iter().for_each(|event| history.apply(*event));
+        history.step().unwrap();
+    }
+}
+
 proptest! {
     #[test]
     fn no_step_of_a_move_lowers_what_a_partition_survives(
