@@ -22,8 +22,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
     });
     let allows_removal = survival.metadata.serves && placed.all(|it| it.has_all_records);
     for node in &cluster.nodes {
-        let advice = restart_or_remove(node, allows_removal);
-        check_reachability(node, &advice, report);
+        check_reachability(node, allows_removal, report);
         let status = node.status.as_ref().filter(|_| node.liveness != "dead");
         // Nodes that are not ready because of a partition are covered by the partition's problem.
         if let Some(status) = status
@@ -39,7 +38,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
             );
         }
         if node.state == "draining" {
-            report_drain(node, status, advice, report);
+            report_drain(node, status, allows_removal, report);
         }
     }
     for node in &cluster.nodes {
@@ -48,7 +47,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
     }
 }
 
-fn check_reachability(node: &NodeEntry, advice: &str, report: &mut Report) {
+fn check_reachability(node: &NodeEntry, allows_removal: bool, report: &mut Report) {
     if node.liveness == "dead" {
         let message = match &node.failure {
             Some(failure) => format!("{} is dead: {}", node_name(node), failure.reason),
@@ -60,7 +59,7 @@ fn check_reachability(node: &NodeEntry, advice: &str, report: &mut Report) {
                 "node-dead",
                 vec![node_subject(node.node)],
                 message,
-                advice,
+                restart_or_remove(node, allows_removal),
             )
             .with("cause", node.failure.as_ref().map_or("", |it| &it.reason));
     } else if node.status.is_none() {
@@ -88,11 +87,15 @@ fn restart_or_remove(node: &NodeEntry, allows_removal: bool) -> String {
 fn report_drain(
     node: &NodeEntry,
     status: Option<&NodeStatus>,
-    advice_if_down: String,
+    allows_removal: bool,
     report: &mut Report,
 ) {
     let (name, id) = (node_name(node), node.node);
     let (message, advice) = match status.map(|status| status.replicas.len()) {
+        Some(0) if !allows_removal => (
+            format!("{name} is drained"),
+            "keep it running until the critical problems have ended".to_owned(),
+        ),
         Some(0) => (
             format!("{name} is drained"),
             // Its logs and its vote move after its replicas.
@@ -104,7 +107,7 @@ fn report_drain(
         ),
         None => (
             format!("{name} is draining but does not answer"),
-            advice_if_down,
+            restart_or_remove(node, allows_removal),
         ),
     };
     report.add(

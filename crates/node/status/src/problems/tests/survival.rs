@@ -100,6 +100,24 @@ fn a_recovery_is_advised_only_if_records_may_be_lost() {
 }
 
 #[test]
+fn a_drained_node_is_kept_while_the_metadata_plane_has_no_quorum() {
+    let advice = |dead: &[u32]| {
+        let mut cluster = healthy();
+        cluster.nodes.push(node(4));
+        cluster.nodes[3].state = "draining".to_owned();
+        status(&mut cluster, 4).replicas.clear();
+        dead.iter().for_each(|id| kill(&mut cluster, *id));
+        let mut problems = find::all(&cluster).into_iter();
+        problems
+            .find(|it| it.code == "node-draining")
+            .unwrap()
+            .advice
+    };
+    assert!(advice(&[3]).contains("`abidectl nodes remove N4`"));
+    assert!(advice(&[2, 3]).starts_with("keep it running"));
+}
+
+#[test]
 fn a_damaged_copy_is_not_complete() {
     let copies = |cluster: &ClusterStatus| {
         let survival = Layout::of(cluster, &[].into()).survival();
