@@ -20,7 +20,7 @@ pub(crate) fn problems(
     metadata::check_conflicts(cluster, &mut report);
     partitions::check(cluster, layout, survival, &mut report);
     log_copies::check_commits(cluster, &mut report);
-    replicas::check(cluster, &mut report);
+    replicas::check(cluster, survival, &mut report);
     log_copies::check(cluster, &mut report);
     surroundings::check(cluster, &mut report);
     nodes::check(cluster, survival, &mut report);

@@ -1,10 +1,12 @@
 //! Tells planned moves, which are no problem, from those that are stuck.
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry, ReplicaStatus};
+use abide_types::PartitionId;
 
 use super::report::{
     Report, Severity, duration, is_reachable, list_partitions, node_name, node_subject, replica,
 };
+use crate::survival::Survival;
 
 /// How long all copies of a node may be without progress.
 const STALLED_MS_MAX: u64 = 60_000;
@@ -30,18 +32,15 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
 }
 
 /// Whether a partition that moves has enough replicas without those that are still copying.
-pub(super) fn has_spare_replica(cluster: &ClusterStatus, partition: u32) -> bool {
-    let mut entries = cluster.partitions.iter();
-    entries.any(|entry| {
-        let is_complete = |node: &&NodeEntry| {
-            entry.replicas.contains(&node.node)
-                && is_reachable(node)
-                && replica(node, partition).is_some_and(|replica| replica.state == "active")
-        };
-        entry.partition == partition
-            && !entry.next.is_empty()
-            && entry.next.len() <= cluster.nodes.iter().filter(is_complete).count()
-    })
+pub(super) fn has_spare_replica(
+    cluster: &ClusterStatus,
+    survival: &Survival,
+    partition: u32,
+) -> bool {
+    let judged = survival.partitions.get(&PartitionId(partition as u16));
+    let copies = judged.map_or(0, |it| it.verdict.copies);
+    (cluster.partitions.iter())
+        .any(|entry| entry.partition == partition && (1..=copies).contains(&entry.next.len()))
 }
 
 /// Whether the takeover by `leader` has just begun, while the cluster balances itself and no node has failed.

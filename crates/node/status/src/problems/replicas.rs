@@ -7,8 +7,9 @@ use super::moves::has_spare_replica;
 use super::report::{
     Report, Severity, is_reachable, list_partitions, node_name, node_subject, replica,
 };
+use crate::survival::Survival;
 
-pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
+pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut Report) {
     for node in cluster.nodes.iter().filter(|node| is_reachable(node)) {
         let replicas = node.status.iter().flat_map(|status| &status.replicas);
         let (mut behind, mut rebuilding, mut failing) = (Vec::new(), Vec::new(), Vec::new());
@@ -17,7 +18,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
                 _ if !replica.damage.is_empty() => report_damage(cluster, node, replica, report),
                 "stopped" => report_stop(node, replica, report),
                 "rebuilding" if !replica.restore_failure.is_empty() => failing.push(replica),
-                "rebuilding" | "catching-up" if has_spare_replica(cluster, replica.partition) => {}
+                "rebuilding" | "catching-up"
+                    if has_spare_replica(cluster, survival, replica.partition) => {}
                 "rebuilding" => rebuilding.push(replica.partition),
                 "catching-up" => behind.push(replica.partition),
                 _ => {}
