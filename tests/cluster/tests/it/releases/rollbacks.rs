@@ -43,10 +43,9 @@ async fn a_rollback_counts_what_remains_and_prints_the_command_that_moves_it() {
 
     let found = incidents().await;
     assert_eq!((found.len(), &found[0]["count"]), (1, &json!(3)));
-    assert!(
-        said.contains(found[0]["command"].as_str().unwrap()),
-        "{said}"
-    );
+    // One invocation was paused at the time of the rollback.
+    let command = found[0]["command"].as_str().unwrap();
+    assert!(said.contains(&format!("{command} --resume")), "{said}");
     assert!(abide.prints("incidents").contains("Order/run: 3 stranded"));
     assert_eq!(run(&found[0], ""), "3 of 3 moved");
     shop.until("no incident is left", || abide.json("incidents").is_empty())
