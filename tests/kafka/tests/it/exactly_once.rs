@@ -143,10 +143,11 @@ async fn killed_nodes_and_brokers_lose_no_record_and_repeat_none() {
     .await;
     println!("{:?}: all records are counted", start.elapsed());
 
-    // Records that are read again are detected and have no effect.
-    let repetitions = sum(&cluster, "abide_kafka_ingress_repetitions_total").await;
-    println!("{repetitions} records were read again and ignored");
-    assert!(repetitions > 0.0);
+    // The nodes may have accepted all records before the kill. They read again only after the group has missed its members.
+    until("records are read again and ignored", async || {
+        0.0 < sum(&cluster, "abide_kafka_ingress_repetitions_total").await
+    })
+    .await;
     cluster.kill(2);
     restart(&mut cluster, &[2]).await;
     tokio::time::sleep(Duration::from_secs(2)).await;
