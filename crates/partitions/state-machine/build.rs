@@ -21,6 +21,8 @@ fn main() -> io::Result<()> {
         "Invocation.retry",
         "Invocation.shared_outcome",
         "Invocation.awakeable_owner",
+        "Response.shared_outcome",
+        "Promise.shared_outcome",
         "AttemptEffect.sharing",
         "JournalEntry.shared",
         "RecordEvent.retry",

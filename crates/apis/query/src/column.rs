@@ -70,6 +70,8 @@ pub(crate) struct Column<R: 'static> {
     pub(crate) nullable: bool,
     /// Whether it needs information that only the partition's leader has.
     pub(crate) live: bool,
+    /// Whether it needs the large values of journal entries, states or promises.
+    pub(crate) reads_values: bool,
     pub(crate) cell: for<'a> fn(&'a R) -> Cell<'a>,
 }
 
@@ -84,6 +86,7 @@ impl<R> Column<R> {
             ty,
             nullable: true,
             live: false,
+            reads_values: false,
             cell,
         }
     }
@@ -98,6 +101,11 @@ impl<R> Column<R> {
             live: true,
             ..Self::new(name, ty, cell)
         }
+    }
+
+    pub(crate) const fn reading_values(mut self) -> Self {
+        self.reads_values = true;
+        self
     }
 
     pub(crate) const fn not_null(mut self) -> Self {

@@ -127,9 +127,14 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
             Err(_) => Vec::new(),
         };
         let columns = &self.definition.columns;
-        let attempts = projection.iter().any(|index| columns[*index].live);
+        let projected = || projection.iter().map(|index| &columns[*index]);
+        let needs = ScanRequest {
+            attempts: projected().any(|column| column.live),
+            omits_values: !projected().any(|column| column.reads_values),
+            ..ScanRequest::default()
+        };
         let streams = state.config().target_partitions().max(1);
-        let requests = split_requests(&plan, attempts, streams);
+        let requests = split_requests(&plan, &needs, streams);
         let stream = |requests| {
             Arc::new(PartitionScan {
                 schema: schema.clone(),
@@ -150,10 +155,11 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
 type Requests = VecDeque<(PartitionId, ScanRequest)>;
 
 /// Distributes the requests over at most `streams` streams. Returns at least one stream.
-fn split_requests(plan: &ScanPlan, attempts: bool, streams: usize) -> Vec<Requests> {
+fn split_requests(plan: &ScanPlan, needs: &ScanRequest, streams: usize) -> Vec<Requests> {
     let request = |rows: &PartitionRows, ranges: &[_]| ScanRequest {
         ranges: ranges.to_vec(),
-        attempts,
+        attempts: needs.attempts,
+        omits_values: needs.omits_values,
         services: plan.services.clone(),
         statuses: plan.statuses.clone(),
         scoped: rows.scoped,

@@ -89,9 +89,12 @@ impl SecretHeaders {
     ///
     /// # Errors
     /// Those of a call were sealed with another key.
-    pub fn open(&self, journal: &mut [RawEntry]) -> Result<(), ForeignHeaders> {
+    pub fn open<'a>(
+        &self,
+        journal: impl IntoIterator<Item = &'a mut RawEntry>,
+    ) -> Result<(), ForeignHeaders> {
         journal
-            .iter_mut()
+            .into_iter()
             .try_for_each(|entry| self.open_entry(entry))
     }
 

@@ -82,6 +82,10 @@ features! {
     Compensations = Version(8),
     /// A restart that copies steps keeps the ids of awakeables, and receives their answers.
     RestartedAwakeables = Version(8),
+    /// Rows refer to all large values instead of containing them, and work on a long journal spans several records.
+    BoundedRecords = Version(8),
+    /// The number of tallies of a handler is limited, and the pages that list its invocations are written once.
+    BoundedHistory = Version(8),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The journals of log servers have salted checksums.

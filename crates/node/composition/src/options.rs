@@ -104,6 +104,9 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
         copies_max: worker.concurrent_copies_limit.get() as usize,
         copy_bytes_per_second: worker.copy_bandwidth_limit.0,
         message_bytes_max: config.networking.frame_bytes_max(),
+        client_results_bytes_max: config.ingress.memory_limit.as_usize(),
+        // A response that finds the queue to its node full closes the connection.
+        peer_results_bytes_max: config.networking.send_queue_size.as_usize() / 2,
         ..ProcessorOptions::default()
     }
 }

@@ -75,8 +75,12 @@ pub async fn inspect(
     let (mut outline, mut journal, mut bytes) = (Outline::default(), Vec::new(), 0);
     let is_needed = detail == Detail::Entries || stored.row.status() != Status::Completed;
     if range.start < range.end && is_needed {
+        let request = ScanRequest {
+            omits_values: detail != Detail::Entries,
+            ..page_of(vec![range])
+        };
         client
-            .for_each_row(partition, page_of(vec![range]), |row| {
+            .for_each_row(partition, request, |row| {
                 bytes += row.value.len();
                 let entry = decode_entry(partition, row.value)?;
                 outline.add(&entry, client.service_keys());

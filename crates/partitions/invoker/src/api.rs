@@ -4,6 +4,7 @@
 //! returns [`Effects`] in the order in which the endpoint produced them; the last one is terminal.
 //! The invoker stores nothing: effects count only after the leader has committed them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,6 +49,8 @@ pub struct Attempt {
     pub pinned: Option<PinnedDeployment>,
     /// All stored entries in order. The first one is the Input.
     pub journal: Vec<RawEntry>,
+    /// The values that are missing in these entries, by their indexes.
+    pub large_values: BTreeMap<usize, LargeValue>,
     /// State entries to send with Start.
     pub state: Vec<(Bytes, Bytes)>,
     /// Whether `state` lacks entries.
@@ -66,6 +69,29 @@ pub struct Attempt {
     pub trace: Option<Box<AttemptTrace>>,
     /// Dropped when the endpoint begins its response, or cannot be expected to do so soon.
     pub unanswered: Option<Guard>,
+}
+
+/// The value of an entry that is read piece by piece while it is sent. The payload of the entry ends where the value begins.
+pub struct LargeValue {
+    /// The sum of the sizes of its pieces.
+    pub size: usize,
+    /// Reads the next piece, or returns why that has failed.
+    pub pieces: Box<dyn Iterator<Item = Result<Bytes, String>> + Send + Sync>,
+    /// The fields of the entry that follow the value.
+    pub tail: RawEntry,
+}
+
+impl LargeValue {
+    /// The bytes that it adds to its entry.
+    pub fn added_bytes(&self) -> usize {
+        self.size + self.tail.payload.len()
+    }
+}
+
+impl std::fmt::Debug for LargeValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "LargeValue({} bytes)", self.size)
+    }
 }
 
 /// The trace of an attempt.
@@ -88,6 +114,8 @@ pub enum ToAttempt {
         index: u32,
         /// The stored entry.
         entry: RawEntry,
+        /// The value that is missing in the entry.
+        large_value: Option<Box<LargeValue>>,
     },
     /// A command for which the endpoint requested an ack was stored.
     CommandAck {
@@ -151,7 +179,9 @@ pub struct Sent {
 impl Attempt {
     /// The size of the entries of its journal.
     pub fn journal_bytes(&self) -> u64 {
-        self.journal.iter().map(|it| it.payload.len() as u64).sum()
+        let entries = self.journal.iter().map(|it| it.payload.len());
+        let values = self.large_values.values().map(LargeValue::added_bytes);
+        entries.chain(values).map(|bytes| bytes as u64).sum()
     }
 }
 

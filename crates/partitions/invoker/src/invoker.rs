@@ -177,7 +177,9 @@ impl Invoker {
             let begun = Instant::now();
             shared.metrics.started();
             let (invocation, number) = (attempt.invocation, attempt.attempt);
-            let opened = shared.options.secret_headers.open(&mut attempt.journal);
+            let tails = attempt.large_values.values_mut().map(|it| &mut it.tail);
+            let entries = attempt.journal.iter_mut().chain(tails);
+            let opened = shared.options.secret_headers.open(entries);
             let error = if opened.is_ok() {
                 let run = attempt::run(&shared, claim, attempt, effects.clone(), messages, token);
                 // Report a panic as a failure. Otherwise the leader would wait forever.

@@ -438,7 +438,11 @@ impl PartitionClient {
             entries: change
                 .entries
                 .into_iter()
-                .map(|(key, value)| state::StateEntry { key, value })
+                .map(|(key, value)| state::StateEntry {
+                    key,
+                    value,
+                    shared_value: None,
+                })
                 .collect(),
             version: change.version,
             service_kind: match change.service_kind {

@@ -108,6 +108,7 @@ impl PartitionClient {
     pub async fn change_entry(&self, change: EntryChange) -> Result<EntryOutcome, RouteError> {
         let partition = self.partition_of_key(&change.key);
         let command = Kind::MutateEntry(Box::new(state::MutateEntry {
+            shared_value: None,
             service: change.service,
             key: change.key,
             service_kind: state::ServiceKind::from(change.service_kind) as i32,

@@ -72,17 +72,23 @@ impl PartitionClient {
         let journal = keys::rows_of(keys::Table::Journal, &id);
         let behind = keys::journal(&id, index.saturating_add(1))..keys::prefix_end(&journal);
         let wanted = NotificationId::Completion(completion);
-        let mut found = None;
-        self.for_each_row(partition, page_of(vec![behind]), |row| {
+        let request = ScanRequest {
+            omits_values: true,
+            ..page_of(vec![behind])
+        };
+        let mut key = None;
+        self.for_each_row(partition, request, |row| {
             let entry = decode_entry(partition, row.value)?;
             if Notification::decode(&entry).is_ok_and(|read| read.id == wanted) {
-                found = entry.output_payload();
+                key = Some(row.key);
                 return Ok(ControlFlow::Break(()));
             }
             Ok(ControlFlow::Continue(()))
         })
         .await?;
-        Ok(found)
+        let Some(key) = key else { return Ok(None) };
+        let entry = (self.row(partition, key).await?).map(|row| decode_entry(partition, row));
+        Ok(entry.transpose()?.and_then(|entry| entry.output_payload()))
     }
 
     /// The names and sizes of a key's state.

@@ -22,6 +22,8 @@ pub struct ScanRequest {
     pub statuses: Vec<Status>,
     /// Only invocations with a scope. A leader of an older version returns the others as well.
     pub scoped: bool,
+    /// Whether large values of journal entries, states and promises can be empty, which saves reading them.
+    pub omits_values: bool,
     /// Maximum number of rows of a page.
     pub rows_max: usize,
     /// Approximate size of a page.

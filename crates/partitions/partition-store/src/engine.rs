@@ -159,7 +159,12 @@ fn database(
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(4 << 20);
+    // Each flush adds to the manifest, and each snapshot contains all of it. RocksDB writes a new one when it has this size
+    // and twice the size that it needs.
+    options.set_max_manifest_file_size(128 << 10);
     options
+        .get_options_from_string("max_manifest_space_amp_pct=100")
+        .expect("the option is constant and supported by the linked RocksDB")
 }
 
 fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {

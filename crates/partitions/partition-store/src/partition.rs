@@ -180,25 +180,7 @@ impl PartitionStore {
     /// # Errors
     /// RocksDB cannot read it; see [`crate::is_corruption`].
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        {
-            let current = self.shared.current.lock();
-            if let Some(row) = current.active.get(key) {
-                return Ok(row.value.clone());
-            }
-            let frozen = current.frozen.as_ref();
-            if let Some(row) = frozen.and_then(|frozen| frozen.overlay.get(key)) {
-                return Ok(row.value.clone());
-            }
-            if !current.tables.contains(Tables::of(key)) {
-                return Ok(None);
-            }
-        }
-        let Some(family) = self.shared.family() else {
-            return Ok(None);
-        };
-        let value = self.shared.stores.db().get_pinned_cf(&family, key);
-        let value = value.map_err(|source| self.shared.error("read a row", source))?;
-        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+        self.shared.get(key)
     }
 
     /// As [`Self::get`], for a row that will soon be read again and changed. A small row stays in memory until the next spill.

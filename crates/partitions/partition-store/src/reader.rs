@@ -131,6 +131,14 @@ impl PartitionReader {
     }
 }
 
+/// Each read sees the latest state, also in the middle of a record. That suits rows that never change, such as the pieces of a
+/// value, and costs the processor nothing.
+impl Lookup for PartitionReader {
+    fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.shared.get(key)
+    }
+}
+
 /// A range of rows of a partition after one record.
 pub struct Stretch<'a> {
     view: View<'a>,

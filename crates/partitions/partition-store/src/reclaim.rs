@@ -1,12 +1,19 @@
-//! Returns the space of deleted rows to a disk that is nearly full.
+//! Returns the space of deleted rows to the disk.
 //!
 //! Deleting a row frees nothing until the deletion is flushed and a compaction has rewritten the file with the row. RocksDB
-//! starts compactions only after many writes, which a node with a full disk does not accept. A compaction also needs space,
-//! because it deletes its old files last. Start at [`PartitionStores::reclaim`].
+//! starts compactions only after many writes. A node with a full disk accepts none, and a few deletions can stand for many
+//! large values. A compaction also needs space, because it deletes its old files last. Start at [`PartitionStores::reclaim`]
+//! and [`PartitionStores::reclaim_deleted_values`].
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
+use abide_state_machine::LEAF_BYTES_MAX;
+use abide_state_machine::keys::{self, Table};
 use abide_types::PartitionId;
+use bytes::Bytes;
 use rocksdb::{AsColumnFamilyRef, BottommostLevelCompaction, CompactOptions};
 
 use crate::stores::{PartitionStores, family_name};
@@ -25,6 +32,17 @@ const REWRITE_BLOBS: [Override; 2] = [
     ("blob_garbage_collection_age_cutoff", "1.0", "0.5"),
 ];
 
+/// The flush intervals between two searches for the space of deleted values.
+const SEARCH_FLUSHES: u32 = 10;
+
+/// The pieces of large values that were deleted since their space was last reclaimed.
+#[derive(Default)]
+pub(crate) struct DeletedPieces {
+    /// A partition without an entry may have deleted any number before the node started.
+    counts: BTreeMap<PartitionId, u64>,
+    searched_at: Option<Instant>,
+}
+
 impl PartitionStores {
     /// Tells the stores whether their disk is full. While it is, they flush their changes within seconds, so that
     /// [`Self::reclaim`] finds the deletions and the logs can be trimmed.
@@ -39,23 +57,61 @@ impl PartitionStores {
     /// Some partitions did not fit. The error is the space that the smallest of them needs.
     pub fn reclaim(&self, room: &dyn Fn() -> u64) -> Result<(), u64> {
         let _running = self.full_disk.reclaiming.lock();
-        let is_intact = |partition: &PartitionId| self.health(*partition).damage().is_none();
-        let names = (self.open_partitions().into_iter().filter(is_intact)).map(family_name);
+        let names = self.intact_partitions().map(family_name);
         let mut families: Vec<_> = names.filter_map(|it| self.db().cf_handle(&it)).collect();
         families.sort_by_cached_key(|family| self.step_bytes(family));
-        let results = families.iter().map(|it| self.reclaim_family(it, room));
+        let everything = Bytes::new()..Bytes::from_static(&[u8::MAX]);
+        let results = (families.iter()).map(|it| self.reclaim_family(it, &everything, room));
         results.filter_map(Result::err).min().map_or(Ok(()), Err)
+    }
+
+    /// Compacts the pieces of large values in each partition where the deleted ones can take a quarter of its space. Call it
+    /// every few seconds; it does its work once in ten flush intervals. Blocks.
+    pub fn reclaim_deleted_values(&self, room: &dyn Fn() -> u64, now: Instant) {
+        let _running = self.full_disk.reclaiming.lock();
+        let interval = SEARCH_FLUSHES * self.options().flush_interval;
+        if now < *self.deleted_pieces.lock().searched_at.get_or_insert(now) + interval {
+            return;
+        }
+        self.deleted_pieces.lock().searched_at = Some(now);
+        let pieces = keys::table_start(Table::Piece)..keys::table_end(Table::Piece);
+        for partition in self.intact_partitions() {
+            let Some(family) = self.db().cf_handle(&family_name(partition)) else {
+                continue;
+            };
+            let blobs = self.number(&family, "rocksdb.live-blob-file-size");
+            let all = blobs + self.number(&family, "rocksdb.live-sst-files-size");
+            let deleted = self.deleted_pieces.lock().counts.insert(partition, 0);
+            // The sizes of deleted pieces are unknown, because a deletion reads nothing.
+            let most = deleted.map_or(blobs, |count| blobs.min(count * LEAF_BYTES_MAX as u64));
+            if most <= all / 4 || self.reclaim_family(&family, &pieces, room).is_err() {
+                self.note_deleted_pieces(partition, deleted.unwrap_or(0));
+            }
+        }
+    }
+
+    /// Takes note of deletions that RocksDB has received.
+    pub(crate) fn note_deleted_pieces(&self, partition: PartitionId, count: u64) {
+        if let Some(known) = self.deleted_pieces.lock().counts.get_mut(&partition) {
+            *known += count;
+        }
+    }
+
+    fn intact_partitions(&self) -> impl Iterator<Item = PartitionId> {
+        let is_intact = |partition: &PartitionId| self.health(*partition).damage().is_none();
+        self.open_partitions().into_iter().filter(is_intact)
     }
 
     fn reclaim_family(
         &self,
         family: &impl AsColumnFamilyRef,
+        keys: &Range<Bytes>,
         room: &dyn Fn() -> u64,
     ) -> Result<(), u64> {
         let require = |bytes: u64| if bytes <= room() { Ok(()) } else { Err(bytes) };
         require(self.step_bytes(family))?;
         // This deletes the blob files without live values, and counts the garbage in the others.
-        self.compact_with(family, &SMALL_STEPS, &CompactOptions::default());
+        self.compact_with(family, keys, &SMALL_STEPS, &CompactOptions::default());
         let blobs = self.number(family, "rocksdb.live-blob-file-size");
         let garbage = self.number(family, "rocksdb.live-blob-file-garbage-size");
         if garbage <= blobs / 4 {
@@ -66,6 +122,7 @@ impl PartitionStores {
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         self.compact_with(
             family,
+            keys,
             &[&SMALL_STEPS[..], &REWRITE_BLOBS].concat(),
             &options,
         );
@@ -75,6 +132,7 @@ impl PartitionStores {
     fn compact_with(
         &self,
         family: &impl AsColumnFamilyRef,
+        keys: &Range<Bytes>,
         overrides: &[Override],
         options: &CompactOptions,
     ) {
@@ -84,8 +142,7 @@ impl PartitionStores {
             }
         };
         set(overrides.iter().map(|it| (it.0, it.1)).collect());
-        let everything = None::<&[u8]>;
-        (self.db()).compact_range_cf_opt(family, everything, everything, options);
+        (self.db()).compact_range_cf_opt(family, Some(&keys.start), Some(&keys.end), options);
         set(overrides.iter().map(|it| (it.0, it.2)).collect());
     }
 
@@ -119,6 +176,39 @@ mod tests {
             state.to_le_bytes()
         });
         words.collect()
+    }
+
+    #[test]
+    fn deleted_pieces_free_their_space_beside_rows_that_stay() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = StoreOptions::default();
+        let stores = PartitionStores::open(directory.path(), options).unwrap();
+        stores.allow_blobs();
+        let mut store = stores.partition(PartitionId(0)).unwrap();
+        let piece = |number| vec![Table::Piece as u8, number];
+        let values = || stores.property("rocksdb.live-blob-file-size").unwrap() / VALUE_BYTES;
+        let mut now = Instant::now();
+        let mut search = || {
+            stores.reclaim_deleted_values(&|| u64::MAX, now);
+            now += SEARCH_FLUSHES * options.flush_interval;
+        };
+        for number in 0..100 {
+            store.put(
+                vec![Table::State as u8, number],
+                value(number.into())[..3000].to_vec(),
+            );
+            store.put(piece(number), value(number.into()));
+        }
+        store.set_applied(Lsn(1));
+        store.flush().unwrap();
+        (0..2).for_each(|_| search());
+        (5..100).for_each(|number| store.delete(piece(number)));
+        store.set_applied(Lsn(2));
+        store.flush().unwrap();
+        assert_eq!(values(), 100);
+        search();
+        assert_eq!(values(), 5);
+        assert_eq!(store.get(&piece(4)).unwrap().unwrap(), value(4));
     }
 
     #[test]

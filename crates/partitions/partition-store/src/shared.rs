@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use abide_state_machine::StoreError;
+use abide_state_machine::keys::Table;
 use abide_types::{Epoch, Lsn, PartitionId};
+use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use rocksdb::{BoundColumnFamily, FlushOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 
@@ -23,6 +25,7 @@ const BLOB_WEIGHT: usize = 5;
 /// The state that the owner, its writer thread and its readers share.
 pub(crate) struct Shared {
     pub stores: Arc<PartitionStores>,
+    partition: PartitionId,
     family: String,
     replacement: String,
     pub health: Health,
@@ -94,6 +97,7 @@ impl Shared {
         }
         let (applied, history) = position.unwrap_or_default();
         Ok(Self {
+            partition,
             stores,
             family,
             replacement: replacement_name(partition),
@@ -113,6 +117,29 @@ impl Shared {
             unflushed_bytes: AtomicUsize::new(0),
             blobs: Mutex::default(),
         })
+    }
+
+    /// The latest value of `key`, also in the middle of a record.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        {
+            let current = self.current.lock();
+            if let Some(row) = current.active.get(key) {
+                return Ok(row.value.clone());
+            }
+            let frozen = current.frozen.as_ref();
+            if let Some(row) = frozen.and_then(|frozen| frozen.overlay.get(key)) {
+                return Ok(row.value.clone());
+            }
+            if !current.tables.contains(Tables::of(key)) {
+                return Ok(None);
+            }
+        }
+        let Some(family) = self.family() else {
+            return Ok(None);
+        };
+        let value = self.stores.db().get_pinned_cf(&family, key);
+        let value = value.map_err(|source| self.error("read a row", source))?;
+        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     /// The name of the column family that a load fills while the store keeps its rows.
@@ -189,7 +216,7 @@ impl Shared {
         let mut batch = WriteBatch::with_capacity_bytes(frozen.overlay.bytes());
         let applied = encode_applied(frozen.applied, frozen.history);
         batch.put_cf(&family, APPLIED_KEY, applied);
-        let mut large_bytes = 0;
+        let (mut large_bytes, mut deleted_pieces) = (0, 0);
         for (key, row) in frozen.overlay.iter() {
             if BLOB_BYTES_MIN <= row.bytes() && self.stores.allows_blobs() {
                 large_bytes += row.bytes();
@@ -200,7 +227,10 @@ impl Shared {
                 // skip the deletion, which scans would have to step over. The check uses bloom
                 // filters and not the disk.
                 None if row.below == Below::Unknown && !db.key_may_exist_cf(&family, key) => {}
-                None => batch.delete_cf(&family, key),
+                None => {
+                    deleted_pieces += u64::from(Tables::of(key) == Table::Piece as u8);
+                    batch.delete_cf(&family, key);
+                }
             }
         }
         self.blobs.lock().adjust(db, &family, 0 < large_bytes);
@@ -212,6 +242,7 @@ impl Shared {
         // The rows are sorted, so each is inserted into the memtable next to the previous one.
         options.set_memtable_insert_hint_per_batch(true);
         db.write_opt(batch, &options)?;
+        (self.stores).note_deleted_pieces(self.partition, deleted_pieces);
         let mut current = self.current.lock();
         current.frozen = None;
         current.spilled = frozen.applied;

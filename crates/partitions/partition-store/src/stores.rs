@@ -20,6 +20,7 @@ use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::full_disk::FullDisk;
 use crate::health::Health;
 use crate::layout::{APPLIED_KEY, decode_applied};
+use crate::reclaim::DeletedPieces;
 use crate::scrub::Scrubber;
 use crate::writers::Writers;
 
@@ -101,6 +102,7 @@ pub struct PartitionStores {
     overlays_bytes: AtomicUsize,
     allows_blobs: AtomicBool,
     pub(crate) full_disk: FullDisk,
+    pub(crate) deleted_pieces: Mutex<DeletedPieces>,
 }
 
 impl PartitionStores {
@@ -166,6 +168,7 @@ impl PartitionStores {
             overlays_bytes: AtomicUsize::new(0),
             allows_blobs: AtomicBool::new(false),
             full_disk: FullDisk::default(),
+            deleted_pieces: Mutex::default(),
         }))
     }
 

@@ -26,6 +26,7 @@ use crate::limits::ProcessorOptions;
 use crate::metrics::Metrics;
 use crate::snapshots::SnapshotRepository;
 use crate::status::Statuses;
+use crate::value_memory::ValueMemory;
 
 /// Ends the node for the given reason.
 pub type Fatal = Arc<dyn Fn(String) + Send + Sync>;
@@ -105,6 +106,7 @@ pub(crate) struct Context {
     pub(crate) figures: Arc<Figures>,
     pub(crate) statuses: Statuses,
     pub(crate) catch_ups: CatchUps,
+    pub(crate) value_memory: ValueMemory,
 }
 
 /// The number of threads that run partitions.

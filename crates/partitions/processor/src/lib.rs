@@ -30,6 +30,7 @@ mod salvage_requests;
 mod snapshots;
 mod status;
 mod store_writes;
+mod value_memory;
 
 pub use abide_log::SequencerLimits;
 pub use abide_partition_client::{PartitionClient as Router, api};

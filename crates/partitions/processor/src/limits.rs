@@ -59,6 +59,10 @@ pub struct ProcessorOptions {
     pub outbox_window_bytes_max: usize,
     /// After this time without an acknowledgement, they are sent again.
     pub outbox_resend_after: Duration,
+    /// The memory for large results that the clients of this node are reading.
+    pub client_results_bytes_max: usize,
+    /// The memory for large results on their way to other nodes and partitions.
+    pub peer_results_bytes_max: usize,
     /// The pause between two searches for expired state.
     pub cleanup_interval: Duration,
     /// The pause between two steps of such a search, and between two commands that delete expired invocations. Long enough
@@ -109,6 +113,8 @@ impl Default for ProcessorOptions {
             outbox_window_max: 4096,
             outbox_window_bytes_max: 256 << 10,
             outbox_resend_after: Duration::from_secs(1),
+            client_results_bytes_max: 256 << 20,
+            peer_results_bytes_max: 32 << 20,
             cleanup_interval: Duration::from_secs(3600),
             cleanup_step_interval: Duration::from_millis(100),
             cleanup_rows_max: 500,

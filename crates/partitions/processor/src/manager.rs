@@ -31,6 +31,7 @@ use crate::replica::{self, Replica};
 use crate::snapshots::SnapshotRepository;
 use crate::status::{PartitionStatus, Statuses};
 use crate::store_writes::may_block;
+use crate::value_memory::ValueMemory;
 
 /// What the partitions of a node need.
 pub struct Dependencies {
@@ -103,6 +104,7 @@ impl PartitionManager {
                 inbox,
                 load: Arc::default(),
                 catch_ups: CatchUps::new(threads(), &dependencies.options),
+                value_memory: ValueMemory::new(&dependencies.options),
                 options: dependencies.options,
                 snapshots: dependencies.archive,
                 disk_full: dependencies.disk_full,

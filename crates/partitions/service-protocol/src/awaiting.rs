@@ -322,6 +322,11 @@ impl Progress {
         self.nodes[0].state() != State::Pending
     }
 
+    /// The notifications that the tree names and that have not arrived.
+    pub fn awaited(&self) -> impl Iterator<Item = &NotificationId> {
+        self.waiting.keys()
+    }
+
     /// Whether the tree names this notification and it has not arrived.
     pub fn awaits(&self, id: &NotificationId) -> bool {
         self.waiting.contains_key(id)

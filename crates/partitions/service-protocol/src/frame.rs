@@ -203,9 +203,9 @@ pub fn put_entry(entry: &RawEntry, out: &mut BytesMut) {
     out.put_slice(&entry.payload);
 }
 
-/// Appends only the header of a stored entry, for callers that send the payload separately.
-pub fn put_entry_header(entry: &RawEntry, out: &mut BytesMut) {
-    put_header(entry.ty, entry.payload.len(), 0, out);
+/// Appends only the header of a stored entry, for callers that send its `length` bytes separately.
+pub fn put_entry_header(ty: u16, length: usize, out: &mut BytesMut) {
+    put_header(ty, length, 0, out);
 }
 
 /// The number of bytes that [`put_entry`] appends.

@@ -20,7 +20,7 @@ pub enum HeaderChange {
 
 impl RawEntry {
     /// Changes the headers of an input or a call. `change` receives their names and values. All other fields keep
-    /// their bytes, also those of later versions.
+    /// their bytes, also those of later versions. The payload can end in the middle of its value.
     pub fn change_headers(&mut self, mut change: impl FnMut(&str, &str) -> HeaderChange) {
         let number: u32 = match self.message_type() {
             Some(MessageType::Input) => 1,
@@ -30,11 +30,10 @@ impl RawEntry {
         };
         let payload = self.payload.clone();
         let mut changed: Option<Vec<u8>> = None;
-        let mut rest = &payload[..];
+        let (mut rest, mut end) = (&payload[..], 0);
         // Entries were validated before they were stored.
-        while let Some(start) = payload.len().checked_sub(rest.len())
-            && let Ok(Some(field)) = next_field(&mut rest)
-        {
+        while let Ok(Some(field)) = next_field(&mut rest) {
+            let start = std::mem::replace(&mut end, payload.len() - rest.len());
             let header = field.bytes.filter(|_| field.number == u64::from(number));
             let header = header.and_then(|bytes| proto::Header::decode(bytes).ok());
             let change = (header.as_ref()).map_or(HeaderChange::Keep, |header| {
@@ -42,7 +41,7 @@ impl RawEntry {
             });
             if change == HeaderChange::Keep {
                 if let Some(changed) = &mut changed {
-                    changed.extend_from_slice(&payload[start..payload.len() - rest.len()]);
+                    changed.extend_from_slice(&payload[start..end]);
                 }
                 continue;
             }
@@ -52,7 +51,8 @@ impl RawEntry {
                 prost::encoding::message::encode(number, &header, changed);
             }
         }
-        if let Some(changed) = changed {
+        if let Some(mut changed) = changed {
+            changed.extend_from_slice(&payload[end..]);
             self.payload = changed.into();
         }
     }

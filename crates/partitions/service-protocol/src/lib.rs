@@ -22,6 +22,7 @@ pub mod notification;
 mod payload;
 pub mod replay;
 pub mod scope;
+mod values;
 pub mod version;
 
 #[allow(missing_docs, reason = "generated; documented in the .proto file")]

@@ -40,6 +40,16 @@ impl NotificationId {
     }
 }
 
+impl From<NotificationId> for proto::notification::Id {
+    fn from(id: NotificationId) -> Self {
+        match id {
+            NotificationId::Completion(id) => Self::CompletionId(id),
+            NotificationId::Signal(index) => Self::SignalId(index),
+            NotificationId::NamedSignal(name) => Self::SignalName(name),
+        }
+    }
+}
+
 impl std::fmt::Display for NotificationId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -195,13 +205,9 @@ impl Notification {
     /// Encodes the notification with exactly one id and one result, which are present even if
     /// empty.
     pub fn into_entry(self) -> RawEntry {
-        use proto::notification::{Id, Result};
+        use proto::notification::Result;
         let message = proto::Notification {
-            id: Some(match self.id {
-                NotificationId::Completion(id) => Id::CompletionId(id),
-                NotificationId::Signal(index) => Id::SignalId(index),
-                NotificationId::NamedSignal(name) => Id::SignalName(name),
-            }),
+            id: Some(self.id.into()),
             result: Some(match self.result {
                 NotificationResult::Void => Result::Void(proto::Void {}),
                 NotificationResult::Value(content) => Result::Value(proto::Value { content }),

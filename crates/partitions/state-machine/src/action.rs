@@ -3,14 +3,15 @@
 
 use std::time::Duration;
 
-use abide_service_protocol::RawEntry;
 use abide_types::{
     AwakeableId, ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId,
     QueueId, Timestamp,
 };
 use bytes::Bytes;
 
+use crate::journal_rows::StoredEntry;
 use crate::lane::LaneId;
+use crate::outcomes::StoredOutcome;
 use crate::position::OutboxPosition;
 use crate::proto;
 
@@ -83,7 +84,7 @@ pub enum Action {
         /// Index in the journal.
         index: u32,
         /// The entry.
-        entry: RawEntry,
+        entry: StoredEntry,
     },
     /// A command was stored whose sender requested an acknowledgement.
     CommandAck {
@@ -109,7 +110,7 @@ pub enum Action {
         /// Its target.
         target: InvocationTarget,
         /// Its result.
-        outcome: proto::Outcome,
+        outcome: StoredOutcome,
         /// Its trace, if it has one.
         trace: Option<Box<proto::TraceContext>>,
         /// The id of the deployment to which it is pinned.
@@ -163,7 +164,7 @@ pub enum Action {
         to: PartitionId,
         /// Its position.
         position: OutboxPosition,
-        /// The encoded message.
+        /// Its row; see [`crate::whole_message`].
         message: Bytes,
     },
     /// Instances of a service have registered or were removed.
@@ -197,6 +198,8 @@ pub enum Reply {
     RestartOutcome(RestartOutcome),
     /// The result of a `ChangeSchedule`.
     ScheduleOutcome(ScheduleOutcome),
+    /// The record had no room for all rows of a long journal. The leader proposes this command again.
+    Repeat(Box<proto::command::Kind>),
 }
 
 /// The result of an `Invoke`.
@@ -216,7 +219,7 @@ pub struct Invoked {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Finished {
     /// The result.
-    pub outcome: proto::Outcome,
+    pub outcome: StoredOutcome,
     /// When the result is deleted.
     pub expires_at: Timestamp,
 }

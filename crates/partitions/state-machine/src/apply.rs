@@ -5,11 +5,14 @@
 //! current state changes nothing, because a replica cannot reject a record that a quorum has
 //! committed. The effects of single commands are in [`crate::lifecycle`], [`crate::journal`],
 //! [`crate::journal_commands`] and [`crate::operations`].
+//!
+//! Each replica applies a record, and does so again after a restart. A record that needs too much memory would therefore stop
+//! its partition for good. Since version 8, commands pass large values as references, and share [`JOURNAL_ROWS_MAX`].
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 
-use abide_types::{Feature, InvocationId, Lsn, PartitionId, Timestamp, partition_of};
+use abide_types::{Feature, InvocationId, Lsn, PartitionId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -17,11 +20,13 @@ use crate::action::{Action, Reply, Trouble};
 use crate::heads::Heads;
 use crate::indexed::Indexed;
 use crate::keys::{self, Table};
-use crate::position::OutboxPosition;
 use crate::proto::{self, command::Kind};
-use crate::store::{Counting, Store, StoreError};
+use crate::store::{Counting, Reads, Store, StoreError};
 use crate::term::{Term, VERSION};
 use crate::waits::Waits;
+
+/// The rows of journals that the commands of one record delete, search for callees or copy. Later records do the rest.
+pub const JOURNAL_ROWS_MAX: usize = 2048;
 
 /// Why a record could not be applied. The partition stops at this record; other partitions
 /// continue.
@@ -149,9 +154,10 @@ impl StateMachine {
         batch: proto::Batch,
     ) -> Result<Applied, ApplyError> {
         let failed = |source| ApplyError::Store { lsn, source };
-        let reads = &Cell::new(0);
+        let reads = &Reads::default();
         let store = &mut Counting { store, reads };
         let mut transaction = self.begin(store, reads, lsn, &batch).map_err(failed)?;
+        let is_bounded = transaction.has(Feature::BoundedRecords);
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in batch.commands {
             if let Some(Kind::AnnounceLeader(announce)) = &command.kind
@@ -169,6 +175,11 @@ impl StateMachine {
             replies.push(reply);
         }
         let expired = transaction.do_upkeep().map_err(failed)?;
+        transaction.deliver_local().map_err(failed)?;
+        debug_assert!(
+            !is_bounded || !reads.has_value.get(),
+            "record {lsn} has read a value that it only refers to"
+        );
         let (known, actions) = ((transaction.term, transaction.indexed), transaction.actions);
         self.term = Some(known);
         Ok(Applied {
@@ -191,7 +202,7 @@ impl StateMachine {
             at: at.0,
             ..proto::Batch::default()
         };
-        let reads = Cell::new(0);
+        let reads = Reads::default();
         let mut transaction = self.begin(store, &reads, lsn, &batch)?;
         // Above all numbers that the record has used, so that other partitions accept the new messages.
         transaction.next_index = 1 << 31;
@@ -202,7 +213,7 @@ impl StateMachine {
     fn begin<'a>(
         &'a mut self,
         store: &'a mut dyn Store,
-        reads: &'a Cell<u64>,
+        reads: &'a Reads,
         lsn: Lsn,
         batch: &proto::Batch,
     ) -> Result<Transaction<'a>, StoreError> {
@@ -220,6 +231,8 @@ impl StateMachine {
             store,
             reads,
             allowance: Allowance::default(),
+            journal_rows_left: JOURNAL_ROWS_MAX,
+            has_exceeded: false,
             lsn,
             at: Timestamp(batch.at),
             expiry: batch.expiry.map(Timestamp),
@@ -237,16 +250,20 @@ impl StateMachine {
 
 /// The application of one record.
 pub(crate) struct Transaction<'a> {
-    partition: PartitionId,
-    partitions: u16,
+    pub(crate) partition: PartitionId,
+    pub(crate) partitions: u16,
     pub(crate) term: Term,
     pub(crate) indexed: Indexed,
     pub(crate) waits: &'a mut Waits,
     pub(crate) heads: &'a mut Heads,
     pub(crate) store: &'a mut dyn Store,
-    /// The number of rows that were read from it.
-    pub(crate) reads: &'a Cell<u64>,
+    /// What was read from it.
+    pub(crate) reads: &'a Reads,
     pub(crate) allowance: Allowance,
+    /// What is left of [`JOURNAL_ROWS_MAX`].
+    journal_rows_left: usize,
+    /// Whether a restart has exceeded that limit.
+    has_exceeded: bool,
     pub(crate) lsn: Lsn,
     pub(crate) at: Timestamp,
     expiry: Option<Timestamp>,
@@ -263,7 +280,7 @@ pub(crate) struct Transaction<'a> {
     pub(crate) actions: Vec<Action>,
     /// Messages to this partition. They are delivered after the command that sent them, so that no
     /// command sees the partial effects of another.
-    local: VecDeque<proto::Message>,
+    pub(crate) local: VecDeque<proto::Message>,
 }
 
 impl Transaction<'_> {
@@ -273,9 +290,9 @@ impl Transaction<'_> {
             Some(Kind::Operate(operate)) => return self.operate(operate),
             Some(Kind::Move(order)) => return self.move_to(order).map(Reply::OperateOutcome),
             Some(Kind::MutateEntry(change)) => {
-                return self.mutate_entry(&change).map(Reply::OperateOutcome);
+                return self.mutate_entry(*change).map(Reply::OperateOutcome);
             }
-            Some(Kind::RestartAsNew(restart)) => return self.restart_as_new(&restart),
+            Some(Kind::RestartAsNew(restart)) => return self.restart_as_new(restart),
             Some(Kind::ChangeSchedule(change)) => return self.change_schedule(*change),
             Some(Kind::StepSchedule(step)) => self.step_schedule(*step)?,
             Some(Kind::ChangeInstances(change)) => self.change_instances(*change)?,
@@ -283,7 +300,7 @@ impl Transaction<'_> {
             Some(Kind::FireTimer(fire)) => self.fire_timer(&fire.key)?,
             Some(Kind::Signal(signal)) => self.signal(signal)?,
             Some(Kind::Delivery(delivery)) => self.delivery(delivery)?,
-            Some(Kind::OutboxAcked(acked)) => self.outbox_acked(&acked),
+            Some(Kind::OutboxAcked(acked)) => self.outbox_acked(&acked)?,
             Some(Kind::Pause(pause)) => self.pause_by(pause)?,
             Some(Kind::Fail(fail)) => self.fail_by(fail)?,
             Some(Kind::Defer(defer)) => self.defer(*defer)?,
@@ -313,6 +330,30 @@ impl Transaction<'_> {
         feature.is_in(self.term.version)
     }
 
+    /// Lets `work` use the rows of journals that this record has left.
+    pub(crate) fn with_journal_rows<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self, &mut usize) -> T,
+    ) -> T {
+        if !self.has(Feature::BoundedRecords) {
+            return work(self, &mut { usize::MAX });
+        }
+        let mut rows = std::mem::take(&mut self.journal_rows_left);
+        let result = work(self, &mut rows);
+        self.journal_rows_left = rows;
+        result
+    }
+
+    /// Whether the record has room for work on `rows` rows that cannot be divided. One command may exceed the limit.
+    pub(crate) fn claim_journal_rows(&mut self, rows: usize) -> bool {
+        let fits = self.with_journal_rows(|_, left| {
+            let fits = rows <= *left;
+            *left = left.saturating_sub(rows);
+            fits
+        });
+        fits || !std::mem::replace(&mut self.has_exceeded, true)
+    }
+
     /// The time by which retention is measured. Earlier than `at` while the clock is in doubt.
     pub(crate) fn expiry(&self) -> Timestamp {
         self.expiry
@@ -339,86 +380,5 @@ impl Transaction<'_> {
     pub(crate) fn incarnation(&mut self) -> u64 {
         let (lsn, _) = self.unique();
         self.term.incarnation(lsn)
-    }
-
-    /// Sends `message` to the partition that owns `to`: directly if it is this one, otherwise
-    /// through the outbox.
-    pub(crate) fn send(&mut self, to: &InvocationId, message: proto::message::Kind) {
-        let message = proto::Message {
-            kind: Some(message),
-        };
-        let partition = partition_of(to.partition_key(), self.partitions);
-        if partition == self.partition {
-            self.local.push_back(message);
-            return;
-        }
-        let (lsn, index) = self.unique();
-        let position = OutboxPosition {
-            // Receivers ignore positions that are not above the last one. After a recovery of the
-            // log, only the term is.
-            term: self.term.number,
-            lsn: lsn.0,
-            index,
-        };
-        let message = Bytes::from(message.encode_to_vec());
-        self.store
-            .put(keys::outbox(partition, position), message.clone());
-        self.actions.push(Action::Send {
-            to: partition,
-            position,
-            message,
-        });
-    }
-
-    fn deliver_local(&mut self) -> Result<(), StoreError> {
-        while let Some(message) = self.local.pop_front() {
-            self.message(message)?;
-        }
-        Ok(())
-    }
-
-    fn message(&mut self, message: proto::Message) -> Result<(), StoreError> {
-        use proto::message::Kind;
-        match message.kind {
-            Some(Kind::Invoke(invoke)) => self.invoke(invoke).map(drop),
-            Some(Kind::Signal(signal)) => self.signal(signal),
-            Some(Kind::Response(response)) => self.response(response),
-            Some(Kind::Attach(attach)) => self.attach(attach),
-            Some(Kind::Operate(operate)) => self.operate(operate).map(drop),
-            None => Ok(()),
-        }
-    }
-
-    /// Processes a message of another partition exactly once, even if it is delivered repeatedly.
-    fn delivery(&mut self, delivery: proto::Delivery) -> Result<(), StoreError> {
-        let Ok(from) = u16::try_from(delivery.from_partition) else {
-            return Ok(());
-        };
-        let from = PartitionId(from);
-        let position = OutboxPosition::from(delivery.position.unwrap_or_default());
-        let key = keys::inbound(from);
-        let last = self
-            .store
-            .get(&key)?
-            .and_then(|value| OutboxPosition::from_bytes(&value));
-        if last.is_none_or(|last| last < position) {
-            self.store.put(key, position.to_bytes());
-            if let Some(message) = delivery.message {
-                self.message(message)?;
-            }
-        }
-        self.actions
-            .push(Action::AckDelivery { to: from, position });
-        Ok(())
-    }
-
-    fn outbox_acked(&mut self, acked: &proto::OutboxAcked) {
-        let Ok(to) = u16::try_from(acked.to_partition) else {
-            return;
-        };
-        for position in &acked.positions {
-            let position = OutboxPosition::from(*position);
-            self.store.delete(keys::outbox(PartitionId(to), position));
-        }
     }
 }

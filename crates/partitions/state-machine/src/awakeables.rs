@@ -13,12 +13,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use abide_service_protocol::{MessageType, Notification, NotificationId, RawEntry};
+use abide_service_protocol::{MessageType, Notification, NotificationId};
 use abide_types::{AwakeableId, InvocationId, RunTag};
 use bytes::Bytes;
 
 use crate::apply::Transaction;
 use crate::convert::signal_result;
+use crate::journal_rows::StoredEntry;
 use crate::keys;
 use crate::proto::{self, Invocation, ServiceKind, Status};
 use crate::repeats::remember_request;
@@ -137,7 +138,7 @@ pub(crate) struct Answers {
 /// step runs again, and the old answer must not preempt the new one. The journal shows neither when an awakeable was created,
 /// nor what a run has sent. For example, the journal "run, run, answer, output" fits both cases for a restart between its runs.
 pub(crate) fn answers_to_copy(
-    journal: &[RawEntry],
+    journal: &[StoredEntry],
     length: usize,
     (invocation, run): (InvocationId, RunTag),
 ) -> Answers {
@@ -152,8 +153,8 @@ pub(crate) fn answers_to_copy(
         return answers;
     }
     let mentions = first_mentions(journal, length, awakeable(0));
-    let last_command = journal.iter().rposition(RawEntry::is_command);
-    let has_copied_run = journal.iter().take(length).any(is_run);
+    let last_command = journal.iter().rposition(|it| it.rest.is_command());
+    let has_copied_run = journal.iter().take(length).any(is_opaque);
     let repeated_run = first_repeated_run(journal, length);
     for (position, signal) in later {
         let precedes = |other: Option<usize>| other.is_some_and(|other| other < position);
@@ -172,7 +173,7 @@ pub(crate) fn answers_to_copy(
 }
 
 /// The position and the index of the first answer to each awakeable, unless it is among the first `length` entries.
-fn first_answers(journal: &[RawEntry], length: usize) -> Vec<(usize, u32)> {
+fn first_answers(journal: &[StoredEntry], length: usize) -> Vec<(usize, u32)> {
     let mut answered = BTreeSet::new();
     let answers = journal.iter().enumerate().filter_map(|(position, entry)| {
         let signal = notification(entry, MessageType::Signal)?.id.awakeable()?;
@@ -184,7 +185,7 @@ fn first_answers(journal: &[RawEntry], length: usize) -> Vec<(usize, u32)> {
 /// The first entry that contains the id of each awakeable with the same owner as `example`. Of the entries from `length` on,
 /// only commands count that can pass the id on again.
 fn first_mentions(
-    journal: &[RawEntry],
+    journal: &[StoredEntry],
     length: usize,
     example: AwakeableId,
 ) -> BTreeMap<u32, usize> {
@@ -193,6 +194,7 @@ fn first_mentions(
     let start = &example.as_bytes()[..example.len() - 7];
     let mut mentions = BTreeMap::new();
     for (position, entry) in journal.iter().enumerate() {
+        let entry = &entry.rest;
         let passes_on = entry.is_command() && entry.ty != MessageType::Output.code();
         if length <= position && !passes_on {
             continue;
@@ -207,22 +209,30 @@ fn first_mentions(
 }
 
 /// The position of the first run from `length` on that has not failed.
-fn first_repeated_run(journal: &[RawEntry], length: usize) -> Option<usize> {
+fn first_repeated_run(journal: &[StoredEntry], length: usize) -> Option<usize> {
     let results = journal.iter().skip(length);
     let failed: BTreeSet<NotificationId> = results
         .filter_map(|entry| notification(entry, MessageType::RunCompletion))
         .filter_map(|result| result.is_failure().then_some(result.id))
         .collect();
-    let has_failed = |run: &RawEntry| {
-        (run.result_completion()).is_some_and(|id| failed.contains(&NotificationId::Completion(id)))
+    let has_failed = |run: &StoredEntry| {
+        let completion = run.outline().result_completion();
+        completion.is_some_and(|id| failed.contains(&NotificationId::Completion(id)))
     };
-    (length..journal.len()).find(|at| is_run(&journal[*at]) && !has_failed(&journal[*at]))
+    (length..journal.len()).find(|at| is_opaque(&journal[*at]) && !has_failed(&journal[*at]))
 }
 
-fn is_run(entry: &RawEntry) -> bool {
-    entry.ty == MessageType::Run.code()
+/// Whether a command can have passed on an id that its row does not show. A command with a large value counts like a run,
+/// because a restart does not read values.
+fn is_opaque(entry: &StoredEntry) -> bool {
+    use MessageType::{GetEagerState, GetEagerStateKeys, Input, Output, Run};
+    match entry.rest.message_type() {
+        Some(Run) => true,
+        Some(Input | Output | GetEagerState | GetEagerStateKeys) => false,
+        _ => entry.rest.is_command() && entry.shared.is_some(),
+    }
 }
 
-fn notification(entry: &RawEntry, ty: MessageType) -> Option<Notification> {
-    (entry.ty == ty.code()).then(|| Notification::decode(entry).ok())?
+fn notification(entry: &StoredEntry, ty: MessageType) -> Option<Notification> {
+    (entry.rest.ty == ty.code()).then(|| Notification::decode(&entry.outline()).ok())?
 }

@@ -7,12 +7,14 @@
 //! calls a refund, or a trip calls a refund because its booking was cancelled. Their rows record this, and a bulk
 //! cancellation spares them, also if a caller passes it on. A kill ends them like all others.
 
-use abide_service_protocol::Notification;
-use abide_types::{Feature, InvocationId};
+use abide_service_protocol::{MessageType, Notification, NotificationResult, RawEntry};
+use abide_types::{Feature, InvocationId, Timestamp};
 use bytes::Bytes;
 
 use crate::action::OperateOutcome;
 use crate::apply::Transaction;
+use crate::journal_rows::{later_rows, visit_journal};
+use crate::keys::{TimerKey, TimerKind};
 use crate::lifecycle::is_forgotten;
 use crate::proto::{self, Interruption, Invocation, Operation, Status};
 use crate::repeats::{has_request, remember_request};
@@ -172,7 +174,51 @@ impl Transaction<'_> {
         if self.has_not_started(&invocation, waits) {
             disable_retention(&mut invocation);
         }
-        for callee in self.callees(id, &invocation)? {
+        // The first entry is the input.
+        invocation.next_callee = 1;
+        self.continue_kill(id, &mut invocation, self.at)?;
+        if self.has(Feature::Compensations) {
+            invocation.set_interruption(Interruption::ById);
+        }
+        self.complete(id, invocation, proto::Outcome::failed(409, "killed"))?;
+        Ok(OperateOutcome::Done)
+    }
+
+    /// Kills as many callees as the record has room for, and leaves the others to a timer. The caller saves the invocation.
+    pub(crate) fn continue_kill(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        killed_at: Timestamp,
+    ) -> Result<(), StoreError> {
+        self.with_journal_rows(|this, rows| this.kill_callees(id, invocation, rows))?;
+        if 0 < invocation.next_callee {
+            self.arm_timer(kill_timer(id, killed_at), invocation);
+        }
+        Ok(())
+    }
+
+    /// Kills the callees in the next `rows` rows of a killed invocation's journal. The caller saves the invocation.
+    pub(crate) fn kill_callees(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        rows: &mut usize,
+    ) -> Result<(), StoreError> {
+        let (from, later) = (invocation.next_callee, later_rows(invocation));
+        if from == 0 || *rows == 0 {
+            return Ok(());
+        }
+        let first_row = from.max(later.start);
+        let count = (first_row..later.end).len().min(*rows);
+        let to = first_row + count as u32;
+        *rows -= count.max(1);
+        invocation.next_callee = if to < later.end { to } else { 0 };
+        let mut callees = Vec::new();
+        visit_journal(self.store, id, invocation, from..to, &mut |entry| {
+            callees.extend(callee_in(&entry.rest));
+        })?;
+        for callee in callees {
             let kill = proto::Operate {
                 id: Bytes::from(callee),
                 operation: Operation::Kill as i32,
@@ -184,11 +230,26 @@ impl Transaction<'_> {
             };
             self.send(&callee, proto::message::Kind::Operate(kill));
         }
-        if self.has(Feature::Compensations) {
-            invocation.set_interruption(Interruption::ById);
-        }
-        self.complete(id, invocation, proto::Outcome::failed(409, "killed"))?;
-        Ok(OperateOutcome::Done)
+        Ok(())
+    }
+}
+
+/// The timer that continues the kill of an invocation.
+pub(crate) fn kill_timer(id: &InvocationId, killed_at: Timestamp) -> TimerKey {
+    TimerKey {
+        due: killed_at,
+        kind: TimerKind::Kill,
+        invocation: *id,
+        completion_id: 0,
+    }
+}
+
+/// The invocation that an entry names as the callee of a call.
+fn callee_in(entry: &RawEntry) -> Option<InvocationId> {
+    let is_id = entry.ty == MessageType::CallInvocationIdCompletion.code();
+    match is_id.then(|| Notification::decode(entry))?.ok()?.result {
+        NotificationResult::InvocationId(text) => text.parse().ok(),
+        _ => None,
     }
 }
 

@@ -2,9 +2,12 @@
 //!
 //! A row costs more than its bytes, so a *page* has the ids of many invocations: those of one [tally](crate::history) that
 //! expire in the same second. An id stays on its page if the invocation is deleted earlier, so each is checked when it is due.
+//!
+//! The pages of a tally link to each other in the order of their completions, so that a new leader finds the latest
+//! invocations. An invocation whose journal expires first is on a second page for that time, which is outside of this order.
 //! Start at [`Transaction::enqueue`] and [`Transaction::expire_due`].
 
-use abide_types::{InvocationId, Timestamp};
+use abide_types::{Feature, InvocationId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -45,14 +48,42 @@ pub(crate) fn decode_page(key: &[u8], row: Bytes) -> Result<ExpiryPage, StoreErr
 }
 
 impl Transaction<'_> {
-    /// Adds a completed invocation to the pages of its tally, for the time when its next rows expire. The caller saves the tally.
+    /// Adds a completed invocation to the pages of its tally, for the times when its rows expire. The caller saves the tally.
     pub(crate) fn enqueue(
         &mut self,
         id: &InvocationId,
         invocation: &Invocation,
         (tally_id, tally): (TallyId, &mut Tally),
     ) -> Result<(), StoreError> {
-        let (due, previous) = (page_time(purge_at(invocation)), tally.last);
+        let mut due = page_time(purge_at(invocation));
+        let last_due = page_time(expires_at(invocation));
+        if due < last_due && self.has(Feature::BoundedHistory) {
+            let hash = !tally_id.hash;
+            let pages = (TallyId { hash, ..tally_id }, tally.last_journals);
+            let first = ExpiryPage {
+                is_for_journals: true,
+                ..ExpiryPage::default()
+            };
+            tally.last_journals = Some(self.add_to_page(id, invocation, due, pages, first)?);
+            due = last_due;
+        }
+        let first = ExpiryPage {
+            previous: tally.last,
+            ..ExpiryPage::default()
+        };
+        tally.last = Some(self.add_to_page(id, invocation, due, (tally_id, tally.last), first)?);
+        Ok(())
+    }
+
+    /// Adds an invocation to the page `previous` or to a later one, and returns that page. A new page begins as `first`.
+    fn add_to_page(
+        &mut self,
+        id: &InvocationId,
+        invocation: &Invocation,
+        due: u64,
+        (tally_id, previous): (TallyId, Option<PageLink>),
+        first: ExpiryPage,
+    ) -> Result<PageLink, StoreError> {
         let mut link = PageLink {
             due,
             number: previous.map_or(0, |last| last.number.wrapping_add((last.due != due).into())),
@@ -60,9 +91,9 @@ impl Transaction<'_> {
                 .map_or(0, |last| last.created_until)
                 .max(invocation.created_at),
         };
-        let mut addition = ExpiryPage {
-            previous: None,
+        let addition = ExpiryPage {
             ids: vec![Bytes::from(id)],
+            ..ExpiryPage::default()
         };
         loop {
             let key = keys::expiry(tally_id, &link);
@@ -77,14 +108,14 @@ impl Transaction<'_> {
                         .put(key, [&page[..], &addition.encode_to_vec()].concat().into());
                 }
                 None => {
-                    addition.previous = previous;
+                    let ids = addition.ids;
                     self.heads.expiry.note(&key);
-                    break self.store.create(key, addition.encode_to_vec().into());
+                    break (self.store)
+                        .create(key, ExpiryPage { ids, ..first }.encode_to_vec().into());
                 }
             }
         }
-        tally.last = Some(link);
-        Ok(())
+        Ok(link)
     }
 
     /// Deletes up to `rows` rows that have expired. Returns the number of deleted invocations.
@@ -99,7 +130,7 @@ impl Transaction<'_> {
             );
             while let Some(id) = page.ids.last().filter(|_| 0 < rows) {
                 let step = match InvocationId::from_bytes(id) {
-                    Some(id) => self.expire(&id, due, &mut rows)?,
+                    Some(id) => self.expire(&id, due, page.is_for_journals, &mut rows)?,
                     None => {
                         return Err(StoreError::contradiction(
                             "decode expiring invocations",
@@ -125,6 +156,7 @@ impl Transaction<'_> {
         &mut self,
         id: &InvocationId,
         due: u64,
+        is_for_journals: bool,
         rows: &mut usize,
     ) -> Result<Step, StoreError> {
         match self
@@ -144,7 +176,9 @@ impl Transaction<'_> {
                 if 0 < row.journal_length {
                     return Ok(Step::Unfinished);
                 }
-                self.enqueue_again(id, &row)?;
+                if !is_for_journals {
+                    self.enqueue_again(id, &row)?;
+                }
                 Ok(Step::Passed)
             }
             // It was deleted earlier. Another invocation with its id is on another page.

@@ -4,6 +4,9 @@
 //! failed for the same cause. A retention has a thousand such times. The tally also points to the pages on which its
 //! invocations wait for their [expiry](crate::expiry), the latest first.
 //!
+//! Messages can contain names, which would give each failure a cause of its own. A handler therefore has at most
+//! [`CAUSES_MAX`] causes for each time, and one more tally counts its other failures.
+//!
 //! Invocations of earlier versions are added in the order of their ids, some with each record. Start at
 //! [`Transaction::index_completion`] and [`Transaction::index_earlier`].
 
@@ -20,28 +23,37 @@ use crate::cause::cause_of;
 use crate::indexed::Indexed;
 use crate::keys::{self, Table, TallyId};
 use crate::lifecycle::{counted_until, decode_row, listed_status};
-use crate::proto::{Failures, Invocation, Status, Tally};
+use crate::proto::{Failures, Invocation, Status, Tally, TallyKind};
 use crate::store::StoreError;
 
 /// One record reads at most this many bytes of earlier invocations, which contain their results.
 const EARLIER_BYTES_MAX: usize = 1 << 20;
+
+/// The causes of one handler's failures that are counted apart.
+pub const CAUSES_MAX: usize = 32;
 
 impl TallyId {
     pub(crate) fn of(row: &Invocation, trouble: Option<&Trouble>) -> Self {
         let until = listed_status(row).map_or(Timestamp(0), |_| counted_until(row));
         let service = row.target.as_ref().map_or("", |target| &target.service);
         let mut group = [&until.0.to_be_bytes(), service.as_bytes()].concat();
-        if let Some(trouble) = trouble
-            && let Some((code, message)) = &trouble.failure
-        {
-            let (handler, cause) = (&trouble.handler, cause_of(message));
-            let deployment = trouble.deployment.map_or(0, |id| id.0);
-            group.extend(format!("\n{handler}\n{deployment}\n{code}\n{cause}").bytes());
-        }
-        Self {
-            until,
-            hash: xxh3_128(&group),
-        }
+        let Some((trouble, (code, message))) =
+            trouble.and_then(|it| Some((it, it.failure.as_ref()?)))
+        else {
+            let hash = xxh3_128(&group);
+            return Self { until, hash };
+        };
+        group.extend(format!("\n{}", trouble.handler).bytes());
+        // The tallies of a handler are neighbours, so that a scan can count them.
+        let of_handler = xxh3_128(&group) << 64;
+        let deployment = trouble.deployment.map_or(0, |id| id.0);
+        group.extend(format!("\n{deployment}\n{code}\n{}", cause_of(message)).bytes());
+        let hash = match row.tally_kind() {
+            TallyKind::Unlimited => xxh3_128(&group),
+            TallyKind::OwnCause => of_handler | xxh3_128(&group) >> 64,
+            TallyKind::OtherCauses => of_handler,
+        };
+        Self { until, hash }
     }
 }
 
@@ -138,6 +150,27 @@ impl Transaction<'_> {
         self.count(id, row)
     }
 
+    /// Decides whether the failure of an invocation that has just completed is counted with its own cause.
+    pub(crate) fn choose_tally(&self, row: &mut Invocation) -> Result<(), StoreError> {
+        let Some(trouble) = Trouble::of(row).filter(|_| self.has(Feature::BoundedHistory)) else {
+            return Ok(());
+        };
+        row.set_tally_kind(TallyKind::OwnCause);
+        let own = keys::tally(TallyId::of(row, Some(&trouble)));
+        if self.store.get(&own)?.is_some() {
+            return Ok(());
+        }
+        let (of_handler, mut causes) = (&own[..own.len() - size_of::<u64>()], 0);
+        (self.store).scan(of_handler, &keys::prefix_end(of_handler), &mut |_, _| {
+            causes += 1;
+            ControlFlow::Continue(())
+        })?;
+        if CAUSES_MAX <= causes {
+            row.set_tally_kind(TallyKind::OtherCauses);
+        }
+        Ok(())
+    }
+
     /// Adds a completed invocation to its tally.
     pub(crate) fn count(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
         if !self.indexed.contains(id) {
@@ -148,6 +181,7 @@ impl Transaction<'_> {
         let mut tally = self.load_tally(tally_id)?.unwrap_or_else(|| Tally {
             service: (row.target.as_ref()).map_or_else(String::new, |it| it.service.clone()),
             failures: trouble.as_ref().map(Failures::of),
+            has_other_causes: trouble.is_some() && row.tally_kind() == TallyKind::OtherCauses,
             ..Tally::default()
         });
         tally.count += 1;
@@ -173,7 +207,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Lets a counted invocation whose journal has expired wait for the expiry of the rest.
+    /// Lets an invocation that version 7 has counted wait for the expiry of the rest, after its journal has expired.
     pub(crate) fn enqueue_again(
         &mut self,
         id: &InvocationId,

@@ -15,13 +15,15 @@ use bytes::Bytes;
 
 use crate::awakeables::restart_key;
 use crate::backlog::read_lanes;
+use crate::cancellation::kill_timer;
 use crate::events::EVENTS_MAX;
 use crate::journal_commands::object;
-use crate::journal_rows::{journal_rows, read_journal};
+use crate::journal_rows::{StoredEntry, journal_rows, read_journal};
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::lifecycle::{decode_row, exclusive_object};
 use crate::mutations::Waiting;
 use crate::names::{NAMES_COMPLETE, lacks_name, names_of};
+use crate::notification_index;
 use crate::proto::{Interruption, Invocation, Promise, Schedule, Status, Timer};
 use crate::store::{Store, StoreError};
 
@@ -53,7 +55,8 @@ use ensure;
 /// - No command is completed twice. Each sleep is completed or has a timer. A suspended handler lacks what it awaits.
 /// - A lock belongs to a started and unfinished invocation of its object, and each such invocation holds its lock.
 /// - Each entry of an inbox waits for a holder, and each inboxed invocation has an entry.
-/// - Delayed invocations and schedules have one timer, for their time.
+/// - Delayed invocations and schedules have one timer, for their time. A kill that has not reached all callees has one too.
+/// - The index of notifications agrees with the journals.
 /// - No handler waits for a completed promise.
 /// - Answers reach exactly the restarts that use the awakeables of an earlier run.
 /// - An unfinished invocation that an operator has interrupted has its cancellation.
@@ -116,6 +119,11 @@ impl Check<'_> {
         ensure!(
             awaited == expected,
             "there are rows of waiters for {awaited:?} instead of {expected:?}"
+        );
+        let indexed = self.owners(Table::Notification)?;
+        ensure!(
+            indexed.is_subset(&self.ids(|row| 0 < row.indexed_from)),
+            "some of the notifications of {indexed:?} belong to no long journal"
         );
         for (id, row) in &self.invocations {
             let is_consistent = match row.status() {
@@ -230,6 +238,8 @@ impl Check<'_> {
     /// Checks the journal of an unfinished invocation.
     fn journal(&self, id: &InvocationId, row: &Invocation) -> Result<(), CheckError> {
         let journal = read_journal(self.store, id, row)?;
+        self.notification_index(id, row, &journal)?;
+        let journal: Vec<_> = journal.iter().map(StoredEntry::outline).collect();
         ensure!(
             journal.len() == row.journal_length as usize,
             "the journal of {id} has {} entries instead of {}",
@@ -279,6 +289,29 @@ impl Check<'_> {
                 );
             }
         }
+        Ok(())
+    }
+
+    fn notification_index(
+        &self,
+        id: &InvocationId,
+        row: &Invocation,
+        journal: &[StoredEntry],
+    ) -> Result<(), CheckError> {
+        if row.indexed_from == 0 {
+            return Ok(());
+        }
+        let indexed = (0..).zip(journal).skip(row.indexed_from as usize);
+        let expected = indexed.filter_map(|(at, entry)| notification_index::row_of(id, at, entry));
+        let (prefix, mut found) = (keys::rows_of(Table::Notification, id), BTreeMap::new());
+        (self.store).scan(&prefix, &keys::prefix_end(&prefix), &mut |key, value| {
+            found.insert(Bytes::copy_from_slice(key), value.clone());
+            ControlFlow::Continue(())
+        })?;
+        ensure!(
+            found == expected.collect(),
+            "the index of notifications differs from the journal of {id}"
+        );
         Ok(())
     }
 
@@ -372,12 +405,19 @@ impl Check<'_> {
                 );
                 expected.insert(timer);
             }
+            if 0 < row.next_callee {
+                let timer = keys::timer(&kill_timer(id, Timestamp(row.completed_at)));
+                ensure!(
+                    self.has_timer(&timer, id, row)?,
+                    "the kill of {id} has not reached all callees, and has no timer"
+                );
+            }
         }
         for key in self.timers.keys() {
             let timer = keys::parse_timer(key);
             let has_owner = timer.is_some_and(|timer| match timer.kind {
-                // A sleep can outlive its invocation. Its timer then fires without an effect.
-                TimerKind::Sleep => true,
+                // These can outlive their invocations, and then fire without an effect.
+                TimerKind::Sleep | TimerKind::Kill => true,
                 TimerKind::Start | TimerKind::Schedule => expected.contains(key),
                 TimerKind::Expire => {
                     let workflow = self.invocations.get(&timer.invocation);

@@ -1,16 +1,14 @@
 //! The notifications in a journal: passing them to running handlers, and resuming suspended ones.
 
-use abide_service_protocol::{
-    Await, MessageClass, MessageType, Notification, NotificationId, RawEntry,
-};
+use abide_service_protocol::{Await, MessageClass, Notification, NotificationId, RawEntry};
 use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 
 use crate::action::Action;
 use crate::apply::Transaction;
 use crate::cancellation::Origin;
-use crate::journal_rows::visit_journal;
-use crate::proto::{self, Invocation, Status};
+use crate::journal_rows::StoredEntry;
+use crate::proto::{self, Invocation, SharedValue, Status};
 use crate::repeats::remember_request;
 use crate::state_rows::StateValue;
 use crate::store::StoreError;
@@ -42,7 +40,27 @@ impl Transaction<'_> {
         entry: RawEntry,
         notification_id: NotificationId,
     ) -> Result<(), StoreError> {
-        let index = self.append(id, invocation, entry.ty, entry.payload.clone())?;
+        let (index, entry) = self.append(id, invocation, entry)?;
+        self.pass_on(id, invocation, index, entry, notification_id)
+    }
+
+    /// Like [`Self::notify`]. If the result is `shared`, the notification only tells whether it is a failure.
+    pub(crate) fn notify_shared(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        notification: Notification,
+        shared: Option<Box<SharedValue>>,
+    ) -> Result<(), StoreError> {
+        let Some(mut value) = shared else {
+            return self.notify(id, invocation, notification);
+        };
+        let notification_id = notification.id.clone();
+        let rest = notification.into_head(value.size);
+        value.offset = rest.payload.len() as u32;
+        let shared = Some(value);
+        let entry = StoredEntry { rest, shared };
+        let index = self.append_shared(id, invocation, &entry, &[])?;
         self.pass_on(id, invocation, index, entry, notification_id)
     }
 
@@ -54,32 +72,16 @@ impl Transaction<'_> {
         completion: u32,
         value: Option<StateValue>,
     ) -> Result<(), StoreError> {
-        let bytes = value
-            .clone()
-            .map(|it| it.into_bytes(self.store))
-            .transpose()?;
-        let notification = Notification::state(completion, bytes);
-        let Some(StateValue::Shared(value)) = value else {
-            return self.notify(id, invocation, notification);
+        let (inline, shared) = match value {
+            Some(StateValue::Shared(value)) => (Some(Bytes::new()), Some(Box::new(value))),
+            Some(StateValue::Inline(value)) => (Some(value), None),
+            None => (None, None),
         };
-        let entry = notification.into_entry();
-        // The value is the last field of the message.
-        let offset = entry.payload.len() - value.size as usize;
-        let rest = RawEntry {
-            ty: entry.ty,
-            payload: entry.payload.slice(..offset),
-        };
-        let value = proto::SharedValue {
-            offset: offset as u32,
-            ..value
-        };
-        let index = self.append_shared(id, invocation, rest, value, &[])?;
-        self.pass_on(
+        self.notify_shared(
             id,
             invocation,
-            index,
-            entry,
-            NotificationId::Completion(completion),
+            Notification::state(completion, inline),
+            shared,
         )
     }
 
@@ -88,7 +90,7 @@ impl Transaction<'_> {
         id: &InvocationId,
         invocation: &mut Invocation,
         index: u32,
-        entry: RawEntry,
+        entry: StoredEntry,
         notification_id: NotificationId,
     ) -> Result<(), StoreError> {
         match invocation.status() {
@@ -147,9 +149,7 @@ impl Transaction<'_> {
             return Ok(true);
         };
         if newest.is_none_or(|newest| wait.progress.awaits(newest)) {
-            visit_journal(self.store, id, invocation, wait.next, &mut |entry| {
-                wait.add(&entry)
-            })?;
+            wait.catch_up(self.store, id, invocation)?;
             if wait.has_ended() {
                 return Ok(true);
             }
@@ -250,28 +250,8 @@ impl Transaction<'_> {
             }
             (proto::SinkKind::Schedule, _) | (_, None) => return Ok(()),
         };
-        self.notify(&id, &mut invocation, notification)?;
+        self.notify_shared(&id, &mut invocation, notification, response.shared_outcome)?;
         self.save(&id, &mut invocation);
         Ok(())
-    }
-
-    /// The ids of all callees in the journal, in order.
-    pub(crate) fn callees(
-        &self,
-        id: &InvocationId,
-        invocation: &Invocation,
-    ) -> Result<Vec<InvocationId>, StoreError> {
-        let mut callees = Vec::new();
-        visit_journal(self.store, id, invocation, 0, &mut |entry| {
-            if entry.ty == MessageType::CallInvocationIdCompletion.code()
-                && let Ok(notification) = Notification::decode(&entry)
-                && let abide_service_protocol::NotificationResult::InvocationId(text) =
-                    notification.result
-                && let Ok(callee) = text.parse()
-            {
-                callees.push(callee);
-            }
-        })?;
-        Ok(callees)
     }
 }

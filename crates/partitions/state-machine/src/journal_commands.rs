@@ -18,8 +18,9 @@ use crate::action::Action;
 use crate::apply::Transaction;
 use crate::cancellation::calls_compensation;
 use crate::convert::outcome_to_stored;
+use crate::journal_rows::StoredEntry;
 use crate::keys::{self, TimerKey, TimerKind};
-use crate::lifecycle::read_outcome;
+use crate::outcomes::StoredOutcome;
 use crate::proto::{self, Interruption, Invocation, Sink, SinkKind, Status, attempt_effect};
 use crate::state_rows::StateValue;
 use crate::store::StoreError;
@@ -92,12 +93,8 @@ impl Transaction<'_> {
                     break;
                 }
                 Some(Kind::End(_)) => {
-                    // The invoker rejects an End without an Output.
-                    let outcome = read_outcome(self.store, &invocation)?.unwrap_or_else(|| {
-                        proto::Outcome::failed(500, "the handler ended without output")
-                    });
                     self.record_state_use(&invocation)?;
-                    return self.complete(&id, invocation, outcome);
+                    return self.complete_with_output(&id, invocation);
                 }
                 Some(Kind::ExpireState(used_before)) => {
                     self.expire_state_of(&id, &invocation, used_before)?;
@@ -112,6 +109,21 @@ impl Transaction<'_> {
         Ok(())
     }
 
+    fn complete_with_output(
+        &mut self,
+        id: &InvocationId,
+        mut invocation: Invocation,
+    ) -> Result<(), StoreError> {
+        match self.outcome_for_waiter(&mut invocation, |_, _| {})? {
+            Some(output) => self.complete_with(id, invocation, output),
+            // The invoker rejects an End without an Output.
+            None => {
+                let failure = proto::Outcome::failed(500, "the handler ended without output");
+                self.complete(id, invocation, failure)
+            }
+        }
+    }
+
     fn command_entry(
         &mut self,
         id: &InvocationId,
@@ -120,7 +132,7 @@ impl Transaction<'_> {
         callee: Option<proto::Callee>,
     ) -> Result<(), StoreError> {
         let entry = raw_entry(entry);
-        let index = self.append(id, invocation, entry.ty, entry.payload.clone())?;
+        let (index, _) = self.append(id, invocation, entry.clone())?;
         // The invoker decoded it before it was proposed. An entry that fails to decode is stored
         // without effect.
         if let Ok(command) = Command::decode(&entry) {
@@ -142,17 +154,23 @@ impl Transaction<'_> {
         entry: proto::Entry,
         sharing: proto::Sharing,
     ) -> Result<(), StoreError> {
-        let (entry, value) = (raw_entry(entry), sharing.value.unwrap_or_default());
-        let ty = entry.message_type();
+        let value = sharing.value.unwrap_or_default();
+        let entry = StoredEntry {
+            rest: raw_entry(entry),
+            shared: Some(Box::new(value.clone())),
+        };
         self.note_seen(sharing.seen);
-        self.append_shared(id, invocation, entry, value.clone(), &sharing.pieces)?;
-        match ty {
+        self.append_shared(id, invocation, &entry, &sharing.pieces)?;
+        match entry.rest.message_type() {
             Some(MessageType::SetState) => {
                 self.set_state(invocation, &sharing.name, Some(StateValue::Shared(value)))
             }
             Some(MessageType::Output) => {
-                let empty = outcome_to_stored(Outcome::Value(Bytes::new()));
-                self.set_outcome(invocation, empty, Some(value))
+                let output = StoredOutcome {
+                    inline: outcome_to_stored(Outcome::Value(Bytes::new())),
+                    shared: Some(Box::new(proto::SharedValue { offset: 0, ..value })),
+                };
+                self.refer_to_outcome(invocation, output)
             }
             _ => Ok(()),
         }
@@ -175,7 +193,7 @@ impl Transaction<'_> {
             | Command::Run { .. } => Ok(()),
             // The last output takes effect.
             Command::Output(outcome) => {
-                self.set_outcome(invocation, outcome_to_stored(outcome), None)
+                (self.set_outcome(invocation, outcome_to_stored(outcome))).map(drop)
             }
             Command::GetLazyState { key, completion } => {
                 let value = match object(invocation) {

@@ -85,6 +85,9 @@ pub enum Table {
     Garbage = 29,
     /// `owner(24) run(4) id(24)` → empty: the restarts that use the ids of awakeables of an earlier run. Since version 8.
     Restart = 35,
+    /// `id(24) hash(16) index(4)` → 1 for a failure, otherwise 0: the notifications of a long journal, by the hash of their
+    /// ids. Since version 8.
+    Notification = 36,
 }
 
 /// The purpose of a timer.
@@ -100,6 +103,8 @@ pub enum TimerKind {
     /// Lets the leader compute the next step of a schedule, whose id replaces that of the
     /// invocation. Since version 4.
     Schedule = 3,
+    /// Kills further callees of a killed invocation with a long journal. Since version 8.
+    Kill = 4,
 }
 
 /// The fields of a timer's key.
@@ -338,6 +343,14 @@ pub(crate) fn restart(owner: &InvocationId, run: RunTag, id: &InvocationId) -> B
         .into()
 }
 
+/// Key of [`Table::Notification`].
+pub(crate) fn notification(id: &InvocationId, hash: u128, index: u32) -> Bytes {
+    let mut key = with_id(Table::Notification, id, 16 + 4);
+    key.put_u128(hash);
+    key.put_u32(index);
+    key.freeze()
+}
+
 /// Prefix of the rows of a name in [`Table::Name`].
 pub fn named(name: &str) -> Bytes {
     let mut key = start(Table::Name, 8);
@@ -543,6 +556,7 @@ pub fn parse_timer(key: &[u8]) -> Option<TimerKey> {
             1 => TimerKind::Start,
             2 => TimerKind::Expire,
             3 => TimerKind::Schedule,
+            4 => TimerKind::Kill,
             _ => return None,
         },
         invocation: InvocationId::from_bytes(id)?,

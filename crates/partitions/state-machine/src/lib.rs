@@ -9,14 +9,16 @@
 //! - `backlog`: invoked invocations that wait on disk
 //! - `journal_rows`: how entries are stored
 //! - `journal`: notifications, and resuming suspended handlers
+//! - `waits`, `notification_index`: whether a suspended handler has what it awaits
 //! - `journal_commands`: the effects of each command of a handler
+//! - `outbox`: messages between invocations
 //! - `names`: the index by idempotency keys
 //! - `promises`: the promises of workflows
 //! - `operations`, `cancellation`, `restart`, `mutations`: the commands of operators
 //! - `awakeables`: how answers reach the restarts of an invocation
 //! - `object_state`: the state of objects and its limits
 //! - `state_rows`: how the entries of a state are stored
-//! - `values`, `sharing`: large values, which are stored once
+//! - `values`, `sharing`, `outcomes`: large values and results, which are stored once
 //! - `history`, `indexed`: the ids of unfinished invocations, and the counts of completed ones
 //! - `expiry`, `retention`: which completed invocations expire next, and their deletion
 //! - `upkeep`, `heads`: what each record deletes beside its commands
@@ -57,8 +59,11 @@ mod lane;
 mod lifecycle;
 mod mutations;
 mod names;
+mod notification_index;
 mod object_state;
 mod operations;
+mod outbox;
+mod outcomes;
 mod position;
 mod promises;
 mod repeats;
@@ -87,26 +92,26 @@ pub use action::{
     Action, Finished, Invoked, OperateOutcome, Queue, Reply, RestartOutcome, ScheduleOutcome,
     Trouble, TroubleKind,
 };
-pub use apply::{Applied, ApplyError, Expired, StateMachine, Upkeep};
+pub use apply::{Applied, ApplyError, Expired, JOURNAL_ROWS_MAX, StateMachine, Upkeep};
 pub use awakeables::awakeable_owner;
 pub use backlog::read_lanes;
 pub use cause::{CAUSE_CHARS_MAX, cause_of};
 pub use convert::{outcome_from_stored, outcome_to_stored};
 pub use events::EVENTS_MAX;
 pub use expiry::read_page;
-pub use history::decode_tally;
+pub use history::{CAUSES_MAX, decode_tally};
 pub use indexed::is_indexed;
 pub use invariants::{CheckError, check_invariants};
 pub use journal::is_notification;
 pub use journal_commands::attach_target_id;
-pub use journal_rows::{PACKED_ENTRIES_MAX, read_journal, unpack_entries, whole_entry};
+pub use journal_rows::{PACKED_ENTRIES_MAX, StoredEntry, read_journal, unpack_entries};
 pub use lane::LaneId;
-pub use lifecycle::{
-    STATUSES, counted_until, expires_at, is_forgotten, listed_status, read_outcome,
-};
+pub use lifecycle::{STATUSES, counted_until, expires_at, is_forgotten, listed_status};
 pub use mutations::{StateVersion, entry_version, state_version};
 pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name};
 pub use object_state::{has_expired_state, last_state_use};
+pub use outbox::{value_of_message, whole_message};
+pub use outcomes::{HasOutcome, StoredOutcome};
 pub use position::OutboxPosition;
 pub use retention::journal_expires_at;
 pub use salvage::{Loss, LossKind, Salvage, salvage};
@@ -116,3 +121,4 @@ pub use state_rows::{StateValue, VisitState, read_state, visit_state};
 pub use store::{Contradiction, Lookup, Store, StoreError};
 pub use term::VERSION;
 pub use trace::context_of;
+pub use values::{LEAF_BYTES_MAX, ValueReader};

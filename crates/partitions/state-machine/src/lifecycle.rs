@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use abide_service_protocol::MessageType;
+use abide_service_protocol::{MessageType, RawEntry};
 use abide_types::{Feature, HandlerKind, InvocationId, InvocationTarget, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
@@ -11,9 +11,9 @@ use prost::Message as _;
 use crate::action::{Action, Finished, Invoked, Queue, Reply};
 use crate::apply::Transaction;
 use crate::keys::{self, Table, TimerKey, TimerKind};
+use crate::outcomes::{HasOutcome as _, StoredOutcome};
 use crate::proto::{self, Interruption, Invocation, Status};
-use crate::store::{Store, StoreError};
-use crate::values::read_value;
+use crate::store::StoreError;
 
 /// The failure of a second call to the same workflow: see `docs/interfaces/service-protocol.md`,
 /// "Effects of commands".
@@ -135,12 +135,11 @@ impl Transaction<'_> {
         self.identify(&id, &mut invocation);
         self.index_creation(&id);
         self.add_names(&id, &mut invocation, &invoke.input);
-        self.append(
-            &id,
-            &mut invocation,
-            MessageType::Input.code(),
-            invoke.input,
-        )?;
+        let input = RawEntry {
+            ty: MessageType::Input.code(),
+            payload: invoke.input,
+        };
+        self.append(&id, &mut invocation, input)?;
         invocation.command_count = 1;
         self.trace_start(&id, &invocation);
         let mut execute_at = None;
@@ -203,7 +202,7 @@ impl Transaction<'_> {
         let same_request = is_same_request(&existing, &invoke);
         let completed = existing.status() == Status::Completed;
         let outcome = match completed {
-            true => read_outcome(self.store, &existing)?,
+            true => self.retained_outcome(id, &mut existing)?,
             false => None,
         };
         if let Some(caller) = self.compensating_caller(&invoke).filter(|_| !completed) {
@@ -220,9 +219,9 @@ impl Transaction<'_> {
                 sink.kind() == proto::SinkKind::Schedule && self.has(Feature::Safeguards);
             if is_run && !is_schedule {
                 let (code, message) = WORKFLOW_ALREADY_INVOKED;
-                self.respond(sink, Some(proto::Outcome::failed(code, message)));
+                self.respond(sink, Some(proto::Outcome::failed(code, message).into()))?;
             } else if completed {
-                self.respond(sink, outcome.clone());
+                self.respond(sink, outcome.clone())?;
             } else {
                 self.add_sink(id, &mut existing, sink);
                 self.save(id, &mut existing);
@@ -325,19 +324,30 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Completes the invocation: replies to its waiters, releases its key, applies the retention,
-    /// and saves it.
+    /// Completes the invocation with another result than its output.
     pub(crate) fn complete(
         &mut self,
         id: &InvocationId,
         mut invocation: Invocation,
         outcome: proto::Outcome,
     ) -> Result<(), StoreError> {
-        let is_interrupted = matches!(outcome.outcome, Some(proto::outcome::Outcome::Failure(_)))
+        let outcome = self.set_outcome(&mut invocation, outcome)?;
+        self.complete_with(id, invocation, outcome)
+    }
+
+    /// Completes the invocation with the result in its row: replies to its waiters, releases its key, applies the retention,
+    /// and saves it.
+    pub(crate) fn complete_with(
+        &mut self,
+        id: &InvocationId,
+        mut invocation: Invocation,
+        outcome: StoredOutcome,
+    ) -> Result<(), StoreError> {
+        let is_interrupted = outcome.is_failure()
             && (invocation.interruption() != Interruption::NoOperator
                 || invocation.has_interrupted_callee);
         for sink in self.take_sinks(id, &mut invocation)? {
-            self.send_response(sink, Some(outcome.clone()), is_interrupted);
+            self.respond_with(sink, Some(outcome.clone()), is_interrupted)?;
         }
         match invocation.status() {
             Status::Invoked => drop(self.unlist(id, &mut invocation)?),
@@ -356,7 +366,7 @@ impl Transaction<'_> {
                     .as_ref()
                     .unwrap_or(&proto::Target::default()),
             ),
-            outcome: outcome.clone(),
+            outcome,
             trace: invocation.trace.clone(),
             deployment: (invocation.pinned.as_ref()).map(|pinned| pinned.deployment.clone()),
             took: self
@@ -370,38 +380,20 @@ impl Transaction<'_> {
         invocation.awaiting = Bytes::new();
         invocation.last_failure = None;
         invocation.paused_by = None;
-        match (&invocation.shared_outcome, &outcome.outcome) {
-            // Only the output of its handler is a success.
-            (Some(_), Some(proto::outcome::Outcome::Success(_))) => {}
-            _ => self.set_outcome(&mut invocation, outcome, None)?,
-        }
+        self.choose_tally(&mut invocation)?;
         self.index_completion(id, &invocation)?;
         self.expire_workflow_later(id, &invocation);
         self.save(id, &mut invocation);
         Ok(())
     }
 
-    /// Replaces the result. If its value is `shared`, `outcome` is an empty success.
-    pub(crate) fn set_outcome(
+    /// The result of a completed invocation.
+    fn retained_outcome(
         &mut self,
+        id: &InvocationId,
         invocation: &mut Invocation,
-        outcome: proto::Outcome,
-        shared: Option<proto::SharedValue>,
-    ) -> Result<(), StoreError> {
-        self.release_outcome(invocation)?;
-        if let Some(value) = shared {
-            self.retain(&value, &[])?;
-            invocation.shared_outcome = Some(Box::new(proto::SharedValue { offset: 0, ..value }));
-        }
-        invocation.outcome = Some(outcome);
-        Ok(())
-    }
-
-    pub(crate) fn release_outcome(
-        &mut self,
-        invocation: &mut Invocation,
-    ) -> Result<(), StoreError> {
-        (invocation.shared_outcome.take()).map_or(Ok(()), |value| self.release(&value.root))
+    ) -> Result<Option<StoredOutcome>, StoreError> {
+        self.outcome_for_waiter(invocation, |this, row| this.save_unmodified(id, row))
     }
 
     fn disarm_start(&mut self, id: &InvocationId, invocation: &Invocation) {
@@ -467,31 +459,41 @@ impl Transaction<'_> {
     }
 
     /// Sends the outcome to the partition of the waiting invocation.
-    pub(crate) fn respond(&mut self, sink: proto::Sink, outcome: Option<proto::Outcome>) {
-        self.send_response(sink, outcome, false);
-    }
-
-    fn send_response(
+    pub(crate) fn respond(
         &mut self,
         sink: proto::Sink,
-        outcome: Option<proto::Outcome>,
+        outcome: Option<StoredOutcome>,
+    ) -> Result<(), StoreError> {
+        self.respond_with(sink, outcome, false)
+    }
+
+    fn respond_with(
+        &mut self,
+        sink: proto::Sink,
+        outcome: Option<StoredOutcome>,
         is_interrupted: bool,
-    ) {
-        let outcome = match sink.kind() {
-            // A schedule only records whether its run succeeded.
-            proto::SinkKind::Schedule => outcome.map(proto::Outcome::without_value),
-            _ => outcome,
+    ) -> Result<(), StoreError> {
+        let Some(waiting) = InvocationId::from_bytes(&sink.invocation) else {
+            return Ok(());
         };
-        if let Some(waiting) = InvocationId::from_bytes(&sink.invocation) {
-            self.send(
-                &waiting,
-                proto::message::Kind::Response(proto::Response {
-                    sink: Some(sink),
-                    outcome,
-                    is_interrupted,
-                }),
-            );
+        let is_for_schedule = sink.kind() == proto::SinkKind::Schedule;
+        let mut response = proto::Response {
+            sink: Some(sink),
+            is_interrupted,
+            ..Default::default()
+        };
+        match outcome {
+            // A schedule only records whether its run succeeded.
+            Some(outcome) if is_for_schedule => {
+                response.outcome = Some(outcome.inline.without_value());
+            }
+            Some(outcome) => response.put_outcome(outcome),
+            None => {}
         }
+        if !self.has(Feature::BoundedRecords) {
+            response.read_outcome(self.store)?;
+        }
+        self.send_response(&waiting, response)
     }
 
     /// Attaches another invocation to the result of this one.
@@ -500,17 +502,18 @@ impl Transaction<'_> {
             return Ok(());
         };
         match self.load_retained(&id)? {
-            None => self.respond(sink, Some(proto::Outcome::failed(404, "not found"))),
-            Some(invocation) if invocation.status() == Status::Completed => {
-                self.respond(sink, read_outcome(self.store, &invocation)?);
+            None => self.respond(sink, Some(proto::Outcome::failed(404, "not found").into())),
+            Some(mut invocation) if invocation.status() == Status::Completed => {
+                let outcome = self.retained_outcome(&id, &mut invocation)?;
+                self.respond(sink, outcome)
             }
             Some(_) if sink.kind() == proto::SinkKind::Output => self.respond(sink, None),
             Some(mut invocation) => {
                 self.add_sink(&id, &mut invocation, sink);
                 self.save(&id, &mut invocation);
+                Ok(())
             }
         }
-        Ok(())
     }
 
     /// Adds a waiter for the result. Only the first ones are in the row of the invocation, so that a
@@ -604,25 +607,15 @@ impl Transaction<'_> {
                 self.save(&timer.invocation, &mut invocation);
                 Ok(())
             }
+            TimerKind::Kill => {
+                self.continue_kill(&timer.invocation, &mut invocation, timer.due)?;
+                self.save_unmodified(&timer.invocation, &invocation);
+                Ok(())
+            }
             TimerKind::Start | TimerKind::Schedule => Ok(()),
             TimerKind::Expire => self.expire_workflow(timer, invocation),
         }
     }
-}
-
-/// The result of an invocation, with its whole value.
-///
-/// # Errors
-/// A piece of the value cannot be read.
-pub fn read_outcome(
-    store: &dyn Store,
-    invocation: &Invocation,
-) -> Result<Option<proto::Outcome>, StoreError> {
-    let Some(value) = &invocation.shared_outcome else {
-        return Ok(invocation.outcome.clone());
-    };
-    let outcome = Some(proto::outcome::Outcome::Success(read_value(store, value)?));
-    Ok(Some(proto::Outcome { outcome }))
 }
 
 /// The status under which an invocation is listed. `None` for a completed one without retention, which is only kept to
@@ -660,7 +653,7 @@ pub fn expires_at(invocation: &Invocation) -> Timestamp {
 
 /// When the next rows of a completed invocation can be deleted: its journal, or all.
 pub(crate) fn purge_at(invocation: &Invocation) -> Timestamp {
-    let journal = (0 < invocation.journal_length && 0 < invocation.journal_retention_ms)
+    let journal = (0 < invocation.journal_length)
         .then(|| retained_until(invocation, invocation.journal_retention_ms));
     let whole = expires_at(invocation);
     journal.map_or(whole, |journal| journal.min(whole))

@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 use crate::action::OperateOutcome;
 use crate::apply::Transaction;
 use crate::keys;
-use crate::proto::{self, MutateEntry, MutateState, Status};
+use crate::proto::{self, MutateEntry, MutateState, SharedValue, Status};
 use crate::state_rows::{StateValue, read_state, visit_state};
 use crate::store::StoreError;
 
@@ -46,6 +46,17 @@ impl Waiting {
                 .map(Self::Mutation),
         }
     }
+
+    /// The shared values that it refers to.
+    pub(crate) fn values(self) -> Vec<SharedValue> {
+        match self {
+            Self::Invocation(_) => Vec::new(),
+            Self::Mutation(it) => {
+                Vec::from_iter(it.entries.into_iter().filter_map(|it| it.shared_value))
+            }
+            Self::Entry(change) => Vec::from_iter(change.shared_value),
+        }
+    }
 }
 
 /// The inbox value of a mutation. It is always longer than an id, which distinguishes the two.
@@ -64,6 +75,11 @@ impl Transaction<'_> {
         if mutation.service.is_empty() {
             return Ok(());
         }
+        // Only an inbox has references.
+        mutation
+            .entries
+            .iter_mut()
+            .for_each(|it| it.shared_value = None);
         if let Some(scope) = &mutation.scope {
             let flow = proto::ConcurrencyScope {
                 scope: scope.clone(),
@@ -75,6 +91,9 @@ impl Transaction<'_> {
         match mutation.service_kind() {
             proto::ServiceKind::Service => {}
             kind if self.must_wait(kind, service, key)? => {
+                for entry in &mut mutation.entries {
+                    entry.shared_value = self.store_if_large(&mut entry.value);
+                }
                 self.enqueue_mutation(service, key, waiting_value(&STATE_TAG, &mutation));
             }
             _ => self.change_state(&mutation)?,
@@ -86,8 +105,10 @@ impl Transaction<'_> {
     /// (`Appended`). `WrongState`: the entry has another version.
     pub(crate) fn mutate_entry(
         &mut self,
-        change: &MutateEntry,
+        mut change: MutateEntry,
     ) -> Result<OperateOutcome, StoreError> {
+        // Only an inbox has references.
+        change.shared_value = None;
         let (kind, service, key) = (change.service_kind(), &change.service, &change.key);
         if !self.has(Feature::EntryChanges)
             || service.is_empty()
@@ -95,14 +116,15 @@ impl Transaction<'_> {
         {
             return Ok(OperateOutcome::NotFound);
         }
-        if let Some(outcome) = self.settled(change)? {
+        if let Some(outcome) = self.settled(&change)? {
             return Ok(outcome);
         }
         if self.must_wait(kind, service, key)? {
-            self.enqueue_mutation(service, key, waiting_value(&ENTRY_TAG, change));
+            change.shared_value = change.value.as_mut().and_then(|it| self.store_if_large(it));
+            self.enqueue_mutation(service, key, waiting_value(&ENTRY_TAG, &change));
             return Ok(OperateOutcome::Appended);
         }
-        self.change_entry(change)?;
+        self.change_entry(&change)?;
         Ok(OperateOutcome::Done)
     }
 
@@ -172,15 +194,19 @@ impl Transaction<'_> {
                 return Ok(None);
             };
             self.store.delete(place.clone());
-            match Waiting::read(&value) {
-                Some(Waiting::Mutation(mutation)) => self.change_state(&mutation)?,
-                Some(Waiting::Entry(change)) if self.settled(&change)?.is_none() => {
-                    self.change_entry(&change)?;
+            let waiting = Waiting::read(&value);
+            match &waiting {
+                Some(Waiting::Mutation(mutation)) => self.change_state(mutation)?,
+                Some(Waiting::Entry(change)) if self.settled(change)?.is_none() => {
+                    self.change_entry(change)?;
                 }
                 Some(Waiting::Invocation(id)) => {
-                    return Ok(Some((id, place.slice(prefix.len()..))));
+                    return Ok(Some((*id, place.slice(prefix.len()..))));
                 }
                 Some(Waiting::Entry(_)) | None => {}
+            }
+            for value in waiting.into_iter().flat_map(Waiting::values) {
+                self.release(&value.root)?;
             }
             from = place;
         }
@@ -191,7 +217,10 @@ impl Transaction<'_> {
         if let Some(wanted) = &mutation.version {
             let mut version = StateVersion::default();
             visit_state(self.store, &prefix, &mut |name, value| {
-                version.add(name, &value.into_bytes(self.store)?);
+                let value = self
+                    .reads
+                    .allowing_values(|| value.into_bytes(self.store))?;
+                version.add(name, &value);
                 Ok(ControlFlow::Continue(()))
             })?;
             if version.finish() != *wanted {
@@ -200,10 +229,8 @@ impl Transaction<'_> {
         }
         self.delete_prefix(&prefix)?;
         for entry in &mutation.entries {
-            self.store.put(
-                keys::state(&mutation.service, &mutation.key, entry.key.as_bytes()),
-                Bytes::copy_from_slice(&entry.value),
-            );
+            let row = keys::state(&mutation.service, &mutation.key, entry.key.as_bytes());
+            self.put_state(row, state_value(&entry.value, entry.shared_value.as_ref()))?;
         }
         if mutation.expires && self.has(Feature::StateLimits) && !mutation.entries.is_empty() {
             self.put_state_use(&mutation.service, &mutation.key);
@@ -219,7 +246,9 @@ impl Transaction<'_> {
         };
         let name = change.name.as_bytes();
         let row = keys::state(&change.service, &change.key, name);
-        let current = read_state(self.store, &row)?;
+        let current = self
+            .reads
+            .allowing_values(|| read_state(self.store, &row))?;
         if entry_version(name, current.as_deref()) == *expected {
             return Ok(None);
         }
@@ -237,8 +266,15 @@ impl Transaction<'_> {
         if change.expires {
             self.put_state_use(&change.service, &change.key);
         }
-        self.put_state(row, StateValue::Inline(value.clone()))
+        self.put_state(row, state_value(value, change.shared_value.as_ref()))
     }
+}
+
+fn state_value(inline: &Bytes, shared: Option<&SharedValue>) -> StateValue {
+    shared.map_or_else(
+        || StateValue::Inline(inline.clone()),
+        |it| StateValue::Shared(it.clone()),
+    )
 }
 
 /// The version of one entry, which is that of a state with no other one. Without a value, it is `none`.

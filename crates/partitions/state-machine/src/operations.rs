@@ -27,8 +27,7 @@ impl Transaction<'_> {
             Operation::Kill => self.kill(&id, operate.waits, &operate.caller)?,
             Operation::Resume => self.resume(&id, operate.deployment, operate.waits)?,
             Operation::Pause => self.pause(&id, operate)?,
-            Operation::Purge => self.purge(&id, false)?,
-            Operation::PurgeJournal => self.purge(&id, true)?,
+            Operation::Purge | Operation::PurgeJournal => return self.purge(&id, operate),
         };
         Ok(Reply::OperateOutcome(operated))
     }
@@ -202,24 +201,25 @@ impl Transaction<'_> {
             .map(|invocation| (id, invocation)))
     }
 
-    fn purge(
-        &mut self,
-        id: &InvocationId,
-        journal_only: bool,
-    ) -> Result<OperateOutcome, StoreError> {
+    /// Deletes a completed invocation, or only its journal. The operator gets the answer when the last row is gone.
+    fn purge(&mut self, id: &InvocationId, purge: proto::Operate) -> Result<Reply, StoreError> {
         let Some(mut invocation) = self.load_retained(id)? else {
-            return Ok(OperateOutcome::NotFound);
+            return Ok(Reply::OperateOutcome(OperateOutcome::NotFound));
         };
         if invocation.status() != Status::Completed {
-            return Ok(OperateOutcome::NotCompleted);
+            return Ok(Reply::OperateOutcome(OperateOutcome::NotCompleted));
         }
-        if journal_only {
+        let is_done = if purge.operation() == Operation::PurgeJournal {
             self.delete_journal(id, &mut invocation)?;
             self.save(id, &mut invocation);
+            invocation.journal_length == 0
         } else {
-            self.forget(id, invocation)?;
-        }
-        Ok(OperateOutcome::Done)
+            self.with_journal_rows(|this, rows| this.forget_within(id, invocation, rows))?
+        };
+        Ok(match is_done {
+            true => Reply::OperateOutcome(OperateOutcome::Done),
+            false => Reply::Repeat(Box::new(proto::command::Kind::Operate(purge))),
+        })
     }
 
     /// Whether no attempt was started yet. Invocations that wait under the rules are stored as

@@ -5,6 +5,7 @@
 
 use abide_service_protocol::{Failure, Notification, Outcome};
 use abide_types::{Feature, InvocationId};
+use bytes::Bytes;
 use prost::Message as _;
 
 use crate::apply::Transaction;
@@ -12,6 +13,7 @@ use crate::convert::{outcome_from_stored, outcome_to_stored};
 use crate::journal_commands::{object, sink};
 use crate::keys;
 use crate::lifecycle::decode_row;
+use crate::outcomes::StoredOutcome;
 use crate::proto::{Invocation, Promise, Sink, SinkKind};
 use crate::store::StoreError;
 
@@ -41,6 +43,17 @@ impl Transaction<'_> {
         }
     }
 
+    fn promise_outcome(
+        &mut self,
+        invocation: &Invocation,
+        name: &str,
+        promise: &mut Promise,
+    ) -> Result<Option<StoredOutcome>, StoreError> {
+        self.outcome_for_waiter(promise, |this, row| {
+            this.save_promise(invocation, name, row)
+        })
+    }
+
     pub(crate) fn get_promise(
         &mut self,
         id: &InvocationId,
@@ -51,9 +64,10 @@ impl Transaction<'_> {
         let promise = self.load_promise(id, invocation, name)?;
         let is_new = promise.is_none();
         let mut promise = promise.unwrap_or_default();
-        if let Some(outcome) = promise.outcome {
-            let outcome = outcome_from_stored(outcome);
-            return self.notify(id, invocation, Notification::promise(completion, outcome));
+        if let Some(outcome) = self.promise_outcome(invocation, name, &mut promise)? {
+            let notification =
+                Notification::promise(completion, outcome_from_stored(outcome.inline));
+            return self.notify_shared(id, invocation, notification, outcome.shared);
         }
         let waiter = sink(id, invocation, completion, SinkKind::Promise);
         if self.has(Feature::Terms) {
@@ -91,6 +105,18 @@ impl Transaction<'_> {
         self.take_rows(id, &prefix)
     }
 
+    /// Deletes the row of a promise.
+    pub(crate) fn delete_promise(&mut self, key: Bytes) -> Result<(), StoreError> {
+        if let Some(row) = self.store.get(&key)? {
+            let promise = Promise::decode(row);
+            let mut promise =
+                promise.map_err(|_| StoreError::contradiction("decode promise", &key))?;
+            self.release_outcome(&mut promise)?;
+        }
+        self.store.delete(key);
+        Ok(())
+    }
+
     pub(crate) fn peek_promise(
         &mut self,
         id: &InvocationId,
@@ -98,11 +124,12 @@ impl Transaction<'_> {
         name: &str,
         completion: u32,
     ) -> Result<(), StoreError> {
-        let promise = self.load_promise(id, invocation, name)?;
-        let outcome = promise.and_then(|promise| promise.outcome);
-        let outcome = outcome.map(outcome_from_stored);
-        let notification = Notification::promise_peeked(completion, outcome);
-        self.notify(id, invocation, notification)
+        let mut promise = self.load_promise(id, invocation, name)?.unwrap_or_default();
+        let outcome = self.promise_outcome(invocation, name, &mut promise)?;
+        let outcome = outcome.map(|it| (outcome_from_stored(it.inline), it.shared));
+        let (inline, shared) = outcome.unzip();
+        let notification = Notification::promise_peeked(completion, inline);
+        self.notify_shared(id, invocation, notification, shared.flatten())
     }
 
     pub(crate) fn complete_promise(
@@ -117,14 +144,14 @@ impl Transaction<'_> {
         let mut promise = promise.unwrap_or_default();
         let refused =
             (promise.outcome.is_some()).then(|| Failure::new(409, "promise was already completed"));
-        if refused.is_none() {
-            let outcome = outcome_to_stored(outcome);
+        // Without a key there is no row that could keep the value.
+        if refused.is_none() && object(invocation).is_some() {
+            let outcome = self.set_outcome(&mut promise, outcome_to_stored(outcome))?;
             let mut waiters = std::mem::take(&mut promise.waiters);
             waiters.extend(self.take_waiters(id, invocation, name)?);
             for waiter in waiters {
-                self.respond(waiter, Some(outcome.clone()));
+                self.respond(waiter, Some(outcome.clone()))?;
             }
-            promise.outcome = Some(outcome);
             self.save_promise(invocation, name, &promise);
         }
         self.notify(

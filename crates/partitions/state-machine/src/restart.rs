@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use abide_service_protocol::{Command, MessageType, Notification, NotificationId, RawEntry};
+use abide_service_protocol::{Command, MessageType, Notification, NotificationId};
 use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 
@@ -14,15 +14,15 @@ use crate::action::{Reply, RestartOutcome};
 use crate::apply::Transaction;
 use crate::awakeables::{Answers, answers_to_copy, awakeable_owner};
 use crate::convert::outcome_to_stored;
-use crate::journal::is_notification;
-use crate::journal_rows::read_journal;
-use crate::proto::{self, Invocation, Status};
+use crate::journal_rows::{StoredEntry, journal_rows, visit_journal};
+use crate::outcomes::HasOutcome as _;
+use crate::proto::{self, Invocation, Status, command::Kind};
 use crate::store::StoreError;
 
 impl Transaction<'_> {
     pub(crate) fn restart_as_new(
         &mut self,
-        restart: &proto::RestartAsNew,
+        restart: proto::RestartAsNew,
     ) -> Result<Reply, StoreError> {
         let (Some(id), Some(new_id)) = (
             InvocationId::from_bytes(&restart.id),
@@ -30,7 +30,13 @@ impl Transaction<'_> {
         ) else {
             return Ok(Reply::RestartOutcome(RestartOutcome::NotFound));
         };
-        self.restart(&id, new_id, restart)
+        if 0 < restart.from
+            && let Some(old) = self.load(&id)?
+            && !self.claim_journal_rows(journal_rows(&old).count())
+        {
+            return Ok(Reply::Repeat(Box::new(Kind::RestartAsNew(restart))));
+        }
+        self.restart(&id, new_id, &restart)
             .map(Reply::RestartOutcome)
     }
 
@@ -53,7 +59,14 @@ impl Transaction<'_> {
         if let Some(refused) = refusal(&old, restart) {
             return Ok(refused);
         }
-        let journal = read_journal(self.store, id, &old)?;
+        // The completions of the copied commands can be anywhere in the journal. The input has none.
+        let needed = if restart.from == 0 {
+            1
+        } else {
+            old.journal_length
+        };
+        let mut journal = Vec::new();
+        visit_journal(self.store, id, &old, 0..needed, &mut |it| journal.push(it))?;
         let length = (restart.from as usize).saturating_add(1);
         let owner = (0 < restart.from && self.has(Feature::RestartedAwakeables))
             .then(|| awakeable_owner(id, &old));
@@ -97,7 +110,7 @@ impl Transaction<'_> {
         if self.has(Feature::Compensations) {
             continue_compensation(&old, &mut new, &copied);
         }
-        self.copy_entries(&new_id, &mut new, copied)?;
+        self.copy_entries(&new_id, &mut new, old, copied)?;
         self.start_or_queue(&new_id, &mut new)?;
         self.save(&new_id, &mut new);
         Ok(RestartOutcome::Done)
@@ -107,32 +120,45 @@ impl Transaction<'_> {
         &mut self,
         id: &InvocationId,
         new: &mut Invocation,
-        copied: Vec<RawEntry>,
+        mut old: Invocation,
+        copied: Vec<StoredEntry>,
     ) -> Result<(), StoreError> {
         if let Some(input) = copied.first() {
-            self.add_names(id, new, &input.payload);
+            self.add_names(id, new, &input.outline().payload);
         }
+        let mut shared_outcome = old
+            .take_outcome()
+            .filter(|it| it.shared.is_some() && !it.is_failure());
         for entry in copied {
-            new.command_count += u32::from(entry.is_command());
-            if entry.ty == MessageType::Output.code()
-                && let Ok(Command::Output(outcome)) = Command::decode(&entry)
-            {
-                new.outcome = Some(outcome_to_stored(outcome));
+            new.command_count += u32::from(entry.rest.is_command());
+            let is_output = entry.rest.ty == MessageType::Output.code();
+            if entry.shared.is_some() && self.has(Feature::BoundedRecords) {
+                // A successful result is the value of the output. Any other output has to be read.
+                let outcome = shared_outcome.take_if(|_| is_output);
+                if !is_output || outcome.is_some() {
+                    outcome.map_or(Ok(()), |it| self.refer_to_outcome(new, it))?;
+                    self.append_shared(id, new, &entry, &[])?;
+                    continue;
+                }
             }
-            self.append(id, new, entry.ty, entry.payload)?;
+            let entry = self.reads.allowing_values(|| entry.read(self.store))?;
+            if is_output && let Ok(Command::Output(outcome)) = Command::decode(&entry) {
+                self.set_outcome(new, outcome_to_stored(outcome))?;
+            }
+            self.append(id, new, entry)?;
         }
         Ok(())
     }
 }
 
 /// The restart of a failed refund is a refund too, and a handler that replays its cancellation compensates again.
-fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[RawEntry]) {
+fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[StoredEntry]) {
     new.compensating_caller = old.compensating_caller.clone();
     if !old.cancelled && !old.has_interrupted_callee {
         return;
     }
-    let notifications = copied.iter().filter(|entry| entry.is_notification());
-    for notification in notifications.flat_map(Notification::decode) {
+    let notifications = copied.iter().filter(|entry| entry.rest.is_notification());
+    for notification in notifications.flat_map(|entry| Notification::decode(&entry.outline())) {
         if notification.id == NotificationId::CANCEL {
             (new.cancelled, new.cancelled_directly) = (true, true);
         }
@@ -148,7 +174,10 @@ fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOut
         Status::Scheduled | Status::Inboxed => Some(RestartOutcome::NotStarted),
         Status::Invoked | Status::Suspended | Status::Paused => Some(RestartOutcome::StillRunning),
         Status::Completed if is_workflow => Some(RestartOutcome::Unsupported),
-        Status::Completed if old.journal_length == 0 => Some(RestartOutcome::NoInput),
+        // A long journal without a retention is deleted over several records.
+        Status::Completed if old.journal_length == 0 || old.journal_retention_ms == 0 => {
+            Some(RestartOutcome::NoInput)
+        }
         Status::Completed if restart.from > 0 && old.pinned.is_none() => {
             Some(RestartOutcome::Unsupported)
         }
@@ -159,10 +188,10 @@ fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOut
 /// Returns the first `length` entries, all completions of the commands among them, and the entries at the positions
 /// `answers`. Returns `None` if a completion is missing or the journal is shorter.
 fn prefix(
-    journal: Vec<RawEntry>,
+    journal: Vec<StoredEntry>,
     length: usize,
     answers: &BTreeSet<usize>,
-) -> Option<Vec<RawEntry>> {
+) -> Option<Vec<StoredEntry>> {
     if journal.len() < length {
         return None;
     }
@@ -178,19 +207,19 @@ fn prefix(
 }
 
 /// The completion id of an entry, if it is a completion.
-fn completion(entry: &RawEntry) -> Option<u32> {
-    if !is_notification(entry.ty) {
+fn completion(entry: &StoredEntry) -> Option<u32> {
+    if !entry.rest.is_notification() {
         return None;
     }
-    match Notification::decode(entry).ok()?.id {
+    match Notification::decode(&entry.outline()).ok()?.id {
         NotificationId::Completion(id) => Some(id),
         NotificationId::Signal(_) | NotificationId::NamedSignal(_) => None,
     }
 }
 
 /// The completion ids that a command waits for.
-fn completions(entry: &RawEntry) -> Vec<u32> {
-    let Ok(command) = Command::decode(entry) else {
+fn completions(entry: &StoredEntry) -> Vec<u32> {
+    let Ok(command) = Command::decode(&entry.outline()) else {
         return Vec::new();
     };
     match command {

@@ -67,7 +67,7 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Deletes all rows of a completed invocation.
+    /// Deletes all rows of a completed invocation, because a new one takes its id.
     pub(crate) fn forget(
         &mut self,
         id: &InvocationId,
@@ -102,13 +102,13 @@ impl Transaction<'_> {
         Ok(true)
     }
 
-    /// Deletes the journal and the events. The caller saves the invocation.
+    /// Deletes the journal and the events, as far as the record has room. The caller saves the invocation.
     pub(crate) fn delete_journal(
         &mut self,
         id: &InvocationId,
         invocation: &mut Invocation,
     ) -> Result<(), StoreError> {
-        self.shorten_journal(id, invocation, &mut { ALL })
+        self.with_journal_rows(|this, rows| this.shorten_journal(id, invocation, rows))
     }
 
     /// Deletes the state and promises of a workflow when its retention has passed.
@@ -191,9 +191,10 @@ impl Transaction<'_> {
             })?;
         *rows -= found.len();
         for row in found {
-            match row[0] == Table::State as u8 {
-                true => self.delete_state(row)?,
-                false => self.store.delete(row),
+            match row[0] {
+                table if table == Table::State as u8 => self.delete_state(row)?,
+                table if table == Table::Promise as u8 => self.delete_promise(row)?,
+                _ => self.store.delete(row),
             }
         }
         Ok(complete)

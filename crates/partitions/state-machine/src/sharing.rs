@@ -14,7 +14,7 @@ use prost::Message as _;
 
 use crate::proto::{AttemptEffect, Entry, Piece, SharedValue, Sharing, attempt_effect::Kind};
 use crate::store::{Store, StoreError};
-use crate::values::{PieceId, SHARED_BYTES_MIN, Use, children, leaf_id, node_id};
+use crate::values::{LEAF_BYTES_MAX, PieceId, SHARED_BYTES_MIN, Use, children, leaf_id, node_id};
 
 /// The least, the usual and the largest size of a leaf. An edit writes a leaf or two again, and each leaf costs two rows.
 const LEAF_BYTES: [usize; 3] = [1 << 10, 4 << 10, 16 << 10];
@@ -33,7 +33,7 @@ pub struct Sharer<'a> {
 
 impl<'a> Sharer<'a> {
     /// For a `store` after the record `applied`. `earlier` are the effects of the same start that are not applied. A handler
-    /// without a key has no state that its result could resemble, so the result stays in one piece.
+    /// without a key has no state that its result could resemble, so the result gets few large leaves.
     pub fn new<'e>(
         store: &'a dyn Store,
         applied: Lsn,
@@ -134,13 +134,13 @@ fn value_in(entry: &Entry) -> Option<(Bytes, Bytes)> {
 }
 
 /// The root of a value's tree, and all its pieces.
-fn split(value: &Bytes, in_leaves: bool) -> (PieceId, BTreeMap<PieceId, Bytes>) {
+fn split(value: &Bytes, by_content: bool) -> (PieceId, BTreeMap<PieceId, Bytes>) {
     let [least, usual, most] = LEAF_BYTES;
-    let leaves = match in_leaves {
+    let leaves: Vec<Bytes> = match by_content {
         true => FastCDC::new(value, least, usual, most)
             .map(|it| value.slice(it.offset..it.offset + it.length))
             .collect(),
-        false => vec![value.clone()],
+        false => (value.chunks(LEAF_BYTES_MAX).map(|it| value.slice_ref(it))).collect(),
     };
     let mut pieces = BTreeMap::new();
     let mut add = |id, content| {

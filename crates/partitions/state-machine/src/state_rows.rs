@@ -110,6 +110,10 @@ impl Transaction<'_> {
     pub(crate) fn put_state(&mut self, key: Bytes, value: StateValue) -> Result<(), StoreError> {
         self.release_state(&key)?;
         match value {
+            StateValue::Inline(value) if self.is_large(value.len()) => {
+                let value = self.store_value(&value);
+                self.refer_to(key, value);
+            }
             StateValue::Inline(value) => self.store.put(key, Bytes::copy_from_slice(&value)),
             StateValue::Shared(value) => {
                 self.retain(&value, &[])?;
@@ -125,14 +129,17 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Reads an entry for a journal. A large value that an operator or an earlier version has stored becomes shared, so that
+    /// Reads an entry for a journal. A large value that an earlier version has left in its row becomes shared, so that
     /// not each read copies it.
     pub(crate) fn share_state(&mut self, key: Bytes) -> Result<Option<StateValue>, StoreError> {
         match StateValue::read(self.store, &key)? {
             Some(StateValue::Inline(value))
                 if SHARED_BYTES_MIN <= value.len() && self.has(Feature::SharedValues) =>
             {
-                let value = self.retain_whole(value)?;
+                let value = match self.is_large(value.len()) {
+                    true => self.store_value(&value),
+                    false => self.retain_whole(value)?,
+                };
                 self.refer_to(key, value.clone());
                 Ok(Some(StateValue::Shared(value)))
             }

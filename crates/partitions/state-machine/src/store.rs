@@ -5,6 +5,8 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use crate::values::is_leaf_row;
+
 /// The store failed. The partition cannot continue.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {what} in {place}")]
@@ -71,15 +73,33 @@ pub trait Store {
     ) -> Result<(), StoreError>;
 }
 
-/// Counts the rows that are read from a store.
+/// What a record has read.
+#[derive(Default)]
+pub(crate) struct Reads {
+    pub(crate) rows: Cell<u64>,
+    /// Whether bytes of a shared value were among them.
+    pub(crate) has_value: Cell<bool>,
+}
+
+impl Reads {
+    /// Runs one of the few reads that need the bytes of a value.
+    pub(crate) fn allowing_values<T>(&self, read: impl FnOnce() -> T) -> T {
+        let (before, result) = (self.has_value.get(), read());
+        self.has_value.set(before);
+        result
+    }
+}
+
+/// Counts what is read from a store.
 pub(crate) struct Counting<'a> {
     pub(crate) store: &'a mut dyn Store,
-    pub(crate) reads: &'a Cell<u64>,
+    pub(crate) reads: &'a Reads,
 }
 
 impl Store for Counting<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.reads.update(|reads| reads + 1);
+        self.reads.rows.update(|rows| rows + 1);
+        self.reads.has_value.update(|has| has || is_leaf_row(key));
         self.store.get(key)
     }
 
@@ -102,7 +122,7 @@ impl Store for Counting<'_> {
         visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
         self.store.scan(from, to, &mut |key, value| {
-            self.reads.update(|reads| reads + 1);
+            self.reads.rows.update(|rows| rows + 1);
             visit(key, value)
         })
     }

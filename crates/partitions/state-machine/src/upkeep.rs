@@ -31,10 +31,10 @@ impl Transaction<'_> {
             return Ok(Expired::default());
         }
         self.index_earlier(rows)?;
-        let before = self.reads.get();
+        let before = self.reads.rows.get();
         let expired = Expired {
             invocations: self.expire_due(rows)?,
-            rows_read: self.reads.get() - before,
+            rows_read: self.reads.rows.get() - before,
         };
         if let Some(seen) = seen {
             self.collect_garbage(seen, rows)?;

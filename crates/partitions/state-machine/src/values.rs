@@ -1,16 +1,18 @@
 //! Large values that rows refer to instead of containing them.
 //!
-//! A value is a tree of *pieces*, each named by its hash: leaves have bytes of the value, and nodes have the names of other
-//! pieces. Versions of a value share the pieces that they have in common, and reading one reads only its own tree. Each piece
-//! has a count of the rows and nodes that refer to it.
+//! A value is a tree of *pieces*: leaves have bytes of the value, and nodes have the names of other pieces. Each piece has a
+//! count of the rows and nodes that refer to it. The leader names the pieces of states and results by their hashes, so that
+//! versions of a value share the pieces that they have in common. Other values rarely repeat, and their pieces are named by
+//! the record that has stored them.
 //!
 //! A command leaves out the pieces that its leader has seen in use (see [`crate::sharing`]). An earlier command can remove
 //! their last reference meanwhile. Such a piece therefore becomes *garbage* first, and is deleted only after a command whose
-//! leader has seen that. Start at [`Transaction::retain`] and [`read_value`].
+//! leader has seen that. For the same reason, the leader can still read the values in the actions of the last record. Start at
+//! [`Transaction::store_value`], [`Transaction::retain`] and [`ValueReader`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_types::Lsn;
+use abide_types::{Feature, Lsn};
 use bytes::{Buf as _, Bytes};
 use sha2::{Digest as _, Sha256};
 
@@ -22,8 +24,11 @@ use crate::store::{Lookup, StoreError};
 /// Smaller values stay in their rows.
 pub const SHARED_BYTES_MIN: usize = 4096;
 
+/// The size of the leaves of a value that is not split by its content. A reader holds one leaf at a time.
+pub const LEAF_BYTES_MAX: usize = 1 << 20;
+
 /// The name of a piece: whether it is a node (1), and the beginning of the SHA-256 of its content (23). Clients choose the
-/// content, so the hash has to resist collisions.
+/// content, so the hash has to resist collisions. Instead of the hash, it can have incarnation(8) number(4) and zeros.
 pub(crate) type PieceId = [u8; 24];
 
 const LEAF: u8 = 0;
@@ -46,6 +51,11 @@ fn id_of(kind: u8, content: &[u8]) -> PieceId {
 
 fn is_node(id: &[u8]) -> bool {
     id.first() == Some(&NODE)
+}
+
+/// Whether the row with this key has bytes of a value.
+pub(crate) fn is_leaf_row(key: &[u8]) -> bool {
+    key.starts_with(&[Table::Piece as u8, LEAF])
 }
 
 /// The names in a piece. A leaf has none.
@@ -94,6 +104,48 @@ fn read_piece(rows: &(impl Lookup + ?Sized), id: &[u8]) -> Result<Bytes, StoreEr
     piece.ok_or_else(|| StoreError::contradiction("find a piece of a value", id))
 }
 
+/// Reads a value leaf by leaf. Pieces never change, so the rows can be of a later state each time.
+#[derive(Debug)]
+pub struct ValueReader {
+    root: Bytes,
+    /// The pieces that are not read yet, the next one last.
+    open: Vec<Bytes>,
+    bytes_left: u64,
+}
+
+impl ValueReader {
+    /// A reader at the beginning of `value`.
+    pub fn new(value: &SharedValue) -> Self {
+        Self {
+            root: value.root.clone(),
+            open: vec![value.root.clone()],
+            bytes_left: value.size,
+        }
+    }
+
+    /// The next bytes. `None` after the last ones.
+    ///
+    /// # Errors
+    /// A piece cannot be read, or the pieces do not have the size of the value.
+    pub fn next(&mut self, rows: &(impl Lookup + ?Sized)) -> Result<Option<Bytes>, StoreError> {
+        let wrong_size = || StoreError::contradiction("assemble a value", &self.root);
+        while let Some(id) = self.open.pop() {
+            let content = read_piece(rows, &id)?;
+            if !is_node(&id) {
+                let left = self.bytes_left.checked_sub(content.len() as u64);
+                self.bytes_left = left.ok_or_else(wrong_size)?;
+                return Ok(Some(content));
+            }
+            let children = children(&id, &content).iter().rev();
+            (self.open).extend(children.map(|child| content.slice_ref(child)));
+        }
+        match self.bytes_left {
+            0 => Ok(None),
+            _ => Err(wrong_size()),
+        }
+    }
+}
+
 /// Reads a value.
 pub(crate) fn read_value(
     rows: &(impl Lookup + ?Sized),
@@ -108,37 +160,22 @@ pub(crate) fn splice_value(
     value: &SharedValue,
     rest: &[u8],
 ) -> Result<Bytes, StoreError> {
-    let invalid = || StoreError::contradiction("assemble a value", &value.root);
+    let (before, after) = (rest.split_at_checked(value.offset as usize))
+        .ok_or_else(|| StoreError::contradiction("assemble a value", &value.root))?;
     let size = value.size as usize + rest.len();
-    let root = read_piece(rows, &value.root)?;
-    if !is_node(&value.root) && rest.is_empty() {
-        return (root.len() == size).then_some(root).ok_or_else(invalid);
+    let (mut reader, mut whole) = (ValueReader::new(value), Vec::new());
+    while let Some(leaf) = reader.next(rows)? {
+        if leaf.len() == size {
+            return Ok(leaf);
+        }
+        if whole.is_empty() {
+            whole.reserve_exact(size);
+            whole.extend_from_slice(before);
+        }
+        whole.extend_from_slice(&leaf);
     }
-    let (before, after) = rest
-        .split_at_checked(value.offset as usize)
-        .ok_or_else(invalid)?;
-    let mut whole = Vec::with_capacity(size);
-    whole.extend_from_slice(before);
-    append_tree(rows, &value.root, &root, &mut whole)?;
     whole.extend_from_slice(after);
-    (whole.len() == size)
-        .then(|| whole.into())
-        .ok_or_else(invalid)
-}
-
-fn append_tree(
-    rows: &(impl Lookup + ?Sized),
-    id: &[u8],
-    content: &[u8],
-    whole: &mut Vec<u8>,
-) -> Result<(), StoreError> {
-    if !is_node(id) {
-        whole.extend_from_slice(content);
-    }
-    for child in children(id, content) {
-        append_tree(rows, child, &read_piece(rows, child)?, whole)?;
-    }
-    Ok(())
+    Ok(whole.into())
 }
 
 /// The pieces that a command brings, by their names.
@@ -192,20 +229,60 @@ impl Transaction<'_> {
                     let content = pieces
                         .get(id)
                         .ok_or_else(|| StoreError::contradiction("find a piece of a value", id))?;
-                    self.store.create(key, first);
-                    (self.store).create(
-                        keys::piece(Table::Piece, id),
-                        Bytes::copy_from_slice(content),
-                    );
+                    self.create_piece(id, content);
                     open.extend(children(id, content).iter().map(|child| &child[..]));
-                    self.earn_upkeep();
                 }
             }
         }
         Ok(())
     }
 
-    /// Stores a value as one piece, with one reference.
+    /// Whether bytes of this size belong into a shared value instead of a row.
+    pub(crate) fn is_large(&self, size: usize) -> bool {
+        SHARED_BYTES_MIN <= size && self.has(Feature::BoundedRecords)
+    }
+
+    /// Stores a new value with one reference. It is not hashed, because each replica would have to do that.
+    pub(crate) fn store_value(&mut self, content: &[u8]) -> SharedValue {
+        let leaves = content.chunks(LEAF_BYTES_MAX);
+        let leaves: Vec<PieceId> = leaves.map(|leaf| self.store_piece(LEAF, leaf)).collect();
+        let root = match leaves[..] {
+            [only] => only,
+            _ => self.store_piece(NODE, leaves.as_flattened()),
+        };
+        SharedValue {
+            root: Bytes::copy_from_slice(&root),
+            size: content.len() as u64,
+            offset: 0,
+        }
+    }
+
+    /// Moves a large value out of a message, and leaves it empty there.
+    pub(crate) fn store_if_large(&mut self, value: &mut Bytes) -> Option<SharedValue> {
+        (self.is_large(value.len())).then(|| self.store_value(&std::mem::take(value)))
+    }
+
+    fn store_piece(&mut self, kind: u8, content: &[u8]) -> PieceId {
+        let (lsn, number) = self.unique();
+        let mut id: PieceId = [0; _];
+        id[0] = kind;
+        id[1..9].copy_from_slice(&self.term.incarnation(lsn).to_be_bytes());
+        id[9..13].copy_from_slice(&number.to_be_bytes());
+        self.create_piece(&id, content);
+        id
+    }
+
+    fn create_piece(&mut self, id: &[u8], content: &[u8]) {
+        let (first, content) = (
+            Use::References(1).to_bytes(),
+            Bytes::copy_from_slice(content),
+        );
+        self.store.create(keys::piece(Table::PieceUse, id), first);
+        self.store.create(keys::piece(Table::Piece, id), content);
+        self.earn_upkeep();
+    }
+
+    /// Stores a value as one piece that is named by its hash, with one reference. Version 7 does so.
     pub(crate) fn retain_whole(&mut self, content: Bytes) -> Result<SharedValue, StoreError> {
         let value = SharedValue {
             root: Bytes::copy_from_slice(&leaf_id(&content)),

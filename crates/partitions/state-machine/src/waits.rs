@@ -6,11 +6,14 @@
 use std::collections::BTreeMap;
 
 use abide_service_protocol::awaiting::{IsFailure, Progress};
-use abide_service_protocol::{Await, Notification, NotificationId, RawEntry};
+use abide_service_protocol::{Await, Notification, NotificationId};
 use abide_types::InvocationId;
 use bytes::Bytes;
 
+use crate::journal_rows::visit_journal;
+use crate::notification_index::{INDEXED_FROM, first_arrival};
 use crate::proto::Invocation;
+use crate::store::{Store, StoreError};
 
 /// Waits with shorter journals are evaluated quickly.
 const JOURNAL_LENGTH_MIN: u32 = 64;
@@ -27,7 +30,7 @@ pub(crate) struct Wait {
     replayed: u32,
     pub(crate) progress: Progress,
     /// The first entry of the journal that is not evaluated.
-    pub(crate) next: u32,
+    next: u32,
     /// Whether the tree has a named signal that the handler has seen. It may need another one, or only the rest of the tree.
     is_ambiguous: bool,
     /// Whether any other awaited notification has arrived.
@@ -48,22 +51,56 @@ impl Wait {
         })
     }
 
-    /// Evaluates the next entry of the journal.
-    pub(crate) fn add(&mut self, entry: &RawEntry) {
-        let is_seen = self.next < self.replayed;
-        self.next += 1;
-        let notification = entry.is_notification().then(|| Notification::decode(entry));
-        let Some(Ok(notification)) = notification else {
-            return;
+    /// Evaluates the entries of the journal that it has not seen. Reading them and looking the awaited ones up in the
+    /// [index](crate::notification_index) have the same result, so it does whichever costs less.
+    pub(crate) fn catch_up(
+        &mut self,
+        store: &dyn Store,
+        id: &InvocationId,
+        invocation: &Invocation,
+    ) -> Result<(), StoreError> {
+        let length = invocation.journal_length;
+        let from = std::mem::replace(&mut self.next, length);
+        let lookups = self.progress.len().max(INDEXED_FROM as usize);
+        let read_until = match invocation.indexed_from.max(from) {
+            first if 0 < invocation.indexed_from && lookups < (first..length).len() => first,
+            _ => length,
         };
-        match &notification.id {
+        let mut index = from;
+        visit_journal(store, id, invocation, from..read_until, &mut |entry| {
+            if entry.rest.is_notification()
+                && let Ok(notification) = Notification::decode(&entry.outline())
+            {
+                let is_failure = IsFailure(notification.is_failure());
+                self.add(&notification.id, index, is_failure);
+            }
+            index += 1;
+        })?;
+        if read_until == length {
+            return Ok(());
+        }
+        for awaited in Vec::from_iter(self.progress.awaited().cloned()) {
+            // A signal can arrive often. Only the first one that the handler has seen and the first later one matter.
+            for from in [read_until, self.replayed.max(read_until)] {
+                let Some((index, is_failure)) = first_arrival(store, id, &awaited, from)? else {
+                    break;
+                };
+                self.add(&awaited, index, is_failure);
+            }
+        }
+        Ok(())
+    }
+
+    /// Evaluates the notification at `index` of the journal.
+    fn add(&mut self, id: &NotificationId, index: u32, is_failure: IsFailure) {
+        let is_seen = index < self.replayed;
+        match id {
             id if !self.progress.awaits(id) => {}
             // These can arrive repeatedly. If one that the handler has consumed counted, it could never suspend again.
             id if is_seen && *id == NotificationId::CANCEL => {}
             NotificationId::NamedSignal(_) if is_seen => self.is_ambiguous = true,
             id => {
-                self.progress
-                    .complete(id, IsFailure(notification.is_failure()));
+                self.progress.complete(id, is_failure);
                 self.has_news = true;
             }
         }

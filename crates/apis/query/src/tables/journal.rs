@@ -147,14 +147,19 @@ fn sys_journal() -> Vec<Column<Entry>> {
         }),
         Column::null("sleep_wakeup_at", Ty::Time),
         Column::null("promise_name", Ty::Text),
-        Column::new("raw", Ty::Bytes, |row| row.entry.payload.as_ref().into()),
-        Column::new("raw_length", Ty::U64, |row| {
+        Column::new("raw", Ty::Bytes, |row: &Entry| {
+            row.entry.payload.as_ref().into()
+        })
+        .reading_values(),
+        Column::new("raw_length", Ty::U64, |row: &Entry| {
             (row.entry.payload.len() as u64).into()
-        }),
+        })
+        .reading_values(),
         Column::new("version", Ty::U32, |_| JOURNAL_VERSION.into()),
-        Column::new("entry_json", Ty::Text, |row| {
+        Column::new("entry_json", Ty::Text, |row: &Entry| {
             json::entry(&row.entry, &row.schema, &row.callee).into()
-        }),
+        })
+        .reading_values(),
         Column::new("entry_lite_json", Ty::Text, |row| {
             json::lite(&row.entry, &row.schema, &row.callee).into()
         }),

@@ -198,11 +198,15 @@ fn state_columns() -> Vec<Column<Row<Bytes>>> {
         Column::new("key_length", Ty::U64, |row: &Row<Bytes>| {
             (row.rest.len() as u64).into()
         }),
-        Column::new("value_utf8", Ty::Text, |row| utf8(&row.value)),
-        Column::new("value", Ty::Bytes, |row| row.value.as_ref().into()),
-        Column::new("value_length", Ty::U64, |row| {
+        Column::new("value_utf8", Ty::Text, |row: &Row<Bytes>| utf8(&row.value)).reading_values(),
+        Column::new("value", Ty::Bytes, |row: &Row<Bytes>| {
+            row.value.as_ref().into()
+        })
+        .reading_values(),
+        Column::new("value_length", Ty::U64, |row: &Row<Bytes>| {
             (row.value.len() as u64).into()
-        }),
+        })
+        .reading_values(),
     ]);
     columns
 }
@@ -224,18 +228,27 @@ fn promise_columns() -> Vec<Column<Row<state::Promise>>> {
         Column::new("completed", Ty::Bool, |row: &Row<state::Promise>| {
             row.value.outcome.is_some().into()
         }),
-        Column::new("completion_success_value", Ty::Bytes, |row| {
-            success(&row.value).into()
-        }),
-        Column::new("completion_success_value_utf8", Ty::Text, |row| {
-            success(&row.value).map_or(Cell::Null, utf8)
-        }),
-        Column::new("completion_failure", Ty::Text, |row| {
-            match outcome(&row.value) {
+        Column::new(
+            "completion_success_value",
+            Ty::Bytes,
+            |row: &Row<state::Promise>| success(&row.value).into(),
+        )
+        .reading_values(),
+        Column::new(
+            "completion_success_value_utf8",
+            Ty::Text,
+            |row: &Row<state::Promise>| success(&row.value).map_or(Cell::Null, utf8),
+        )
+        .reading_values(),
+        Column::new(
+            "completion_failure",
+            Ty::Text,
+            |row: &Row<state::Promise>| match outcome(&row.value) {
                 Some(Outcome::Failure(failure)) => failure_text(failure).into(),
                 _ => Cell::Null,
-            }
-        }),
+            },
+        )
+        .reading_values(),
     ]);
     columns
 }

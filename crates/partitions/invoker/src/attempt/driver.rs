@@ -1,7 +1,9 @@
 //! The I/O of one attempt: the exchange with the endpoint, the queues to and from the leader, and
 //! the timeouts. Start at [`Driver::poll`].
 
+use std::collections::BTreeMap;
 use std::future::Future;
+use std::iter::Enumerate;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,7 +15,7 @@ use http::{Response, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::api::{Attempt, Demand, Effect, Effects, Guard, Sent, ToAttempt};
+use crate::api::{Attempt, Demand, Effect, Effects, Guard, LargeValue, Sent, ToAttempt};
 use crate::attempt::head;
 use crate::attempt::idle_limits::IDLE_MIN;
 use crate::attempt::plan::{Plan, start_message};
@@ -41,6 +43,8 @@ const MESSAGES_AHEAD: usize = 256 * 1024;
 const MEMORY_FREE_BYTES: usize = 64 * 1024;
 /// The timeout of a proxy can expire this long after the request has ended, before the suspension passes it.
 const SUSPENSION_TIME: Duration = Duration::from_secs(1);
+/// The pause after a value of the journal could not be read. Its files are damaged, and their repair takes time.
+const READ_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 /// An attempt whose request has been sent.
 pub(super) struct Started {
@@ -105,7 +109,9 @@ pub(super) struct Driver<'a> {
     session: Session,
     plan: Plan,
     decoder: FrameDecoder,
-    journal: std::vec::IntoIter<RawEntry>,
+    /// The entries that are not in `outgoing` yet, and their values.
+    journal: Enumerate<std::vec::IntoIter<RawEntry>>,
+    large_values: BTreeMap<usize, LargeValue>,
     outgoing: Outgoing,
     /// Whether messages are left in the leader's queue because too many bytes are unsent.
     more_messages: bool,
@@ -180,6 +186,7 @@ impl<'a> Driver<'a> {
         let mut outgoing = Outgoing::default();
         let (sent, reducible_bytes) = (Sent::starting(&attempt), reducible_bytes(&attempt));
         let journal = std::mem::take(&mut attempt.journal);
+        let large_values = std::mem::take(&mut attempt.large_values);
         // Without a bidirectional stream, the response begins when the handler ends.
         let unanswered = attempt.unanswered.take().filter(|_| !plan.request_response);
         let start = start_message(attempt, journal.len(), plan.version);
@@ -203,7 +210,8 @@ impl<'a> Driver<'a> {
             session,
             plan,
             decoder: FrameDecoder::new(shared.options.payload_bytes_max()),
-            journal: journal.into_iter(),
+            journal: journal.into_iter().enumerate(),
+            large_values,
             outgoing,
             more_messages: false,
             phase: Phase::Replaying,
@@ -286,7 +294,12 @@ impl<'a> Driver<'a> {
                 if !self.poll_messages(cx) {
                     return Poll::Ready(self.end_without_effects());
                 }
-                self.poll_write(cx);
+                if let Err(reason) = self.poll_write(cx) {
+                    self.after_last_effect = StreamEnd::Aborted;
+                    let error =
+                        AttemptError::internal(format!("cannot read the journal: {reason}"));
+                    self.fail(error.after(READ_AGAIN_AFTER).not_counted());
+                }
                 if !self.more_messages || self.outgoing.len() >= MESSAGES_AHEAD {
                     break;
                 }
@@ -540,7 +553,7 @@ impl<'a> Driver<'a> {
         if self.terminal {
             return true;
         }
-        while self.outgoing.len() < MESSAGES_AHEAD {
+        while self.outgoing.len() < MESSAGES_AHEAD && !self.outgoing.has_unread() {
             // Messages must follow the journal. The session drops notifications that the journal
             // contains.
             if self.phase == Phase::Replaying {
@@ -565,16 +578,24 @@ impl<'a> Driver<'a> {
         true
     }
 
-    fn poll_write(&mut self, cx: &mut Context<'_>) {
+    /// Moves the next entries of the journal to `outgoing`. Returns whether all of the journal has moved.
+    fn encode_journal(&mut self) -> Result<bool, String> {
+        self.outgoing.read_value(MESSAGES_AHEAD)?;
+        while self.outgoing.len() < REPLAY_AHEAD
+            && let Some((index, entry)) = self.journal.next()
+        {
+            let large_value = self.large_values.remove(&index).map(Box::new);
+            self.outgoing.put_entry(entry, large_value);
+            self.outgoing.read_value(MESSAGES_AHEAD)?;
+        }
+        Ok(self.journal.len() == 0 && !self.outgoing.has_unread())
+    }
+
+    /// Sends what the endpoint accepts. Fails if a large value cannot be read.
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), String> {
         if self.phase == Phase::Replaying {
             loop {
-                while self.outgoing.len() < REPLAY_AHEAD {
-                    let Some(entry) = self.journal.next() else {
-                        break;
-                    };
-                    self.outgoing.put_entry(entry);
-                }
-                let last = self.journal.len() == 0;
+                let last = self.encode_journal()?;
                 let unsent = self.outgoing.len();
                 let end = last && self.plan.request_response;
                 let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
@@ -592,18 +613,19 @@ impl<'a> Driver<'a> {
                         };
                         // Poll the leader's messages, which were ignored until now.
                         self.more_messages = true;
-                        return;
+                        return Ok(());
                     }
                     Poll::Ready(Ok(())) => {}
                     Poll::Ready(Err(_)) => {
                         self.stop_sending();
-                        return;
+                        return Ok(());
                     }
-                    Poll::Pending => return,
+                    Poll::Pending => return Ok(()),
                 }
             }
         }
-        let end = self.phase == Phase::Closed;
+        self.outgoing.read_value(MESSAGES_AHEAD)?;
+        let end = self.phase == Phase::Closed && !self.outgoing.has_unread();
         let unsent = self.outgoing.len();
         let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
         let taken = unsent.saturating_sub(self.outgoing.len());
@@ -614,6 +636,7 @@ impl<'a> Driver<'a> {
         if let Poll::Ready(Err(_)) = sent {
             self.stop_sending();
         }
+        Ok(())
     }
 
     /// Stops sending, because the endpoint has closed its side. Its response is still valid.
@@ -621,8 +644,13 @@ impl<'a> Driver<'a> {
         if self.phase == Phase::Open {
             self.closed_at = Some(now());
         }
+        self.discard_unsent();
+    }
+
+    fn discard_unsent(&mut self) {
         self.outgoing.clear();
-        self.journal = Vec::new().into_iter();
+        self.journal = Vec::new().into_iter().enumerate();
+        self.large_values.clear();
         self.phase = Phase::Closed;
     }
 
@@ -771,9 +799,7 @@ impl<'a> Driver<'a> {
     fn end(&mut self) {
         self.terminal = true;
         (self.suspect_at, self.demand, self.unanswered) = (None, None, None);
-        self.outgoing.clear();
-        self.journal = Vec::new().into_iter();
-        self.phase = Phase::Closed;
+        self.discard_unsent();
         self.replay_memory = None;
     }
 

@@ -1,5 +1,6 @@
 //! Sends the requests of a replay. Nothing of it reaches a leader. Start at [`replay`].
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -67,6 +68,7 @@ fn attempt_of(
             protocol: recording.protocol.number(),
         }),
         journal: Vec::new(),
+        large_values: BTreeMap::new(),
         state: Vec::new(),
         partial_state: true,
         retry_count: 0,

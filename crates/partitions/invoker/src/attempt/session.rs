@@ -15,7 +15,9 @@ use abide_types::{DeploymentId, HandlerKind, InvocationTarget, ServiceKind, Time
 use prost::Message;
 use tokio::sync::watch;
 
-use crate::api::{Effect, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt};
+use crate::api::{
+    Effect, LargeValue, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt,
+};
 use crate::attempt::plan::Plan;
 use crate::failure::{AttemptError, Details};
 use crate::transport::outgoing::Outgoing;
@@ -198,17 +200,19 @@ impl Session {
             ToAttempt::Notification { index, .. } if index < self.replayed => {}
             ToAttempt::Overflow => {}
             ToAttempt::YieldToCallees => self.yields_to_callees = true,
-            ToAttempt::Notification { entry, .. } => {
+            ToAttempt::Notification {
+                entry, large_value, ..
+            } => {
                 let ends_call = CALL_RESULTS.iter().any(|ty| entry.ty == ty.code());
                 self.open_calls = self.open_calls.saturating_sub(ends_call.into());
                 self.wakes_up_at = None;
-                if let Some(completion_id) = self.ack_of(&entry) {
+                if let Some(completion_id) = self.ack_of(&entry, large_value.as_deref()) {
                     out.put_message(
                         MessageType::ProposeRunCompletionAck,
                         &proto::ProposeRunCompletionAck { completion_id },
                     );
                 } else {
-                    out.put_entry(entry);
+                    out.put_entry(entry, large_value);
                 }
             }
             ToAttempt::CommandAck { command_index } => {
@@ -234,11 +238,15 @@ impl Session {
         }
     }
 
-    fn ack_of(&mut self, entry: &RawEntry) -> Option<u32> {
+    fn ack_of(&mut self, entry: &RawEntry, large_value: Option<&LargeValue>) -> Option<u32> {
         if entry.ty != MessageType::RunCompletion.code() || self.wants_ack.is_empty() {
             return None;
         }
-        match Notification::decode(entry).ok()?.id {
+        let outline = large_value.map(|value| entry.outline(entry.payload.len(), value.size));
+        match Notification::decode(outline.as_ref().unwrap_or(entry))
+            .ok()?
+            .id
+        {
             NotificationId::Completion(id) => self.wants_ack.remove(&id).then_some(id),
             NotificationId::Signal(_) | NotificationId::NamedSignal(_) => None,
         }

@@ -20,6 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::unconstrained;
 
 use crate::api::Attempt;
+use crate::transport::function::EVENT_BYTES_MAX;
 
 /// A handler that runs no step counts as waiting after this time without a message. Lower values interrupt handlers that
 /// compute, which costs a replay.
@@ -178,7 +179,9 @@ impl Slots {
         let state: usize = (attempt.state.iter())
             .map(|(key, value)| key.len() + value.len())
             .sum();
-        self.claim_bytes(slot, journal + state)
+        let values: usize = attempt.large_values.values().map(|it| it.size).sum();
+        // Large values are sent piece by piece, except in the event for a function.
+        self.claim_bytes(slot, journal + state + values.min(EVENT_BYTES_MAX))
     }
 
     fn claim_bytes(&self, slot: OwnedSemaphorePermit, bytes: usize) -> Claim {

@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use abide_service_protocol::{MessageType, RawEntry, frame};
 use bytes::{Bytes, BytesMut};
 
+use crate::api::LargeValue;
+
 /// Payloads of at least this size are not copied.
 const COPY_MAX: usize = 16 * 1024;
 
@@ -17,6 +19,8 @@ pub(crate) struct Outgoing {
     sealed: VecDeque<Bytes>,
     sealed_length: usize,
     open: BytesMut,
+    /// The rest of the last frame. Invariant: no frame is added meanwhile.
+    unread: Option<Box<LargeValue>>,
 }
 
 impl From<Bytes> for Outgoing {
@@ -25,7 +29,7 @@ impl From<Bytes> for Outgoing {
         Self {
             sealed_length: frames.len(),
             sealed: [frames].into(),
-            open: BytesMut::new(),
+            ..Self::default()
         }
     }
 }
@@ -44,17 +48,47 @@ impl Outgoing {
     }
 
     pub(crate) fn put_message(&mut self, ty: MessageType, message: &impl prost::Message) {
+        assert!(!self.has_unread(), "the last frame is complete");
         frame::put_message(ty, message, &mut self.open);
     }
 
-    pub(crate) fn put_entry(&mut self, entry: RawEntry) {
-        if entry.payload.len() < COPY_MAX {
-            frame::put_entry(&entry, &mut self.open);
+    /// Adds an entry. With a `large_value`, its frame is incomplete until [`Self::read_value`] has read all of it.
+    pub(crate) fn put_entry(&mut self, entry: RawEntry, large_value: Option<Box<LargeValue>>) {
+        assert!(!self.has_unread(), "the last frame is complete");
+        let more = large_value.as_ref().map_or(0, |it| it.added_bytes());
+        frame::put_entry_header(entry.ty, entry.payload.len() + more, &mut self.open);
+        self.put_bytes(entry.payload);
+        self.unread = large_value;
+    }
+
+    /// Whether a part of the last frame is not in memory yet.
+    pub(crate) fn has_unread(&self) -> bool {
+        self.unread.is_some()
+    }
+
+    /// Reads more of the last frame, until it is complete or `bytes` are unsent.
+    pub(crate) fn read_value(&mut self, bytes: usize) -> Result<(), String> {
+        while self.len() < bytes
+            && let Some(mut value) = self.unread.take()
+        {
+            match value.pieces.next().transpose()? {
+                Some(piece) => {
+                    self.put_bytes(piece);
+                    self.unread = Some(value);
+                }
+                None => self.put_bytes(value.tail.payload),
+            }
+        }
+        Ok(())
+    }
+
+    fn put_bytes(&mut self, bytes: Bytes) {
+        if bytes.len() < COPY_MAX {
+            self.open.extend_from_slice(&bytes);
         } else {
-            frame::put_entry_header(&entry, &mut self.open);
             self.seal();
-            self.sealed_length += entry.payload.len();
-            self.sealed.push_back(entry.payload);
+            self.sealed_length += bytes.len();
+            self.sealed.push_back(bytes);
         }
     }
 
@@ -98,7 +132,7 @@ mod tests {
         let mut outgoing = Outgoing::default();
         for entry in entries {
             frame::put_entry(&entry, &mut expected);
-            outgoing.put_entry(entry);
+            outgoing.put_entry(entry, None);
         }
         assert_eq!(outgoing.len(), expected.len());
         let mut sent = Vec::new();

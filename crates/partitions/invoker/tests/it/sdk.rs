@@ -63,6 +63,7 @@ fn next_attempt(
         idempotency_key: None,
         pinned,
         journal: journal.to_vec(),
+        large_values: Default::default(),
         state: Vec::new(),
         partial_state: true,
         retry_count: 0,

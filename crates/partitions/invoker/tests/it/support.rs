@@ -375,6 +375,7 @@ impl Leader {
             idempotency_key: Some("ik".into()),
             pinned: None,
             journal: vec![RawEntry::input(Vec::new(), Bytes::from_static(b"in"))],
+            large_values: Default::default(),
             state: vec![(Bytes::from_static(b"count"), Bytes::from_static(b"5"))],
             partial_state: false,
             retry_count: 2,
@@ -435,6 +436,7 @@ pub fn notification(index: u32, notification: Notification) -> ToAttempt {
     ToAttempt::Notification {
         index,
         entry: notification.into_entry(),
+        large_value: None,
     }
 }
 

@@ -27,6 +27,7 @@ impl ScanRequest {
             rows_max: u32::try_from(self.rows_max).unwrap_or(u32::MAX),
             bytes_max: u32::try_from(self.bytes_max).unwrap_or(u32::MAX),
             scoped: self.scoped,
+            omits_values: self.omits_values,
         }
     }
 
@@ -48,6 +49,7 @@ impl ScanRequest {
             rows_max: scan.rows_max as usize,
             bytes_max: scan.bytes_max as usize,
             scoped: scan.scoped,
+            omits_values: scan.omits_values,
         })
     }
 }

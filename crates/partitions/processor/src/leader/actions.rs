@@ -1,21 +1,19 @@
 //! Acts on what is committed and applied: starts and notifies attempts, answers clients, sets timers, sends messages.
 
 use abide_invoker::api::ToAttempt;
-use abide_partition_client::api::Finished;
-use abide_partition_client::protocol::Response;
 use abide_partition_client::summary::Listed;
 use abide_probe::{self as probe, Probe};
 use abide_service_protocol::{MessageType, Notification, NotificationId, RawEntry};
+use abide_state_machine::Action;
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_state_machine::{Action, outcome_from_stored};
-use abide_types::{DeploymentId, InvocationId, InvocationTarget};
+use abide_types::{DeploymentId, InvocationId};
 use bytes::Bytes;
 
 use super::attempts::counts::{self, Completion};
 use super::attempts::invoked::{Attempts, Started};
 use super::attempts::running::Start;
-use super::attempts::spans;
-use super::clients::waiters::Waiters;
+use super::attempts::{entries, spans};
+use super::clients::results::Answer;
 use super::deadlines::Deadline;
 use super::partition::Partition;
 use super::parts::Parts;
@@ -59,12 +57,19 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
         Action::Undeferred { id, lane } => parts.attempts.on_undeferred(&id, lane),
         Action::PauseQueue { queue, paused } => parts.attempts.scheduler.pause_queue(queue, paused),
         Action::Notify { id, index, entry } => {
-            if is_cancellation(&entry) {
+            if is_cancellation(&entry.rest) {
                 cancel(partition, &mut parts.attempts, &id);
             }
-            parts
-                .attempts
-                .notify(&id, ToAttempt::Notification { index, entry });
+            let (entry, large_value) = entries::for_attempt(partition.store, entry);
+            let large_value = large_value.map(Box::new);
+            (parts.attempts).notify(
+                &id,
+                ToAttempt::Notification {
+                    index,
+                    entry,
+                    large_value,
+                },
+            );
         }
         Action::CommandAck { id, command_index } => parts
             .attempts
@@ -88,17 +93,25 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
             let completion = Completion {
                 target: &target,
                 pinned: deployment.and_then(|id| DeploymentId::from_bytes(&id)),
-                outcome: &outcome,
+                outcome: &outcome.inline,
                 took,
             };
             counts::completed(partition.context, parts.attempts.get(&id), &completion);
             parts.hot_spots.completed(id.partition_key(), &target, took);
             if let Some(trace) = trace {
                 let tracer = &partition.context.options.tracer;
-                spans::ended(tracer, &id, &target, &outcome, &trace);
+                spans::ended(tracer, &id, &target, &outcome.inline, &trace);
             }
             parts.attempts.remove(&id);
-            complete(&mut parts.waiters, &id, &target, &outcome);
+            for responder in parts.waiters.take(&id) {
+                let answer = Answer {
+                    outcome: outcome.clone(),
+                    expires_at: None,
+                    target: target.clone(),
+                    is_awaited: true,
+                };
+                parts.waiters.results.answer(partition, answer, responder);
+            }
         }
         Action::StatusChanged {
             id,
@@ -205,22 +218,4 @@ fn stop(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &InvocationI
         (partition.context.figures).stopped(subject, usage, partition.context.now());
     }
     attempts.pause(id);
-}
-
-/// Answers the clients that wait for the result of an invocation.
-fn complete(
-    waiters: &mut Waiters,
-    id: &InvocationId,
-    target: &InvocationTarget,
-    outcome: &state::Outcome,
-) {
-    let mut finished = None;
-    for responder in waiters.take(id) {
-        let finished = finished.get_or_insert_with(|| Finished {
-            outcome: outcome_from_stored(outcome.clone()),
-            expires_at: None,
-            target: target.clone(),
-        });
-        responder.answer(Response::Finished(finished.clone()));
-    }
 }

@@ -440,7 +440,7 @@ impl<'a> Leader<'a> {
             }
             Deadline::Outbox => {
                 parts.outbox.refill(partition.store)?;
-                parts.outbox.send(context, partition.id, now);
+                parts.outbox.send(partition, now)?;
             }
             Deadline::Acknowledgements => {
                 parts.inbound.send_acknowledgements(context, partition.id)

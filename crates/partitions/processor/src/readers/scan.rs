@@ -212,7 +212,7 @@ fn read_page(reader: &PartitionReader, request: &ScanRequest) -> Result<ScanPage
     let mut page = ScanPage::default();
     let (mut bytes, mut examined) = (0, 0);
     let mut failure = None;
-    let mut whole = WholeRows::new(reader);
+    let mut whole = WholeRows::new(reader, request.omits_values);
     for range in &request.ranges {
         let mut next = None;
         let end = unpacked::scan(reader, range, CHANGED_ROWS_MAX, &mut |key, value| {

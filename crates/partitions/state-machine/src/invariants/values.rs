@@ -8,7 +8,9 @@ use prost::Message as _;
 use super::{Check, CheckError, ensure};
 use crate::journal_rows::{journal_rows, unpack_entries};
 use crate::keys::{self, Table};
-use crate::proto::{SharedValue, outcome::Outcome};
+use crate::mutations::Waiting;
+use crate::outbox::value_of_message;
+use crate::proto::{Promise, SharedValue, outcome::Outcome};
 use crate::values::{Use, children};
 
 impl Check<'_> {
@@ -55,7 +57,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// The references of states, results and journals.
+    /// The references of states, promises, messages, inboxes, results and journals.
     fn shared_values(&mut self) -> Result<Vec<SharedValue>, CheckError> {
         let mut values = Vec::new();
         for (key, row) in self.rows(Table::StateValue)? {
@@ -71,11 +73,28 @@ impl Check<'_> {
                     .map_err(|error| CheckError::Violated(error.to_string()))?,
             );
         }
+        for row in self.rows(Table::Promise)?.into_values() {
+            let promise =
+                Promise::decode(row).map_err(|it| CheckError::Violated(it.to_string()))?;
+            values.extend(promise.shared_outcome.map(|it| *it));
+        }
+        values.extend(
+            self.rows(Table::Outbox)?
+                .values()
+                .filter_map(value_of_message),
+        );
+        let inboxes = self.rows(Table::Inbox)?;
+        values.extend(
+            inboxes
+                .values()
+                .filter_map(Waiting::read)
+                .flat_map(Waiting::values),
+        );
         for (id, row) in &self.invocations {
             if let Some(value) = &row.shared_outcome {
                 let outcome = row.outcome.as_ref().and_then(|it| it.outcome.as_ref());
                 ensure!(
-                    outcome == Some(&Outcome::Success(Bytes::new())),
+                    !matches!(outcome, Some(Outcome::Success(inline)) if !inline.is_empty()),
                     "{id} has two results"
                 );
                 values.push(SharedValue::clone(value));

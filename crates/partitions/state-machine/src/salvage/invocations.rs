@@ -87,6 +87,17 @@ impl Findings {
         if journal.is_none() {
             journal_rows(row).for_each(|index| store.delete(keys::journal(id, index)));
             (row.journal_length, row.packed_entries, row.shares_values) = (0, 0, false);
+            row.next_callee = 0;
+        }
+        // Without the index, a wait reads the journal. Further entries begin a new index.
+        row.indexed_from = 0;
+        if 0 < row.next_callee {
+            arm(
+                store,
+                id,
+                row,
+                (TimerKind::Kill, Timestamp(row.completed_at), 0),
+            );
         }
         let numbers = row.event_count.saturating_sub(EVENTS_MAX)..row.event_count;
         let events: Vec<_> = numbers.map(|number| keys::event(id, number)).collect();

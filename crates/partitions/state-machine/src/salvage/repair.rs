@@ -13,13 +13,15 @@ use crate::apply::{StateMachine, Transaction};
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::lifecycle::decode_row;
 use crate::mutations::Waiting;
-use crate::proto::{AnnounceLeader, Schedule, SharedValue};
+use crate::outbox::value_of_message;
+use crate::proto::{AnnounceLeader, Promise, Schedule, SharedValue};
 use crate::store::{Store, StoreError};
 use crate::term::Term;
 
 /// The tables whose rows all follow from those of invocations. The next leader fills the last three again, in the same way as
 /// after an upgrade from a version without them; see [`crate::history`].
-const DERIVED: [Table; 7] = [
+const DERIVED: [Table; 8] = [
+    Table::Notification,
     Table::Invoked,
     Table::Backlog,
     Table::Lock,
@@ -57,6 +59,7 @@ pub fn salvage(
     clear_derived_rows(store)?;
     let mut findings = Findings::default();
     check_states(store, salvage.unreadable, &mut findings)?;
+    check_other_values(store, &mut findings)?;
     findings.add_invocations(store)?;
     delete_orphans(store)?;
     arm_schedules(store)?;
@@ -150,6 +153,27 @@ fn check_states(
             store.delete(reference);
         }
         Ok(())
+    })
+}
+
+/// Deletes the promises, the messages and the waiting changes of states that lack a piece of a value.
+fn check_other_values(store: &mut dyn Store, findings: &mut Findings) -> Result<(), StoreError> {
+    let mut check = |table, values_in: fn(&Bytes) -> Vec<SharedValue>| {
+        delete_rows(store, table, |store, key, row| {
+            let is_lost = !findings.references.add_all(store, &values_in(row))?;
+            findings
+                .losses
+                .extend(Loss::of_row(key).filter(|_| is_lost));
+            Ok(is_lost)
+        })
+    };
+    check(Table::Promise, |row| {
+        let promise = Promise::decode(row.clone()).unwrap_or_default();
+        Vec::from_iter(promise.shared_outcome.map(|it| *it))
+    })?;
+    check(Table::Outbox, |row| Vec::from_iter(value_of_message(row)))?;
+    check(Table::Inbox, |row| {
+        Waiting::read(row).map(Waiting::values).unwrap_or_default()
     })
 }
 

@@ -314,9 +314,9 @@ fn purge_deletes_all_rows() {
         world.operate(&run, state::Operation::Purge),
         Reply::OperateOutcome(OperateOutcome::Done)
     );
-    // Its id stays on a page until it would have expired.
-    world.now += 1000;
-    world.upkeep(1);
+    // Its id stays on two pages until its journal and its row would have expired.
+    world.now += 60_000;
+    world.upkeep(2);
     assert_eq!(world.stores[0], before);
 }
 
@@ -337,6 +337,7 @@ fn invalid_commands_change_nothing() {
         Kind::OutboxAcked(state::OutboxAcked {
             to_partition: 1 << 20,
             positions: vec![state::OutboxPosition::default()],
+            with_values: vec![state::OutboxPosition::default()],
         }),
         Kind::Delivery(state::Delivery {
             from_partition: 1 << 20,

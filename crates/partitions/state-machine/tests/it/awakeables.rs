@@ -3,7 +3,7 @@
 use abide_service_protocol::{MessageType, Notification, NotificationResult};
 use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{self as state, Operation, command::Kind};
-use abide_state_machine::{RestartOutcome, awakeable_owner, read_journal};
+use abide_state_machine::{RestartOutcome, awakeable_owner};
 use abide_types::{AwakeableId, InvocationId};
 use bytes::Bytes;
 
@@ -37,7 +37,7 @@ fn answer(world: &mut World, awakeable: AwakeableId, text: &'static str) {
 
 /// The answers in a journal.
 fn answers(world: &World, id: &InvocationId) -> Vec<Bytes> {
-    let journal = read_journal(&world.stores[0], id, &world.invocation(id).unwrap()).unwrap();
+    let journal = world.entries(id);
     let signals = journal
         .iter()
         .filter(|it| it.ty == MessageType::Signal.code());

@@ -20,7 +20,7 @@ fn operations(version: u32, service: &str, key: Option<&str>) -> (usize, usize) 
 }
 
 #[test]
-fn the_history_costs_an_invocation_two_shared_rows() {
+fn the_history_costs_an_invocation_three_shared_rows() {
     for (service, key) in [("Svc", None), ("Obj", Some("k"))] {
         let (reads, writes) = operations(5, service, key);
         // Each of the three later entries reads the row that it is packed into.
@@ -29,10 +29,10 @@ fn the_history_costs_an_invocation_two_shared_rows() {
             (reads + 3, writes),
             "{service}"
         );
-        // It reads and writes its tally and its page, and is listed while it is unfinished. The first records of a partition
-        // look for the heads of its queues.
+        // It reads and writes its tally, its page and that of its journal, which expires earlier here. It is listed while it
+        // is unfinished. The first records of a partition look for the heads of its queues.
         let now = operations(VERSION, service, key);
-        assert_eq!(now, (reads + 3 + 2 + 2, writes + 4), "{service}");
+        assert_eq!(now, (reads + 3 + 3 + 2, writes + 5), "{service}");
     }
 }
 

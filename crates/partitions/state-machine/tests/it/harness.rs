@@ -11,6 +11,7 @@ use abide_service_protocol::{MessageType, Notification, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{
     Action, Reply, RestartOutcome, Sharer, StateMachine, Store, Trouble, VERSION, keys,
+    whole_message,
 };
 use abide_types::{
     ConcurrencyScope, HandlerKind, InvocationId, InvocationTarget, Lsn, PartitionId, ServiceKind,
@@ -19,7 +20,7 @@ use abide_types::{
 use bytes::Bytes;
 use prost::Message as _;
 
-pub use self::store::{MapStore, count_costs, take_costs};
+pub use self::store::{Costs, MapStore, count_costs, take_costs};
 
 /// The partitions, their logs, and readable names for ids.
 pub struct World {
@@ -160,7 +161,7 @@ impl World {
         partition_of(id.partition_key(), self.partitions)
     }
 
-    /// Applies one command as a separate record and appends its actions to the transcript.
+    /// Applies one command as a separate record and appends its actions to the transcript. Repeats it as the leader does.
     pub fn apply(&mut self, partition: PartitionId, kind: Kind) -> Reply {
         let index = usize::from(partition.0);
         let lsn = Lsn(self.next_lsn[index]);
@@ -182,10 +183,14 @@ impl World {
         for action in applied.actions {
             self.write_down(partition, action);
         }
-        applied.replies.into_iter().next().unwrap_or(Reply::None)
+        match applied.replies.into_iter().next().unwrap_or(Reply::None) {
+            Reply::Repeat(command) => self.apply(partition, *command),
+            reply => reply,
+        }
     }
 
     fn write_down(&mut self, partition: PartitionId, action: Action) {
+        let store = &self.stores[usize::from(partition.0)];
         let line = match action {
             Action::PauseQueue { queue, paused } => {
                 format!("{} {queue}", if paused { "pause" } else { "resume" })
@@ -201,6 +206,7 @@ impl World {
                 format!("start {}", self.name(&id))
             }
             Action::Notify { id, index, entry } => {
+                let entry = entry.read(store).expect("the value is stored");
                 let name = MessageType::from_code(entry.ty).map_or("?", |ty| ty.name());
                 let shown = match Notification::decode(&entry) {
                     Ok(notification) => self.show(&notification),
@@ -243,6 +249,7 @@ impl World {
             Action::Stop { id } => format!("stop {}", self.name(&id)),
             Action::RetryNow { id } => format!("retry {}", self.name(&id)),
             Action::Completed { id, outcome, .. } => {
+                let outcome = outcome.read(store).expect("the value is stored");
                 format!("completed {} {}", self.name(&id), show_outcome(&outcome))
             }
             Action::Deferred { id, lane, .. } => {
@@ -263,6 +270,7 @@ impl World {
                 position,
                 message,
             } => {
+                let message = whole_message(store, &message).expect("the value is stored");
                 self.undelivered.push((
                     to,
                     state::Delivery {
@@ -274,10 +282,7 @@ impl World {
                 return;
             }
             Action::AckDelivery { to, position } => {
-                let acked = Kind::OutboxAcked(state::OutboxAcked {
-                    to_partition: partition.0.into(),
-                    positions: vec![position.into()],
-                });
+                let acked = self.stores[usize::from(to.0)].acknowledge(partition, [position]);
                 self.apply(to, acked);
                 return;
             }
@@ -486,12 +491,16 @@ impl World {
 
     /// The types of the invocation's journal entries.
     pub fn journal(&self, id: &InvocationId) -> Vec<&'static str> {
+        let name = |entry: RawEntry| MessageType::from_code(entry.ty).map_or("?", |ty| ty.name());
+        self.entries(id).into_iter().map(name).collect()
+    }
+
+    /// The entries of the invocation's journal, with their values.
+    pub fn entries(&self, id: &InvocationId) -> Vec<RawEntry> {
         let store = &self.stores[usize::from(self.partition(id).0)];
         let row = self.invocation(id).unwrap_or_default();
-        let entries =
-            abide_state_machine::read_journal(store, id, &row).expect("a map cannot fail");
-        let name = |entry: RawEntry| MessageType::from_code(entry.ty).map_or("?", |ty| ty.name());
-        entries.into_iter().map(name).collect()
+        let entries = abide_state_machine::read_journal(store, id, &row).unwrap();
+        Vec::from_iter(entries.into_iter().map(|it| it.read(store).unwrap()))
     }
 
     /// The events of an invocation, one per line.

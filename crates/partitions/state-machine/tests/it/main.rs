@@ -12,6 +12,7 @@
 mod apply;
 mod awakeables;
 mod backlog;
+mod bounds;
 mod compensations;
 mod costs;
 mod events;
@@ -21,6 +22,7 @@ mod hostile;
 mod ids;
 mod instances;
 mod invariants;
+mod long_journals;
 mod moves;
 mod mutations;
 mod object_state;

@@ -24,6 +24,7 @@ fn mutate(
         entries: entries
             .iter()
             .map(|(key, value)| state::StateEntry {
+                shared_value: None,
                 key: (*key).to_owned(),
                 value: Bytes::copy_from_slice(value.as_bytes()),
             })
@@ -153,6 +154,7 @@ fn change_entry(
     let row = world.invocation(beside).expect("the invocation exists");
     let target = row.target.expect("the invocation has a target");
     let change = state::MutateEntry {
+        shared_value: None,
         service: target.service,
         key: target.key.unwrap_or_default(),
         service_kind: target.service_kind,

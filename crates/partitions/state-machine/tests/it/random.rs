@@ -9,7 +9,7 @@ use crate::harness::{World, effect};
 use abide_service_protocol::{MessageType, Notification, NotificationId};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto as state;
-use abide_state_machine::{StateMachine, Store as _, VERSION, read_journal};
+use abide_state_machine::{StateMachine, Store as _, VERSION};
 use abide_types::InvocationId;
 use proptest::prelude::*;
 use prost::Message as _;
@@ -53,8 +53,7 @@ fn attempt(
     if invocation.status() != state::Status::Invoked {
         return;
     }
-    let store = &world.stores[usize::from(world.partition(id).0)];
-    let journal = read_journal(store, id, &invocation).unwrap();
+    let journal = world.entries(id);
     let done = journal.iter().filter(|entry| entry.is_command()).count() - 1;
     let has = |wanted: u32| {
         journal
@@ -172,8 +171,7 @@ fn check(world: &World, invocations: &[InvocationId], expected: [u64; KEYS.len()
     for id in invocations {
         let row = row(world, id).unwrap();
         assert_eq!(row.status(), state::Status::Completed);
-        let store = &world.stores[usize::from(world.partition(id).0)];
-        let journal = read_journal(store, id, &row).unwrap();
+        let journal = world.entries(id);
         let mut seen = std::collections::BTreeSet::new();
         for entry in journal.iter().filter(|entry| entry.is_notification()) {
             let notification = Notification::decode(entry).unwrap().id;

@@ -7,7 +7,7 @@
 mod commands;
 mod effects;
 mod proposer;
-mod recorder;
+pub mod recorder;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! A salvage makes the rows consistent whichever of them are lost, and loses only what they belong to.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{AnnounceLeader, Status};
@@ -58,6 +58,12 @@ fn shop() -> Shop {
     let waiter = world.invoke("Obj", Some("busy"), "wait");
     world.invoke_as(&target("Mail", None, "later"), 200, HOUR, HOUR);
     let flow = world.invoke("Wf", Some("order"), "run");
+    let steps = [
+        run("scan", 3),
+        ran(3, &noise(5000)),
+        complete_promise("scanned", &noise(6000), 4),
+    ];
+    world.effects(&flow, steps.into());
     world.effects(
         &flow,
         vec![complete_promise("paid", "yes", 1), get_promise("sent", 2)],
@@ -137,18 +143,24 @@ fn indexes_locks_timers_and_counts_are_computed_again() {
 
 #[test]
 fn a_lost_piece_costs_the_value_that_it_belongs_to() {
-    let mut store = shop().world.stores[0].clone();
-    let leaf = rows(&store, Table::Piece).pop_first().unwrap();
-    let losses = lose(&mut store, &[leaf].into());
-    let kinds: Vec<_> = losses
-        .iter()
-        .filter_map(|it| it.split(' ').next())
-        .collect();
-    assert_eq!(kinds, ["state", "result", "journal"], "{losses:?}");
+    let intact = shop().world.stores[0].clone();
+    let lose_piece = |piece: &Bytes| {
+        let mut store = intact.clone();
+        (lose(&mut store, &[piece.clone()].into()), store)
+    };
+    let outcomes: BTreeMap<_, _> = rows(&intact, Table::Piece).iter().map(lose_piece).collect();
+    let kinds = |losses: &Vec<String>| {
+        let kinds = losses.iter().filter_map(|it| it.split(' ').next());
+        Vec::from_iter(kinds).join(" ")
+    };
+    let all_kinds = Vec::from_iter(outcomes.keys().map(kinds));
+    assert_eq!(all_kinds, ["progress", "promise", "state result journal"]);
+    let (losses, store) = outcomes.into_iter().next_back().unwrap();
     assert_eq!(losses[0], "state Obj/doc: v");
     let value = |key| read_state(&store, &keys::state("Obj", key, b"v")).unwrap();
     assert_eq!((value("doc"), value("cart")), (None, Some("1".into())));
-    assert_eq!(rows(&store, Table::Piece), BTreeSet::new());
+    // The step of the workflow, its command and its promise.
+    assert_eq!(rows(&store, Table::Piece).len(), 3);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{
     self as state, AttemptEffect, Operation, attempt_effect, command::Kind,
 };
-use abide_state_machine::{Contradiction, Reply, VERSION, read_journal, read_state, state_version};
+use abide_state_machine::{Contradiction, Reply, VERSION, read_state, state_version};
 use abide_types::{InvocationId, PartitionId};
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -49,10 +49,7 @@ fn value(world: &World) -> Option<Bytes> {
 
 /// The entries after the input.
 fn entries(world: &World, id: &InvocationId) -> Vec<RawEntry> {
-    let row = world.invocation(id).unwrap();
-    read_journal(&world.stores[0], id, &row)
-        .unwrap()
-        .split_off(1)
+    world.entries(id).split_off(1)
 }
 
 fn entry_of(effect: &AttemptEffect) -> RawEntry {
@@ -206,7 +203,8 @@ fn a_result_outlives_its_journal_and_reaches_those_who_ask() {
         panic!("expected the reply to an invoke");
     };
     let success = state::outcome::Outcome::Success(text.clone().into());
-    assert_eq!(again.finished.unwrap().outcome.outcome, Some(success));
+    let outcome = again.finished.unwrap().outcome.read(&world.stores[0]);
+    assert_eq!(outcome.unwrap().outcome, Some(success));
     let (waiter, _) = world.invoke_as(&service, 2, 0, HOUR);
     world.effects(&waiter, vec![attach(&id, 1)]);
     assert!(world.take_transcript().ends_with(&format!(" {text}\n")));

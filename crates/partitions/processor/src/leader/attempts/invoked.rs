@@ -286,8 +286,12 @@ impl Attempts {
         let Some(running) = self.running.get_mut(id) else {
             return;
         };
-        if let ToAttempt::Notification { entry, .. } = &message {
-            running.usage.journal_bytes += entry.payload.len() as u64;
+        if let ToAttempt::Notification {
+            entry, large_value, ..
+        } = &message
+        {
+            let more = large_value.as_ref().map_or(0, |it| it.added_bytes());
+            running.usage.journal_bytes += (entry.payload.len() + more) as u64;
         }
         if let Phase::Running { handle, .. } = &running.phase {
             if handle.sender.capacity() == 1 {

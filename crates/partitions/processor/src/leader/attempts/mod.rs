@@ -8,6 +8,7 @@ mod answers;
 pub(super) mod counts;
 mod eager_state;
 pub(super) mod effects;
+pub(super) mod entries;
 mod failures;
 pub(super) mod grants;
 pub(super) mod invoked;

@@ -1,5 +1,6 @@
 //! Starts the attempts that the scheduler chooses, as far as the invoker has slots.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use abide_clock::Instant;
@@ -9,16 +10,17 @@ use abide_partition_client::deployment_of;
 use abide_partition_store::is_corruption;
 use abide_probe::{self as probe, Probe};
 use abide_schema::{RuleBook, Schema, StateLimits};
-use abide_service_protocol::RawEntry;
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
-use abide_state_machine::{StoreError, awakeable_owner, has_expired_state, keys, read_journal};
+use abide_state_machine::{
+    StoreError, StoredEntry, awakeable_owner, has_expired_state, keys, read_journal,
+};
 use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget, Timestamp, error_chain};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::eager_state::{self, Preloaded};
 use super::invoked::Attempts;
-use super::{counts, spans};
+use super::{counts, entries, spans};
 use crate::leader::clients::waiters::Waiters;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
@@ -145,6 +147,12 @@ fn start(
     running.state_limits = state_limits;
     running.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
     let (awakeable_owner, run) = awakeable_owner(&id, &row);
+    let mut large_values = BTreeMap::new();
+    let journal = journal.into_iter().enumerate().map(|(index, entry)| {
+        let (entry, large_value) = entries::for_attempt(partition.store, entry);
+        large_values.extend(large_value.map(|value| (index, value)));
+        entry
+    });
     let attempt = Attempt {
         invocation: id,
         awakeable_owner,
@@ -153,7 +161,8 @@ fn start(
         target,
         idempotency_key: row.idempotency_key,
         pinned,
-        journal,
+        journal: journal.collect(),
+        large_values,
         state: preloaded.entries,
         partial_state: preloaded.is_partial,
         retry_count: running.retry_count,
@@ -183,7 +192,7 @@ fn read_inputs(
     id: &InvocationId,
     row: &state::Invocation,
     target: &InvocationTarget,
-) -> Result<Option<(Vec<RawEntry>, Preloaded)>, StoreError> {
+) -> Result<Option<(Vec<StoredEntry>, Preloaded)>, StoreError> {
     let journal = read_journal(partition.store, id, row);
     match journal.and_then(|journal| Ok((journal, preload(partition, row, target)?))) {
         Err(error) if is_corruption(&error) => {

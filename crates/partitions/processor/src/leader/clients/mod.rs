@@ -8,6 +8,7 @@ mod queries;
 mod redeploy;
 pub(super) mod replies;
 pub(super) mod requests;
+pub(super) mod results;
 pub(super) mod status_index;
 mod troubles;
 pub(super) mod waiters;

@@ -4,16 +4,15 @@
 //! successor has accepted. Start at [`answer`].
 
 use abide_partition_client::Responder;
-use abide_partition_client::api::{Finished, InvocationInfo};
+use abide_partition_client::api::InvocationInfo;
 use abide_partition_client::describe_attempted;
 use abide_partition_client::protocol::{Request, Response};
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
-use abide_state_machine::{
-    Store, StoreError, expires_at, is_forgotten, outcome_from_stored, read_outcome,
-};
+use abide_state_machine::{HasOutcome as _, StoreError, expires_at, is_forgotten};
 use abide_types::{InvocationId, InvocationTarget};
 
+use super::results::Answer;
 use super::waiters::Waiters;
 use crate::leader::attempts::invoked::Attempts;
 use crate::leader::partition::Partition;
@@ -45,11 +44,10 @@ pub(crate) fn answer(
             let wait = matches!(request, Request::Attach(_));
             match read_invocation(partition.store, id)? {
                 // A client that waits may have sent its request before the result expired.
+                Some(row) if !wait && is_forgotten(&row, expiry) => Some(Response::NotFound),
                 Some(row) if row.status() == Status::Completed => {
-                    Some(match !wait && is_forgotten(&row, expiry) {
-                        true => Response::NotFound,
-                        false => Response::Finished(retained(partition.store, &row)?),
-                    })
+                    (waiters.results).answer(partition, retained(row, wait), responder);
+                    return Ok(());
                 }
                 Some(_) if wait => {
                     waiters.wait(*id, responder, &mut partition.deadlines);
@@ -63,9 +61,12 @@ pub(crate) fn answer(
             }
         }
         Request::Get(id) => match read_invocation(partition.store, id)? {
-            Some(row) if !is_forgotten(&row, expiry) => Some(Response::Infos(vec![describe(
-                partition, attempts, *id, &row,
-            )])),
+            Some(mut row) if !is_forgotten(&row, expiry) => {
+                row.read_failure(partition.store)?;
+                Some(Response::Infos(vec![describe(
+                    partition, attempts, *id, &row,
+                )]))
+            }
             _ => confirmed.then_some(Response::NotFound),
         },
         _ => Some(Response::NotLeader),
@@ -84,12 +85,13 @@ pub(crate) fn answer(
 }
 
 /// The result of a completed invocation.
-fn retained(store: &dyn Store, row: &state::Invocation) -> Result<Finished, StoreError> {
-    Ok(Finished {
-        outcome: outcome_from_stored(read_outcome(store, row)?.unwrap_or_default()),
-        expires_at: Some(expires_at(row)),
-        target: InvocationTarget::from(&row.target.clone().unwrap_or_default()),
-    })
+fn retained(mut row: state::Invocation, is_awaited: bool) -> Answer {
+    Answer {
+        outcome: row.take_outcome().unwrap_or_default(),
+        expires_at: Some(expires_at(&row)),
+        target: InvocationTarget::from(&row.target.unwrap_or_default()),
+        is_awaited,
+    }
 }
 
 fn describe(

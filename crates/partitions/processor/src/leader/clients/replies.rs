@@ -6,10 +6,11 @@ use abide_partition_client::Responder;
 use abide_partition_client::api::{Accepted, Finished, IngestOutcome, Outcome};
 use abide_partition_client::protocol::Response;
 use abide_service_protocol::Failure;
-use abide_state_machine::{Invoked, Reply, StoreError, outcome_from_stored};
+use abide_state_machine::{Invoked, Reply, StoreError};
 use abide_types::{HandlerKind, InvocationId, InvocationTarget};
 
 use super::queries::{self, Leadership};
+use super::results::Answer;
 use super::waiters::Waiters;
 use crate::leader::attempts::invoked::Attempts;
 use crate::leader::partition::Partition;
@@ -24,6 +25,7 @@ pub(crate) fn on_applied(
     callback: Callback,
 ) -> Result<(), StoreError> {
     match (callback, reply) {
+        (callback, Reply::Repeat(command)) => partition.proposals.propose(*command, callback),
         (
             Callback::Invoke {
                 id,
@@ -61,7 +63,7 @@ pub(crate) fn on_applied(
             Reply::OperateOutcome(outcome) => Response::OperateOutcome(outcome),
             Reply::RestartOutcome(outcome) => Response::RestartOutcome(outcome),
             Reply::ScheduleOutcome(outcome) => Response::ScheduleOutcome(outcome),
-            Reply::None | Reply::Invoked(_) => Response::Done,
+            Reply::None | Reply::Invoked(_) | Reply::Repeat(_) => Response::Done,
         }),
         (Callback::Read(request, responder), _) => {
             queries::answer(
@@ -104,12 +106,14 @@ fn answer_caller(
             target,
         }));
     } else if let Some(finished) = invoked.finished {
-        responder.answer(Response::Finished(Finished {
-            outcome: outcome_from_stored(finished.outcome),
+        let answer = Answer {
+            outcome: finished.outcome,
             // If the client repeated its request after a change of leader, this is its first answer.
             expires_at: (!invoked.new).then_some(finished.expires_at),
             target,
-        }));
+            is_awaited: true,
+        };
+        waiters.results.answer(partition, answer, responder);
     } else {
         waiters.wait(id, responder, &mut partition.deadlines);
     }

@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 
 use abide_partition_client::troubles::{Part, Signature, Tally, TroubleCounts};
 use abide_state_machine::proto as state;
-use abide_state_machine::{Store, Trouble, keys};
+use abide_state_machine::{CAUSES_MAX, Store, Trouble, keys};
 use abide_types::Timestamp;
 use prost::Message as _;
 
@@ -16,7 +16,7 @@ use crate::leader::attempts::invoked::Retried;
 /// The parts of stuck invocations, and those of failed ones. Further causes share a part for each handler.
 const PARTS_MAX: usize = 256;
 /// The same for one handler, so that its messages cannot displace those of the others.
-const HANDLER_PARTS_MAX: usize = 32;
+const HANDLER_PARTS_MAX: usize = CAUSES_MAX;
 /// The most rows that a request reads. The windows of the backlog keep the number of retries in memory far lower.
 const RETRIED_MAX: usize = 5000;
 
@@ -65,7 +65,7 @@ impl Troubles {
     pub(super) fn change(&mut self, from: Option<&Trouble>, to: Option<&Trouble>) {
         // In this order, a part with one invocation keeps its beginning.
         if let Some(trouble) = to {
-            self.add(trouble, Tally::of(trouble));
+            self.add(Part::of(trouble), trouble.until, Tally::of(trouble));
         }
         if let Some(trouble) = from {
             let part = Part::of(trouble);
@@ -95,18 +95,21 @@ impl Troubles {
             Trouble::of_tally(until, stored).zip(stored.failures.as_ref())
         {
             let first = Tally::of(&trouble);
-            let tally = Tally {
+            let mut tally = Tally {
                 count: stored.count,
                 latest: Timestamp(failures.latest),
                 message: first.message.filter(|_| !failures.messages_differ),
                 ..first
             };
-            self.add(&trouble, tally);
+            let mut part = Part::of(&trouble);
+            if stored.has_other_causes {
+                (part, tally.message) = (shared(part), None);
+            }
+            self.add(part, until, tally);
         }
     }
 
-    fn add(&mut self, trouble: &Trouble, mut one: Tally) {
-        let mut part = Part::of(trouble);
+    fn add(&mut self, mut part: Part, until: Timestamp, mut one: Tally) {
         let mut message = one.message.take();
         if !self.0.contains_key(&part) && !self.has_room(&part.signature) {
             (part, message) = (shared(part), None);
@@ -118,7 +121,7 @@ impl Troubles {
         if counted.message != message {
             counted.message = None;
         }
-        let known = counted.tallies.entry(trouble.until);
+        let known = counted.tallies.entry(until);
         known.and_modify(|tally| tally.add(&one)).or_insert(one);
     }
 

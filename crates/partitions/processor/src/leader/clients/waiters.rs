@@ -8,6 +8,7 @@ use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Response, WAIT_MAX};
 use abide_types::InvocationId;
 
+use super::results::Results;
 use crate::leader::deadlines::{Deadline, Deadlines};
 
 /// The waiting clients, by invocation. They are not durable: clients repeat their requests to the next leader.
@@ -17,6 +18,8 @@ pub(crate) struct Waiters {
     by_age: BTreeMap<u64, (Instant, InvocationId)>,
     next: u64,
     waiters_max: usize,
+    /// The clients whose results exist, but are large.
+    pub(crate) results: Results,
 }
 
 impl Waiters {
@@ -26,6 +29,7 @@ impl Waiters {
             by_age: BTreeMap::new(),
             next: 0,
             waiters_max,
+            results: Results::default(),
         }
     }
 

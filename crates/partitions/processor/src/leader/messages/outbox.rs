@@ -5,27 +5,58 @@
 //! names its predecessor if that is not acknowledged, because the receiver remembers only the last position: if it
 //! accepted a message whose predecessor was lost, it would reject the predecessor later. [`super::inbound`] is the other
 //! end.
+//!
+//! The row of a response only refers to a large result. The leader reads the result when it sends the message and the node
+//! has [memory](crate::value_memory) for it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition as wire;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{OutboxAcked, command::Kind};
-use abide_state_machine::{OutboxPosition, Store, StoreError};
+use abide_state_machine::{OutboxPosition, Store, StoreError, value_of_message, whole_message};
 use abide_types::PartitionId;
 use bytes::Bytes;
 
 use super::inbound::{from_wire, to_wire};
-use crate::context::Context;
+use crate::leader::partition::Partition;
 use crate::leader::proposals::{Callback, Proposals};
 use crate::limits::ProcessorOptions;
+use crate::value_memory::Pool;
+
+/// The pause after a message has found no memory for its value.
+const MEMORY_WAIT: Duration = Duration::from_millis(10);
 
 struct Waiting {
     position: OutboxPosition,
-    message: Bytes,
+    row: Bytes,
+    /// The size of the value that the row refers to, if it refers to one.
+    value_bytes: Option<usize>,
+    /// The message with that value, while it is on its way.
+    whole: Option<Bytes>,
+}
+
+impl Waiting {
+    fn bytes(&self) -> usize {
+        self.row.len() + self.value_bytes.unwrap_or(0)
+    }
+
+    /// The message to send. `None` if the memory for its value is in use.
+    fn message(&mut self, store: &dyn Store, memory: &Pool) -> Result<Option<Bytes>, StoreError> {
+        let Some(value_bytes) = self.value_bytes else {
+            return Ok(Some(self.row.clone()));
+        };
+        if self.whole.is_none()
+            && let Some(reservation) = memory.try_reserve(value_bytes)
+        {
+            self.whole = Some(reservation.attach_to(whole_message(store, &self.row)?));
+        }
+        Ok(self.whole.clone())
+    }
 }
 
 #[derive(Default)]
@@ -54,15 +85,21 @@ impl Destination {
     }
 
     /// Adds a message that follows all others, if it fits.
-    fn push(&mut self, position: OutboxPosition, message: Bytes, options: &ProcessorOptions) {
+    fn push(&mut self, position: OutboxPosition, row: Bytes, options: &ProcessorOptions) {
         if self.has_more || self.is_full(options) {
             probe::reached(Probe::OutboxWindowFull);
             self.has_more = true;
             return;
         }
         self.last = position;
-        self.window_bytes += message.len();
-        self.window.push_back(Waiting { position, message });
+        let waiting = Waiting {
+            position,
+            value_bytes: value_of_message(&row).map(|value| value.size as usize),
+            row,
+            whole: None,
+        };
+        self.window_bytes += waiting.bytes();
+        self.window.push_back(waiting);
     }
 
     /// Reads the messages that follow the window from the table.
@@ -96,6 +133,8 @@ impl Destination {
 pub(crate) struct Outbox<'a> {
     options: &'a ProcessorOptions,
     destinations: BTreeMap<PartitionId, Destination>,
+    /// When to try again to send the messages that have found no memory.
+    memory_retry_at: Option<Instant>,
 }
 
 impl<'a> Outbox<'a> {
@@ -103,6 +142,7 @@ impl<'a> Outbox<'a> {
         Self {
             options,
             destinations: BTreeMap::new(),
+            memory_retry_at: None,
         }
     }
 
@@ -148,29 +188,47 @@ impl<'a> Outbox<'a> {
     }
 
     /// Sends the messages that are new or count as lost.
-    pub(crate) fn send(&mut self, context: &Context, own: PartitionId, now: Instant) {
+    pub(crate) fn send(
+        &mut self,
+        partition: &Partition<'_>,
+        now: Instant,
+    ) -> Result<(), StoreError> {
         self.resend_lost(now);
-        for deliveries in self.poll_send(own, now) {
+        let (context, store) = (partition.context, &*partition.store);
+        let memory = &context.value_memory.for_peers;
+        for deliveries in self.poll_send(partition.id, store, memory, now)? {
             let to = PartitionId(u16::try_from(deliveries.to).unwrap_or(u16::MAX));
             context.metrics.outbox_sent(deliveries.messages.len());
             context.post(to, wire::post::Kind::Deliveries(deliveries));
         }
+        Ok(())
     }
 
-    fn poll_send(&mut self, from: PartitionId, now: Instant) -> Vec<wire::Deliveries> {
+    fn poll_send(
+        &mut self,
+        from: PartitionId,
+        store: &dyn Store,
+        memory: &Pool,
+        now: Instant,
+    ) -> Result<Vec<wire::Deliveries>, StoreError> {
         let mut posts = Vec::new();
+        self.memory_retry_at = None;
         for (to, destination) in &mut self.destinations {
             let mut messages = Vec::new();
-            while destination.sent < destination.window.len() {
-                let next = &destination.window[destination.sent];
+            while let Some(next) = destination.window.get_mut(destination.sent) {
+                let (position, Some(message)) = (next.position, next.message(store, memory)?)
+                else {
+                    self.memory_retry_at = Some(now + MEMORY_WAIT);
+                    break;
+                };
                 let previous = destination
                     .sent
                     .checked_sub(1)
                     .map(|index| to_wire(destination.window[index].position));
                 messages.push(wire::Delivered {
-                    position: Some(to_wire(next.position)),
+                    position: Some(to_wire(position)),
                     previous,
-                    message: next.message.clone(),
+                    message,
                 });
                 destination.sent += 1;
             }
@@ -183,7 +241,7 @@ impl<'a> Outbox<'a> {
                 });
             }
         }
-        posts
+        Ok(posts)
     }
 
     /// Handles acknowledgements, or a receiver's request to send all unacknowledged messages again. Proposes to delete the
@@ -191,16 +249,18 @@ impl<'a> Outbox<'a> {
     pub(crate) fn receive(&mut self, acks: &wire::DeliveryAcks, proposals: &mut Proposals<'_>) {
         let delivered = self.on_acks(acks, abide_clock::now());
         if !delivered.is_empty() {
+            let with_values = delivered.iter().filter(|it| it.value_bytes.is_some());
             let acked = OutboxAcked {
                 to_partition: acks.to,
-                positions: delivered.into_iter().map(Into::into).collect(),
+                positions: delivered.iter().map(|it| it.position.into()).collect(),
+                with_values: with_values.map(|it| it.position.into()).collect(),
             };
             proposals.propose_lazily(Kind::OutboxAcked(acked), Callback::None);
         }
     }
 
     /// Returns the messages that can be deleted.
-    fn on_acks(&mut self, acks: &wire::DeliveryAcks, now: Instant) -> Vec<OutboxPosition> {
+    fn on_acks(&mut self, acks: &wire::DeliveryAcks, now: Instant) -> Vec<Waiting> {
         let Ok(to) = u16::try_from(acks.to) else {
             return Vec::new();
         };
@@ -214,9 +274,9 @@ impl<'a> Outbox<'a> {
                 && let Some(first) =
                     (destination.window).pop_front_if(|first| first.position <= position)
             {
-                forgotten.push(first.position);
-                destination.window_bytes -= first.message.len();
+                destination.window_bytes -= first.bytes();
                 destination.sent -= 1;
+                forgotten.push(first);
             }
         }
         destination.last_progress = (destination.sent > 0).then_some(now);
@@ -250,13 +310,11 @@ impl<'a> Outbox<'a> {
         self.destinations.keys().copied()
     }
 
-    /// When the next messages count as lost.
+    /// When the next messages count as lost, or may find memory.
     pub(crate) fn next_resend(&self) -> Option<Instant> {
-        self.destinations
-            .values()
-            .filter_map(|destination| destination.last_progress)
-            .min()
-            .map(|progress| progress + self.options.outbox_resend_after)
+        let progress = self.destinations.values().filter_map(|it| it.last_progress);
+        let lost_at = progress.map(|at| at + self.options.outbox_resend_after);
+        lost_at.chain(self.memory_retry_at).min()
     }
 
     /// Marks messages without a timely acknowledgement as not sent.
@@ -267,6 +325,8 @@ impl<'a> Outbox<'a> {
                 .is_some_and(|progress| progress + self.options.outbox_resend_after <= now)
             {
                 probe::reached(Probe::OutboxResent);
+                // A partition that is down must not keep the memory from all others.
+                destination.window.iter_mut().for_each(|it| it.whole = None);
                 destination.sent = 0;
                 destination.last_progress = None;
             }
@@ -317,12 +377,13 @@ impl Outbox<'_> {
                 Some(&destination.last),
                 "a refill continues after the window"
             );
-            let bytes = window.map(|waiting| waiting.message.len());
+            let bytes = window.map(Waiting::bytes);
             assert_eq!(destination.window_bytes, bytes.sum::<usize>());
             assert!(positions.len() <= self.options.outbox_window_max);
             assert!(
-                destination.sent == positions.len() && destination.last_progress.is_some(),
-                "the messages to {to} are sent, and have a deadline for their acknowledgement"
+                destination.sent == positions.len() && destination.last_progress.is_some()
+                    || self.memory_retry_at.is_some(),
+                "the messages to {to} wait for memory, or are sent and have a deadline for their acknowledgement"
             );
         }
     }
@@ -333,6 +394,7 @@ mod tests {
     use super::*;
     use crate::leader::messages::inbound::{Arrival, Inbound};
     use crate::leader::tests::MemoryRows;
+    use crate::value_memory::ValueMemory;
 
     const FROM: PartitionId = PartitionId(1);
     const TO: PartitionId = PartitionId(2);
@@ -356,6 +418,20 @@ mod tests {
         }
     }
 
+    fn sent(outbox: &mut Outbox<'_>, now: Instant) -> Vec<wire::Deliveries> {
+        let memory = ValueMemory::new(outbox.options).for_peers;
+        let rows = MemoryRows::default();
+        outbox.poll_send(FROM, &rows, &memory, now).unwrap()
+    }
+
+    fn acked(
+        outbox: &mut Outbox<'_>,
+        acks: &wire::DeliveryAcks,
+        now: Instant,
+    ) -> Vec<OutboxPosition> {
+        Vec::from_iter(outbox.on_acks(acks, now).iter().map(|it| it.position))
+    }
+
     fn outbox<'a>(options: &'a ProcessorOptions, lsns: &[u64]) -> Outbox<'a> {
         let mut outbox = Outbox::new(options);
         for lsn in lsns {
@@ -369,9 +445,9 @@ mod tests {
         let now = abide_clock::now();
         let options = ProcessorOptions::default();
         let mut sender = outbox(&options, &[5, 6]);
-        let first = sender.poll_send(FROM, now).remove(0);
+        let first = sent(&mut sender, now).remove(0);
         sender.add(TO, position(7), Bytes::new());
-        let second = sender.poll_send(FROM, now).remove(0);
+        let second = sent(&mut sender, now).remove(0);
 
         let mut receiver = Inbound::default();
         // `first` is lost.
@@ -379,8 +455,8 @@ mod tests {
             receiver.arrive(FROM, &second.messages[0], || None),
             Arrival::Gap
         );
-        assert!(sender.on_acks(&acks(&[], true), now).is_empty());
-        let again = sender.poll_send(FROM, now).remove(0);
+        assert!(acked(&mut sender, &acks(&[], true), now).is_empty());
+        let again = sent(&mut sender, now).remove(0);
         assert_eq!(again.messages.len(), 3);
         for message in &again.messages {
             assert_eq!(receiver.arrive(FROM, message, || None), Arrival::Next);
@@ -396,7 +472,7 @@ mod tests {
         let now = abide_clock::now();
         let options = ProcessorOptions::default();
         let mut sender = outbox(&options, &[5, 6]);
-        let post = sender.poll_send(FROM, now).remove(0);
+        let post = sent(&mut sender, now).remove(0);
         let mut receiver = Inbound::default();
         let stored = || Some(position(5));
         assert_eq!(
@@ -414,18 +490,18 @@ mod tests {
         let now = abide_clock::now();
         let options = ProcessorOptions::default();
         let mut sender = outbox(&options, &[5, 6, 7]);
-        assert_eq!(sender.poll_send(FROM, now).len(), 1);
-        assert!(sender.poll_send(FROM, now).is_empty());
+        assert_eq!(sent(&mut sender, now).len(), 1);
+        assert!(sent(&mut sender, now).is_empty());
         assert_eq!(
-            sender.on_acks(&acks(&[6], false), now),
+            acked(&mut sender, &acks(&[6], false), now),
             [position(5), position(6)]
         );
-        assert!(sender.poll_send(FROM, now).is_empty());
+        assert!(sent(&mut sender, now).is_empty());
         sender.resend_lost(now + sender.options.outbox_resend_after);
-        let again = sender.poll_send(FROM, now).remove(0);
+        let again = sent(&mut sender, now).remove(0);
         assert_eq!(again.messages.len(), 1);
         assert_eq!(again.messages[0].previous, None);
-        assert_eq!(sender.on_acks(&acks(&[7], false), now), [position(7)]);
+        assert_eq!(acked(&mut sender, &acks(&[7], false), now), [position(7)]);
         assert_eq!(sender.next_resend(), None);
     }
 
@@ -434,7 +510,7 @@ mod tests {
     fn the_invariants_notice_a_message_that_the_window_skips() {
         let options = ProcessorOptions::default();
         let mut sender = outbox(&options, &[5, 7]);
-        sender.poll_send(FROM, abide_clock::now());
+        sent(&mut sender, abide_clock::now());
         let stored = [5, 6, 7].map(|lsn| (TO, position(lsn)));
         sender.check_invariants(&stored.into(), &Proposals::new(&options));
     }
@@ -454,7 +530,7 @@ mod tests {
         loop {
             sender.refill(&rows).expect("a map cannot fail");
             assert!(sender.counts().0 <= 8);
-            let Some(post) = sender.poll_send(FROM, abide_clock::now()).pop() else {
+            let Some(post) = sent(&mut sender, abide_clock::now()).pop() else {
                 break;
             };
             // A message that is committed meanwhile has to wait for its turn as well.
@@ -465,7 +541,7 @@ mod tests {
             let lsns = post.messages.iter();
             let lsns = lsns.filter_map(|message| Some(message.position.as_ref()?.lsn));
             let lsns: Vec<u64> = lsns.collect();
-            for delivered in sender.on_acks(&acks(&lsns, false), abide_clock::now()) {
+            for delivered in acked(&mut sender, &acks(&lsns, false), abide_clock::now()) {
                 rows.delete(keys::outbox(TO, delivered));
             }
             received.extend(lsns);

@@ -211,6 +211,7 @@ impl World {
             ..ArchiveOptions::default()
         });
         let context = Arc::new(Context {
+            value_memory: crate::value_memory::ValueMemory::new(&options),
             figures: Arc::default(),
             catch_ups: crate::catch_ups::CatchUps::new(1, &options),
             node: NODE,

@@ -4,21 +4,37 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use abide_state_machine::{Store, StoreError, check_invariants};
+use abide_state_machine::proto::{OutboxAcked, command::Kind};
+use abide_state_machine::{
+    OutboxPosition, Store, StoreError, check_invariants, keys, value_of_message,
+};
+use abide_types::PartitionId;
 use bytes::Bytes;
 
 /// What the stores of a test have done.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub struct Costs {
     /// Rows that scans have passed, including deleted ones: a store steps over them until it is
     /// compacted.
     pub scanned: usize,
     /// Single rows that were read, and scans.
     pub reads: usize,
+    pub read_bytes: usize,
+    /// The size of the largest row that was read, other than a piece of a value.
+    pub largest_read: usize,
     /// Rows that were written or deleted.
     pub writes: usize,
     pub written_bytes: usize,
     deleted: BTreeSet<Bytes>,
+}
+
+impl Costs {
+    fn add_read(&mut self, key: &[u8], bytes: usize) {
+        self.read_bytes += bytes;
+        if key[0] != keys::Table::Piece as u8 {
+            self.largest_read = self.largest_read.max(bytes);
+        }
+    }
 }
 
 thread_local! {
@@ -43,6 +59,29 @@ fn count(change: impl FnOnce(&mut Costs)) {
 pub struct MapStore(pub BTreeMap<Bytes, Bytes>);
 
 impl MapStore {
+    /// The command with which the leader deletes messages from the outbox.
+    pub fn acknowledge(
+        &self,
+        to: PartitionId,
+        positions: impl IntoIterator<Item = OutboxPosition>,
+    ) -> Kind {
+        let mut acked = OutboxAcked {
+            to_partition: to.0.into(),
+            ..Default::default()
+        };
+        for position in positions {
+            acked.positions.push(position.into());
+            let value = self
+                .0
+                .get(&keys::outbox(to, position))
+                .and_then(value_of_message);
+            if value.is_some() {
+                acked.with_values.push(position.into());
+            }
+        }
+        Kind::OutboxAcked(acked)
+    }
+
     /// Checks the invariants of the rows. This does not count as a cost.
     pub fn check(&self) -> Result<(), String> {
         let costs = COSTS.take();
@@ -54,8 +93,12 @@ impl MapStore {
 
 impl Store for MapStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        count(|costs| costs.reads += 1);
-        Ok(self.0.get(key).cloned())
+        let value = self.0.get(key).cloned();
+        count(|costs| {
+            costs.reads += 1;
+            costs.add_read(key, value.as_ref().map_or(0, Bytes::len));
+        });
+        Ok(value)
     }
 
     fn put(&mut self, key: Bytes, value: Bytes) {
@@ -85,7 +128,10 @@ impl Store for MapStore {
         let mut end = to.clone();
         count(|costs| costs.reads += 1);
         for (key, value) in self.0.range(from.clone()..to) {
-            count(|costs| costs.scanned += 1);
+            count(|costs| {
+                costs.scanned += 1;
+                costs.add_read(key, value.len());
+            });
             if visit(key, value).is_break() {
                 end = key.clone();
                 break;

@@ -3,6 +3,7 @@
 use abide_service_protocol::{Await, NotificationId, RawEntry};
 use abide_state_machine::keys::{self, Table, TimerKind};
 use abide_state_machine::proto::{self as state, Operation, Status, command::Kind};
+use abide_state_machine::whole_message;
 use abide_state_machine::{OutboxPosition, entry_version, schedule_id, state_version};
 use abide_types::{InvocationId, QueueId};
 use bytes::Bytes;
@@ -171,7 +172,12 @@ fn deliver(leader: &Proposer) -> Option<Kind> {
         (last < Some(position)).then_some(Kind::Delivery(state::Delivery {
             from_partition: from.0.into(),
             position: Some(position.into()),
-            message: Some(state::Message::decode(message.clone()).unwrap()),
+            message: Some(
+                state::Message::decode(
+                    whole_message(&leader.stores[usize::from(from.0)], message).unwrap(),
+                )
+                .unwrap(),
+            ),
         }))
     })
 }
@@ -180,10 +186,8 @@ fn acknowledge(leader: &Proposer) -> Option<Kind> {
     let last = received(leader, leader.other_partition())?;
     let sent = leader.rows(leader.partition, Table::Outbox);
     let sent = sent.map(|(key, _)| keys::parse_outbox(key).unwrap().1);
-    Some(Kind::OutboxAcked(state::OutboxAcked {
-        to_partition: leader.other_partition().0.into(),
-        positions: sent.filter(|it| *it <= last).map(Into::into).collect(),
-    }))
+    let store = &leader.stores[usize::from(leader.partition.0)];
+    Some(store.acknowledge(leader.other_partition(), sent.filter(|it| *it <= last)))
 }
 
 fn failure(leader: &Proposer) -> state::AttemptFailure {
@@ -289,6 +293,7 @@ fn mutate_state(leader: &Proposer) -> Option<Kind> {
         service_kind: target.service_kind,
         scope: row.flow.map(|flow| flow.scope),
         entries: vec![state::StateEntry {
+            shared_value: None,
             key: leader.name().to_owned(),
             value: "set".into(),
         }],
@@ -303,6 +308,7 @@ fn mutate_entry(leader: &Proposer) -> Option<Kind> {
     let (target, name) = (row.target?, leader.name());
     let large = Bytes::from("large".repeat(2000));
     Some(Kind::MutateEntry(Box::new(state::MutateEntry {
+        shared_value: None,
         service: target.service,
         key: target.key?,
         service_kind: target.service_kind,

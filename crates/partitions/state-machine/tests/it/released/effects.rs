@@ -29,7 +29,10 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
         match (service.as_str(), leader.below(6)) {
             ("Obj", 0..=2) | ("Wf", 0) => effects.push(state_step(leader, completion)),
             ("Wf", 1..=3) => effects.push(promise_step(leader, completion)),
-            (_, 4) => effects.extend([effect::run("", completion), effect::ran(completion, "ran")]),
+            (_, 4) => effects.extend([
+                effect::run("", completion),
+                effect::ran(completion, &value(leader)),
+            ]),
             _ => effects.extend(step(leader, completion)),
         }
     }
@@ -42,6 +45,7 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
     let failure = wire::OutputCommand {
         result: Some(wire::output_command::Result::Failure(wire::Failure {
             code: 400,
+            message: value(leader),
             ..Default::default()
         })),
         ..Default::default()
@@ -108,7 +112,7 @@ fn promise_step(leader: &Proposer, completion: u32) -> AttemptEffect {
     };
     leader.one_of([
         effect::get_promise(name, completion),
-        effect::complete_promise(name, leader.name(), completion),
+        effect::complete_promise(name, &value(leader), completion),
         command(MessageType::PeekPromise, &peek),
     ])
 }

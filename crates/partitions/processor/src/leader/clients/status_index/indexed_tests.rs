@@ -178,10 +178,7 @@ fn a_new_leader_reads_as_many_rows_whatever_the_history() {
 fn a_new_leader_lists_invocations_whose_journals_have_expired_without_reading_all() {
     let mut world = World::new();
     world.journal_retention_ms = 3_600_000;
-    for number in 0..4000 {
-        world.time += 500;
-        world.call(number, true);
-    }
+    (0..4000).for_each(|number| _ = world.call(number, true));
     world.time += 2 * world.journal_retention_ms;
     // Their records delete the journals.
     (4000..12_000).for_each(|number| _ = world.call(number, false));

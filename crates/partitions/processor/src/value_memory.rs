@@ -1,0 +1,113 @@
+//! Limits the memory of the large results that are leaving a node.
+//!
+//! A result is stored once, but each client and each partition that waits for it gets a copy. A copy therefore reserves its
+//! memory before it is read, and keeps the reservation until its last byte is dropped. Start at [`ValueMemory`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::limits::ProcessorOptions;
+
+/// Smaller results need no reservation. The limits on connections and on the windows of outboxes suffice for them.
+pub(crate) const FREE_BYTES: usize = 64 << 10;
+
+/// The unit of reservations.
+const PAGE_BYTES: usize = 4 << 10;
+
+/// The memory for results. It has two parts, so that a client that reads slowly delays no handler.
+pub(crate) struct ValueMemory {
+    /// For the clients of this node's ingress.
+    pub(crate) for_clients: Pool,
+    /// For other nodes and other partitions.
+    pub(crate) for_peers: Pool,
+}
+
+impl ValueMemory {
+    pub(crate) fn new(options: &ProcessorOptions) -> Self {
+        Self {
+            for_clients: Pool::new(options.client_results_bytes_max),
+            for_peers: Pool::new(options.peer_results_bytes_max),
+        }
+    }
+}
+
+/// Memory that is reserved in the order of the requests. A value that is larger than all of it is alone.
+#[derive(Clone)]
+pub(crate) struct Pool {
+    pages: Arc<Semaphore>,
+    pages_max: u32,
+}
+
+impl Pool {
+    fn new(bytes: usize) -> Self {
+        let pages_max = u32::try_from(bytes.div_ceil(PAGE_BYTES)).unwrap_or(u32::MAX);
+        Self {
+            pages: Arc::new(Semaphore::new(pages_max as usize)),
+            pages_max,
+        }
+    }
+
+    /// Waits for the memory of a value.
+    pub(crate) async fn reserve(self, bytes: usize) -> Reservation {
+        let pages = self.pages_for(bytes);
+        // The semaphore is never closed.
+        let _pages = self.pages.acquire_many_owned(pages).await.ok();
+        Reservation { _pages }
+    }
+
+    /// Returns `None` instead of waiting.
+    pub(crate) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
+        let pages = Arc::clone(&self.pages).try_acquire_many_owned(self.pages_for(bytes));
+        let _pages = Some(pages.ok()?);
+        Some(Reservation { _pages })
+    }
+
+    fn pages_for(&self, bytes: usize) -> u32 {
+        match bytes {
+            ..=FREE_BYTES => 0,
+            _ => {
+                (u32::try_from(bytes.div_ceil(PAGE_BYTES)).unwrap_or(u32::MAX)).min(self.pages_max)
+            }
+        }
+    }
+}
+
+/// Reserved memory, which is free again when this is dropped.
+pub(crate) struct Reservation {
+    _pages: Option<OwnedSemaphorePermit>,
+}
+
+impl Reservation {
+    /// The same bytes, which keep the reservation as long as a part of them exists.
+    pub(crate) fn attach_to(self, bytes: Bytes) -> Bytes {
+        struct Reserved(
+            Bytes,
+            #[expect(dead_code, reason = "only dropped")] Reservation,
+        );
+        impl AsRef<[u8]> for Reserved {
+            fn as_ref(&self) -> &[u8] {
+                &self.0
+            }
+        }
+        Bytes::from_owner(Reserved(bytes, self))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_free_again_when_the_last_part_of_its_value_is_dropped() {
+        let pool = Pool::new(1 << 20);
+        let reservation = pool.try_reserve(30 << 20).unwrap();
+        let part = reservation.attach_to(Bytes::from(vec![1; 100])).slice(90..);
+        assert!(pool.try_reserve(FREE_BYTES + 1).is_none());
+        assert!(pool.try_reserve(FREE_BYTES).is_some());
+        drop(part);
+        assert!(pool.try_reserve(1 << 20).is_some());
+    }
+}

@@ -1,0 +1,153 @@
+//! Messages between invocations. Those for another partition wait in the outbox until their receiver has acknowledged them.
+//!
+//! Start at [`Transaction::send`]. The row of a response can refer to a [shared value](crate::values), which the leader
+//! inserts with [`whole_message`].
+
+use abide_types::{InvocationId, PartitionId, partition_of};
+use bytes::Bytes;
+use prost::Message as _;
+
+use crate::action::Action;
+use crate::apply::Transaction;
+use crate::keys;
+use crate::outcomes::HasOutcome as _;
+use crate::position::OutboxPosition;
+use crate::proto::{self, message::Kind};
+use crate::store::{Lookup, StoreError};
+
+/// The first byte of an encoded message that is a response.
+const RESPONSE_TAG: u8 = 3 << 3 | 2;
+
+/// The response in a row of the outbox, if it refers to a value.
+fn response_with_value(row: &Bytes) -> Option<proto::Response> {
+    // Most messages are calls, which cost more to decode.
+    let row = (row.first() == Some(&RESPONSE_TAG)).then(|| row.clone())?;
+    match proto::Message::decode(row).ok()?.kind? {
+        Kind::Response(response) if response.shared_outcome.is_some() => Some(response),
+        _ => None,
+    }
+}
+
+/// The value that a row of the outbox refers to.
+pub fn value_of_message(row: &Bytes) -> Option<proto::SharedValue> {
+    Some(*response_with_value(row)?.shared_outcome?)
+}
+
+/// The message to send for a row of the outbox.
+///
+/// # Errors
+/// A piece of its value cannot be read.
+pub fn whole_message(rows: &(impl Lookup + ?Sized), row: &Bytes) -> Result<Bytes, StoreError> {
+    let Some(mut response) = response_with_value(row) else {
+        return Ok(row.clone());
+    };
+    response.read_outcome(rows)?;
+    let kind = Some(Kind::Response(response));
+    Ok(proto::Message { kind }.encode_to_vec().into())
+}
+
+impl Transaction<'_> {
+    /// Sends `message` to the partition that owns `to`: directly if it is this one, otherwise
+    /// through the outbox.
+    pub(crate) fn send(&mut self, to: &InvocationId, message: Kind) {
+        let message = proto::Message {
+            kind: Some(message),
+        };
+        let Some(partition) = self.other_partition(to) else {
+            return self.local.push_back(message);
+        };
+        let (lsn, index) = self.unique();
+        let position = OutboxPosition {
+            // Receivers ignore positions that are not above the last one. After a recovery of the
+            // log, only the term is.
+            term: self.term.number,
+            lsn: lsn.0,
+            index,
+        };
+        let message = Bytes::from(message.encode_to_vec());
+        self.store
+            .put(keys::outbox(partition, position), message.clone());
+        self.actions.push(Action::Send {
+            to: partition,
+            position,
+            message,
+        });
+    }
+
+    /// Like [`Self::send`]. A response in the outbox keeps its value until it is acknowledged.
+    pub(crate) fn send_response(
+        &mut self,
+        to: &InvocationId,
+        response: proto::Response,
+    ) -> Result<(), StoreError> {
+        if let (Some(value), Some(_)) = (&response.shared_outcome, self.other_partition(to)) {
+            self.retain(value, &[])?;
+        }
+        self.send(to, Kind::Response(response));
+        Ok(())
+    }
+
+    fn other_partition(&self, id: &InvocationId) -> Option<PartitionId> {
+        Some(partition_of(id.partition_key(), self.partitions)).filter(|it| *it != self.partition)
+    }
+
+    pub(crate) fn deliver_local(&mut self) -> Result<(), StoreError> {
+        while let Some(message) = self.local.pop_front() {
+            self.message(message)?;
+        }
+        Ok(())
+    }
+
+    fn message(&mut self, message: proto::Message) -> Result<(), StoreError> {
+        match message.kind {
+            Some(Kind::Invoke(invoke)) => self.invoke(invoke).map(drop),
+            Some(Kind::Signal(signal)) => self.signal(signal),
+            Some(Kind::Response(response)) => self.response(response),
+            Some(Kind::Attach(attach)) => self.attach(attach),
+            Some(Kind::Operate(operate)) => self.operate(operate).map(drop),
+            None => Ok(()),
+        }
+    }
+
+    /// Processes a message of another partition exactly once, even if it is delivered repeatedly.
+    pub(crate) fn delivery(&mut self, delivery: proto::Delivery) -> Result<(), StoreError> {
+        let Ok(from) = u16::try_from(delivery.from_partition) else {
+            return Ok(());
+        };
+        let from = PartitionId(from);
+        let position = OutboxPosition::from(delivery.position.unwrap_or_default());
+        let key = keys::inbound(from);
+        let last = self
+            .store
+            .get(&key)?
+            .and_then(|value| OutboxPosition::from_bytes(&value));
+        if last.is_none_or(|last| last < position) {
+            self.store.put(key, position.to_bytes());
+            let mut message = delivery.message.unwrap_or_default();
+            if let Some(Kind::Response(response)) = &mut message.kind {
+                // No leader sends a reference, because the value is in another store.
+                response.shared_outcome = None;
+            }
+            self.message(message)?;
+        }
+        self.actions
+            .push(Action::AckDelivery { to: from, position });
+        Ok(())
+    }
+
+    pub(crate) fn outbox_acked(&mut self, acked: &proto::OutboxAcked) -> Result<(), StoreError> {
+        let Ok(to) = u16::try_from(acked.to_partition) else {
+            return Ok(());
+        };
+        for position in &acked.positions {
+            let key = keys::outbox(PartitionId(to), OutboxPosition::from(*position));
+            if acked.with_values.contains(position)
+                && let Some(value) = self.store.get(&key)?.as_ref().and_then(value_of_message)
+            {
+                self.release(&value.root)?;
+            }
+            self.store.delete(key);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,219 @@
+//! The results of invocations and promises, which can refer to a [shared value](crate::values).
+//!
+//! A large result is stored once. Each waiter gets a reference, and only the leader reads the bytes, when they leave the node.
+//! Start at [`StoredOutcome`].
+
+use prost::Message as _;
+
+use crate::apply::Transaction;
+use crate::proto::{Failure, Invocation, Outcome, Promise, Response, SharedValue, outcome};
+use crate::store::{Lookup, StoreError};
+use crate::values::read_value;
+
+/// The bytes of a large failure's message that stay in its row. Incidents and schedules show less.
+const MESSAGE_BYTES_KEPT: usize = 2048;
+
+/// A result as a row has it.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct StoredOutcome {
+    /// The whole result, unless it is `shared`. In that case an empty success, or the beginning of the failure.
+    pub inline: Outcome,
+    /// The value of a large success, or an encoded large failure.
+    pub shared: Option<Box<SharedValue>>,
+}
+
+impl From<Outcome> for StoredOutcome {
+    fn from(inline: Outcome) -> Self {
+        Self {
+            inline,
+            shared: None,
+        }
+    }
+}
+
+impl StoredOutcome {
+    /// Whether it is a failure.
+    pub fn is_failure(&self) -> bool {
+        matches!(self.inline.outcome, Some(outcome::Outcome::Failure(_)))
+    }
+
+    /// The bytes that [`Self::read`] reads.
+    pub fn shared_size(&self) -> usize {
+        self.shared.as_ref().map_or(0, |it| it.size as usize)
+    }
+
+    /// The whole result.
+    ///
+    /// # Errors
+    /// A piece of the value cannot be read.
+    pub fn read(self, rows: &(impl Lookup + ?Sized)) -> Result<Outcome, StoreError> {
+        let Some(value) = self.shared else {
+            return Ok(self.inline);
+        };
+        let bytes = read_value(rows, &value)?;
+        let whole = match self.inline.outcome {
+            Some(outcome::Outcome::Failure(Failure { stacktrace, .. })) => {
+                let failure = Failure::decode(bytes)
+                    .map_err(|_| StoreError::contradiction("decode a failure", &value.root))?;
+                outcome::Outcome::Failure(Failure {
+                    stacktrace,
+                    ..failure
+                })
+            }
+            _ => outcome::Outcome::Success(bytes),
+        };
+        Ok(Outcome {
+            outcome: Some(whole),
+        })
+    }
+}
+
+/// A stored message with a result. The result is in two fields, because released versions have defined them one by one.
+pub trait HasOutcome {
+    /// The fields `outcome` and `shared_outcome`.
+    fn outcome_fields(&mut self) -> (&mut Option<Outcome>, &mut Option<Box<SharedValue>>);
+
+    /// Removes the result.
+    fn take_outcome(&mut self) -> Option<StoredOutcome> {
+        let (inline, shared) = self.outcome_fields();
+        Some(StoredOutcome {
+            inline: inline.take()?,
+            shared: shared.take(),
+        })
+    }
+
+    /// Replaces the result. The caller counts the references.
+    fn put_outcome(&mut self, outcome: StoredOutcome) {
+        let (inline, shared) = self.outcome_fields();
+        (*inline, *shared) = (Some(outcome.inline), outcome.shared);
+    }
+
+    /// Replaces a reference by the whole result.
+    ///
+    /// # Errors
+    /// A piece of the value cannot be read.
+    fn read_outcome(&mut self, rows: &(impl Lookup + ?Sized)) -> Result<(), StoreError> {
+        if let Some(outcome) = self.take_outcome() {
+            self.put_outcome(outcome.read(rows)?.into());
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::read_outcome`], but only for a failure. Descriptions of invocations show no other result.
+    ///
+    /// # Errors
+    /// A piece of the failure cannot be read.
+    fn read_failure(&mut self, rows: &(impl Lookup + ?Sized)) -> Result<(), StoreError> {
+        match self
+            .outcome_fields()
+            .0
+            .as_ref()
+            .and_then(|it| it.outcome.as_ref())
+        {
+            Some(outcome::Outcome::Failure(_)) => self.read_outcome(rows),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl HasOutcome for Invocation {
+    fn outcome_fields(&mut self) -> (&mut Option<Outcome>, &mut Option<Box<SharedValue>>) {
+        (&mut self.outcome, &mut self.shared_outcome)
+    }
+}
+
+impl HasOutcome for Promise {
+    fn outcome_fields(&mut self) -> (&mut Option<Outcome>, &mut Option<Box<SharedValue>>) {
+        (&mut self.outcome, &mut self.shared_outcome)
+    }
+}
+
+impl HasOutcome for Response {
+    fn outcome_fields(&mut self) -> (&mut Option<Outcome>, &mut Option<Box<SharedValue>>) {
+        (&mut self.outcome, &mut self.shared_outcome)
+    }
+}
+
+impl Transaction<'_> {
+    /// Replaces the result of a row that the caller saves, and returns it.
+    pub(crate) fn set_outcome(
+        &mut self,
+        row: &mut impl HasOutcome,
+        outcome: Outcome,
+    ) -> Result<StoredOutcome, StoreError> {
+        self.release_outcome(row)?;
+        let stored = self.store_outcome(outcome);
+        row.put_outcome(stored.clone());
+        Ok(stored)
+    }
+
+    /// Like [`Self::set_outcome`], for a result whose value is stored already.
+    pub(crate) fn refer_to_outcome(
+        &mut self,
+        row: &mut impl HasOutcome,
+        outcome: StoredOutcome,
+    ) -> Result<(), StoreError> {
+        self.release_outcome(row)?;
+        if let Some(value) = &outcome.shared {
+            self.retain(value, &[])?;
+        }
+        row.put_outcome(outcome);
+        Ok(())
+    }
+
+    /// Removes the result of a row.
+    pub(crate) fn release_outcome(&mut self, row: &mut impl HasOutcome) -> Result<(), StoreError> {
+        let shared = row.take_outcome().and_then(|outcome| outcome.shared);
+        shared.map_or(Ok(()), |value| self.release(&value.root))
+    }
+
+    /// The result of a row, for one more waiter. If an earlier version has left a large value in the row, the value moves out
+    /// and `save` stores the row, so that the next waiter does not read it again.
+    pub(crate) fn outcome_for_waiter<Row: HasOutcome>(
+        &mut self,
+        row: &mut Row,
+        save: impl FnOnce(&mut Self, &Row),
+    ) -> Result<Option<StoredOutcome>, StoreError> {
+        let Some(stored) = row.take_outcome() else {
+            return Ok(None);
+        };
+        match &stored.inline.outcome {
+            // The tally of a failure depends on its message, which therefore stays.
+            Some(outcome::Outcome::Success(value)) if self.is_large(value.len()) => {
+                let moved = self.set_outcome(row, stored.inline)?;
+                save(self, row);
+                Ok(Some(moved))
+            }
+            _ => {
+                row.put_outcome(stored.clone());
+                Ok(Some(stored))
+            }
+        }
+    }
+
+    /// Moves a large result into a new value.
+    fn store_outcome(&mut self, mut inline: Outcome) -> StoredOutcome {
+        let shared = match &mut inline.outcome {
+            Some(outcome::Outcome::Success(value)) => self.store_if_large(value),
+            Some(outcome::Outcome::Failure(failure)) => self.store_failure(failure),
+            None => None,
+        };
+        StoredOutcome {
+            inline,
+            shared: shared.map(Box::new),
+        }
+    }
+
+    /// The value has no stack trace, so that it is also the failure of a notification.
+    fn store_failure(&mut self, failure: &mut Failure) -> Option<SharedValue> {
+        let stacktrace = failure.stacktrace.take();
+        let value = (self.is_large(failure.encoded_len())).then(|| {
+            let value = self.store_value(&failure.encode_to_vec());
+            let kept = failure.message.floor_char_boundary(MESSAGE_BYTES_KEPT);
+            (failure.message, failure.metadata) = (failure.message[..kept].to_owned(), Vec::new());
+            value
+        });
+        failure.stacktrace = stacktrace;
+        value
+    }
+}
