@@ -271,6 +271,8 @@ fn options(memory_bytes: usize, open_files_max: usize) -> Options {
     options.set_allow_concurrent_memtable_write(false);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);
+    // Each flush adds to the manifest, which RocksDB would replace only at 1 GiB.
+    options.set_max_manifest_file_size(128 << 10);
     options.set_paranoid_checks(true);
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&Cache::new_lru_cache(4 << 20));

@@ -143,6 +143,9 @@ fn options(memory_bytes: usize) -> Options {
     options.set_max_total_wal_size(16 << 20);
     options.set_max_open_files(64);
     options.set_keep_log_file_num(2);
+    options.set_max_log_file_size(1 << 20);
+    // Each flush adds to the manifest, which RocksDB would replace only at 1 GiB.
+    options.set_max_manifest_file_size(128 << 10);
     options.set_stats_dump_period_sec(0);
     options
 }
