@@ -33,7 +33,7 @@ use tokio_util::task::TaskTracker;
 use self::clients::ClientServers;
 use self::member::MemberParts;
 use self::running::Running;
-use crate::background::{history, membership, peers, replica_reports};
+use crate::background::{disk, history, membership, peers, replica_reports};
 use crate::error::{FatalSender, NodeError};
 use crate::listen::listeners::Listeners;
 use crate::listen::metrics_port;
@@ -75,6 +75,7 @@ pub(crate) async fn start(
         tracer,
         exporting: Mutex::new(exporting),
     };
+    disk::keep_spare_copies(state.config.node_dir(), &running.node_port);
     let metrics = recorder::text(&state, &prometheus);
     let metrics = state.metrics.get_or_init(|| metrics);
     let (fabric_slot, fabric) = watch::channel(None);

@@ -191,6 +191,7 @@ async fn a_lost_or_damaged_store_is_rebuilt_from_another_replica() {
         let file = File::options().write(true).open(manifest).unwrap();
         file.set_len(10).unwrap();
     }
+    fs::remove_dir_all(world.partitions().join("spare")).unwrap();
     world.start_the_victim().await;
     world.wait_until_logged(rebuilt, 3).await;
     assert!(world.logged("moved its files aside") > 0);

@@ -13,7 +13,7 @@ use abide_types::{Role, error_chain};
 
 use crate::error::{FatalSender, NodeError};
 use crate::options;
-use crate::storage::{compaction_thread, data_dir, outdated, partition_stores};
+use crate::storage::{compaction_thread, data_dir, outdated, partition_stores, spare_copies};
 
 /// The open databases. Each is `None` without its role.
 pub(super) struct Databases {
@@ -30,6 +30,12 @@ pub(super) async fn open(
     fatal: &FatalSender,
 ) -> Result<Databases, NodeError> {
     let former = outdated::move_aside(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
+    let node_dir = state.config.node_dir();
+    blocking(move || {
+        spare_copies::repair_all(&node_dir);
+        Ok(())
+    })
+    .await?;
     compaction_thread::start(sizing(&state.config).compaction_threads());
     let (metadata_server, log_server, partition_stores) = tokio::try_join!(
         open_metadata_server(state, fatal, former),

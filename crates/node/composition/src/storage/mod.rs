@@ -5,3 +5,4 @@ pub(crate) mod data_dir;
 pub(crate) mod node_name;
 pub(crate) mod outdated;
 pub(crate) mod partition_stores;
+pub(crate) mod spare_copies;

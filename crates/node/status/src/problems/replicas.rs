@@ -96,7 +96,7 @@ fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {
         "replica-stopped",
         vec![node_subject(node.node), format!("partition {partition}")],
         format!("partition {partition} stopped on {}: {cause}", node_name(node)),
-        "report this as a bug and keep the node's data directory and log; the other replicas continue to serve the partition",
+        "report this as a bug and keep the node's data directory and log; other replicas, if there are any, continue to serve the partition",
     )
     .partitions(&[partition])
     .with("cause", cause);

@@ -1,0 +1,298 @@
+//! Keeps spare copies of the few files without which a database cannot be opened, and repairs these files from their copies.
+//!
+//! RocksDB takes a damaged or short manifest for a complete one, and deletes the table files that it no longer lists. The
+//! metadata server cannot get its vote back from other nodes. These files are small, and RocksDB only appends to them. The
+//! folder `spare` of each database therefore has their bytes once more, in blocks with checksums. Start at [`repair_all`] and
+//! [`follow`].
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use tokio_util::sync::CancellationToken;
+
+const SPARE: &str = "spare";
+/// A block of a copy is length(4) checksum(4) bytes.
+const HEADER_BYTES: usize = 8;
+const BLOCK_BYTES_MAX: u64 = 1 << 20;
+/// The time within which new bytes are copied.
+const COPY_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two comparisons of all files with their copies.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The files of one database that have copies.
+struct Database {
+    dir: PathBuf,
+    is_copied: fn(&str) -> bool,
+    /// What is known of each copy, by the name of its file.
+    copies: BTreeMap<String, Extent>,
+}
+
+/// The intact beginning of a copy.
+#[derive(Debug, Clone, Copy, Default)]
+struct Extent {
+    /// Its size, with the headers of its blocks.
+    stored: u64,
+    /// The bytes of the file that it contains.
+    copied: u64,
+}
+
+fn databases(node: &Path) -> [Database; 3] {
+    fn is_manifest(name: &str) -> bool {
+        name.starts_with("MANIFEST-")
+    }
+    fn has_metadata(name: &str) -> bool {
+        is_manifest(name) || name.ends_with(".sst") || name.ends_with(".log")
+    }
+    [
+        Database::new(node.join("partitions"), is_manifest),
+        Database::new(node.join("log/db"), is_manifest),
+        Database::new(node.join("metadata"), has_metadata),
+    ]
+}
+
+/// Repairs the files in the directory of a node. Call it before the databases are opened.
+pub(crate) fn repair_all(node: &Path) {
+    for database in &mut databases(node) {
+        database.run(|it| it.repair(true));
+    }
+}
+
+/// Keeps the copies up to date and repairs damaged files, until `stop`. Blocks.
+pub(crate) fn follow(node: &Path, stop: &CancellationToken) {
+    let (mut databases, mut checked) = (databases(node), Instant::now());
+    while !stop.is_cancelled() {
+        let checks = CHECK_INTERVAL <= checked.elapsed();
+        for database in &mut databases {
+            database.run(Database::update);
+            if checks {
+                database.run(|it| it.repair(false));
+                checked = Instant::now();
+            }
+        }
+        std::thread::sleep(COPY_INTERVAL);
+    }
+}
+
+impl Database {
+    fn new(dir: PathBuf, is_copied: fn(&str) -> bool) -> Self {
+        Self {
+            dir,
+            is_copied,
+            copies: BTreeMap::new(),
+        }
+    }
+
+    /// A failure costs only the protection, and the database reports a full or failing disk itself. A directory is missing on
+    /// a node without its role, and RocksDB can delete a file at any time.
+    fn run(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) {
+        if let Err(error) = work(self)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::debug!(directory = %self.dir.display(), %error, "cannot maintain the spare copies");
+        }
+    }
+
+    fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let names = fs::read_dir(dir)?.map(|it| Ok(it?.file_name().to_string_lossy().into_owned()));
+        let names: Vec<String> = names.collect::<io::Result<_>>()?;
+        Ok(names
+            .into_iter()
+            .filter(|it| (self.is_copied)(it))
+            .collect())
+    }
+
+    /// Copies the bytes that were added to the files, and deletes the copies of deleted files.
+    fn update(&mut self) -> io::Result<()> {
+        let (names, spare) = (self.names(&self.dir)?, self.dir.join(SPARE));
+        if !names.is_empty() && !spare.exists() {
+            fs::create_dir(&spare)?;
+        }
+        for name in self.names(&spare)?.iter().filter(|it| !names.contains(it)) {
+            fs::remove_file(spare.join(name))?;
+        }
+        self.copies.retain(|name, _| names.contains(name));
+        names.into_iter().try_for_each(|name| self.extend(name))
+    }
+
+    fn extend(&mut self, name: String) -> io::Result<()> {
+        let path = self.dir.join(SPARE).join(&name);
+        let mut copy = File::options()
+            .read(true)
+            .append(true)
+            .create(true)
+            .open(path)?;
+        let (mut file, stored) = (File::open(self.dir.join(&name))?, copy.metadata()?.len());
+        // The size differs after a failed write, and if the directory was replaced.
+        let known = self.copies.remove(&name).filter(|it| it.stored == stored);
+        let mut extent = known.map_or_else(|| read_blocks(&copy, |_, _| Ok(())), Ok)?;
+        if extent.stored < stored {
+            copy.set_len(extent.stored)?;
+        }
+        file.seek(SeekFrom::Start(extent.copied))?;
+        loop {
+            let mut block = vec![0; HEADER_BYTES];
+            let length = (&mut file).take(BLOCK_BYTES_MAX).read_to_end(&mut block)?;
+            if length == 0 {
+                self.copies.insert(name, extent);
+                return Ok(());
+            }
+            let checksum = crc32c::crc32c(&block[HEADER_BYTES..]);
+            block[..4].copy_from_slice(&(length as u32).to_be_bytes());
+            block[4..HEADER_BYTES].copy_from_slice(&checksum.to_be_bytes());
+            copy.write_all(&block)?;
+            extent.stored += block.len() as u64;
+            extent.copied += length as u64;
+        }
+    }
+
+    /// Overwrites the bytes that differ from their copies. A missing file is created only if the database `is_closed`: RocksDB
+    /// deletes it again when it opens, unless it needs it.
+    fn repair(&mut self, is_closed: bool) -> io::Result<()> {
+        let spare = self.dir.join(SPARE);
+        let has_current = self.dir.join("CURRENT").exists();
+        for name in self.names(&spare)? {
+            let (copy, path) = (File::open(spare.join(&name))?, self.dir.join(&name));
+            // An obsolete manifest must not return while `CURRENT` is missing: it would be unclear which one is in use.
+            let creates = is_closed && has_current;
+            let (was_there, mut is_repaired) = (path.exists(), false);
+            if !was_there && !creates {
+                continue;
+            }
+            let file = File::options()
+                .read(true)
+                .write(true)
+                .create(creates)
+                .truncate(false)
+                .open(&path)?;
+            let extent = read_blocks(&copy, |offset, intact| {
+                let mut found = vec![0; intact.len()];
+                if file.read_exact_at(&mut found, offset).is_ok() && found == intact {
+                    return Ok(());
+                }
+                is_repaired = true;
+                file.write_all_at(intact, offset)
+            })?;
+            // The next update replaces a damaged part of the copy.
+            self.copies.insert(name, extent);
+            if is_repaired {
+                file.sync_all()?;
+            }
+            if is_repaired && was_there {
+                tracing::warn!(file = %path.display(), "repaired a file from its spare copy; check the disk unless the machine has lost power");
+            }
+        }
+        if is_closed && !has_current {
+            // RocksDB may create a new database, whose files have the same names.
+            fs::remove_dir_all(spare)?;
+        }
+        Ok(())
+    }
+}
+
+/// Passes each block of a copy and its offset in the file to `visit`, up to the first block that is damaged or incomplete.
+fn read_blocks(
+    copy: &File,
+    mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>,
+) -> io::Result<Extent> {
+    let read_block = |at| {
+        let mut header = [[0; 4]; 2];
+        copy.read_exact_at(header.as_flattened_mut(), at).ok()?;
+        let [length, checksum] = header.map(u32::from_be_bytes);
+        let is_possible = (1..=BLOCK_BYTES_MAX).contains(&length.into());
+        let mut block = is_possible.then(|| vec![0; length as usize])?;
+        (copy.read_exact_at(&mut block, at + HEADER_BYTES as u64)).ok()?;
+        (crc32c::crc32c(&block) == checksum).then_some(block)
+    };
+    let mut extent = Extent::default();
+    while let Some(block) = read_block(extent.stored) {
+        visit(extent.copied, &block)?;
+        extent.stored += (HEADER_BYTES + block.len()) as u64;
+        extent.copied += block.len() as u64;
+    }
+    Ok(extent)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use abide_partition_store::{PartitionStores, StoreOptions};
+    use abide_types::{Lsn, PartitionId};
+
+    use super::*;
+
+    fn manifest_in(dir: &Path) -> PathBuf {
+        dir.join(fs::read_to_string(dir.join("CURRENT")).unwrap().trim())
+    }
+
+    fn overwrite(path: &Path, offset: u64) {
+        let file = File::options().write(true).open(path).unwrap();
+        file.write_all_at(&[0; 8], offset).unwrap();
+    }
+
+    #[test]
+    fn a_damaged_manifest_costs_no_rows() {
+        let damages: [fn(&Path, u64); 3] = [
+            |path, length| {
+                File::options()
+                    .write(true)
+                    .open(path)
+                    .unwrap()
+                    .set_len(length / 2)
+                    .unwrap()
+            },
+            |path, length| overwrite(path, length / 2),
+            |path, _| fs::remove_file(path).unwrap(),
+        ];
+        for damage in damages {
+            let node = tempfile::tempdir().unwrap();
+            let [mut copies, ..] = databases(node.path());
+            let open =
+                || PartitionStores::open(node.path().join("partitions"), StoreOptions::default());
+            let mut store = open().unwrap().partition(PartitionId(0)).unwrap();
+            for number in 1..=5 {
+                store.put(vec![1, number], "row");
+                store.set_applied(Lsn(number.into()));
+                store.flush().unwrap();
+                copies.update().unwrap();
+            }
+            drop(store);
+            let manifest = manifest_in(&copies.dir);
+            damage(&manifest, fs::metadata(&manifest).unwrap().len());
+
+            repair_all(node.path());
+            let store = open().unwrap().partition(PartitionId(0)).unwrap();
+            assert_eq!(store.applied(), Lsn(5));
+            assert!((1..=5).all(|number| store.get(&[1, number]).unwrap().is_some()));
+        }
+    }
+
+    #[test]
+    fn a_file_and_its_copy_repair_each_other_while_the_database_is_open() {
+        let node = tempfile::tempdir().unwrap();
+        let [.., mut copies] = databases(node.path());
+        fs::create_dir(&copies.dir).unwrap();
+        let (file, copy) = (copies.dir.join("7.sst"), copies.dir.join("spare/7.sst"));
+        let content: Vec<u8> = (0..3 * BLOCK_BYTES_MAX)
+            .map(|it| (it % 251) as u8 + 1)
+            .collect();
+        for length in [100, content.len()] {
+            fs::write(&file, &content[..length]).unwrap();
+            copies.update().unwrap();
+        }
+        for damaged in [&file, &copy, &file] {
+            overwrite(damaged, 2 * BLOCK_BYTES_MAX);
+            copies.repair(false).unwrap();
+            copies.update().unwrap();
+            assert!(fs::read(&file).unwrap() == content);
+        }
+
+        fs::remove_file(&file).unwrap();
+        copies.repair(false).unwrap();
+        copies.update().unwrap();
+        assert_eq!((file.exists(), copy.exists()), (false, false));
+    }
+}
