@@ -129,6 +129,8 @@ pub(crate) enum IngressError {
     NotWebSocket,
     #[error("scripts of this website cannot use the ingress")]
     ForbiddenOrigin,
+    #[error("this node belongs to a second cluster: use another node, and see `abidectl status`")]
+    SecondCluster,
     #[error("cannot read the instances: {0}")]
     NoInstances(String),
     #[error("cannot read the cluster's status: {0}")]
@@ -189,6 +191,7 @@ impl IngressError {
             Self::NotReady => StatusCode::from_u16(NOT_READY).expect("470 is in range"),
             Self::BodyBroken(_) => StatusCode::INTERNAL_SERVER_ERROR,
             Self::TooManyConnections
+            | Self::SecondCluster
             | Self::NoStats(_)
             | Self::NoInstances(_)
             | Self::Routing { .. } => StatusCode::SERVICE_UNAVAILABLE,

@@ -3,6 +3,7 @@
 //! Large futures are in boxes. Otherwise each caller would copy them, also for requests that are refused or do something else.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use abide_access::{Action, Denied, Sender, Target};
@@ -125,6 +126,9 @@ impl IngressService {
         let mut series = self.metrics.unknown.clone();
         let result = match self.limit_rate(&parts, client) {
             Err(limited) => Err(limited),
+            Ok(()) if self.options.is_in_second_cluster.load(Ordering::Relaxed) => {
+                Err(IngressError::SecondCluster)
+            }
             Ok(()) => match (self.authorize(&mut parts, client).await, self.admit(&parts)) {
                 (Err(denied), _) => Err(IngressError::Denied(denied)),
                 (Ok(sender), Some(_in_flight)) => {

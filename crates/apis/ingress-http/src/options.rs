@@ -2,6 +2,7 @@
 
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use abide_access::{AccessControl, Mode};
@@ -35,6 +36,8 @@ pub struct IngressOptions {
     pub connections: Limits,
     /// How long to wait for requests in progress at shutdown.
     pub drain: Duration,
+    /// Set while the node belongs to a second cluster, whose data will be discarded. All requests are rejected with 503.
+    pub is_in_second_cluster: Arc<AtomicBool>,
     /// Receives the spans of requests.
     pub tracer: Tracer,
 }
@@ -52,6 +55,7 @@ impl Default for IngressOptions {
             secret_headers: SecretHeaders::default(),
             connections: Limits::default(),
             drain: Duration::from_secs(5),
+            is_in_second_cluster: Arc::default(),
             tracer: Tracer::off(),
         }
     }

@@ -3,10 +3,11 @@
 //! The entry lists the features that this version supports. The node stops when the entry is removed or belongs to
 //! a later start, or when the cluster requires a feature that it lacks. Start at [`run`].
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use abide_metadata::{NodeState as MembershipState, Nodes, Supports, View};
+use abide_metadata::{MetadataServer, NodeState as MembershipState, Nodes, Supports, View};
 use abide_node_operations::commit;
 use abide_node_status::state::{Member, NodeState};
 use abide_processor::STATE_MACHINE_VERSION;
@@ -18,6 +19,8 @@ use crate::error::{FatalSender, NodeError};
 
 /// Pause after a failed attempt to write the entry.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Metadata servers ask each other about their clusters this often.
+const CONFLICTS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks the entry whenever the metadata changes.
 pub(crate) async fn run(state: Arc<NodeState>, fatal: FatalSender, stop: CancellationToken) {
@@ -37,6 +40,21 @@ pub(crate) async fn run(state: Arc<NodeState>, fatal: FatalSender, stop: Cancell
             () = stop.cancelled() => return,
             () = sleep(RETRY_AFTER), if failed => {}
             changed = views.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Keeps `is_outnumbered` up to date: whether this node has created a second cluster beside a larger one.
+pub(crate) async fn watch_other_clusters(
+    server: MetadataServer,
+    is_outnumbered: Arc<AtomicBool>,
+    stop: CancellationToken,
+) {
+    loop {
+        is_outnumbered.store(server.conflicts().is_outnumbered, Ordering::Relaxed);
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = sleep(CONFLICTS_INTERVAL) => {}
         }
     }
 }

@@ -16,7 +16,7 @@ use abide_types::Role;
 
 use super::member::Engine;
 use super::running::Running;
-use crate::background::access;
+use crate::background::{access, membership};
 use crate::listen::listeners::ClientListeners;
 use crate::options;
 use crate::query::cluster_source::ClusterSource;
@@ -87,6 +87,16 @@ impl ClientServers<'_> {
             access: limits.access,
             ..options::ingress(&self.running.state.config)
         };
+        if let Some(server) = self.running.state.server.get().cloned() {
+            let (flag, stop) = (
+                Arc::clone(&options.is_in_second_cluster),
+                self.running.clients.clone(),
+            );
+            self.spawn(
+                "second cluster",
+                membership::watch_other_clusters(server, flag, stop),
+            );
+        }
         let router = self.engine.processors.router();
         let ingress = Arc::new(Ingress::new(
             options,

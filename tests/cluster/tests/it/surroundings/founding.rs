@@ -64,6 +64,17 @@ async fn a_second_cluster_that_was_created_after_the_timeout_is_reported() {
 
     (1..3).for_each(|node| cluster.start_node(node));
     first_is_unready(&cluster, "belongs to a second cluster").await;
+    // The repair discards what this node accepts, and not each load balancer asks whether it is ready.
+    for path in ["restate/health", "Counter/a/add"] {
+        observe::until("node1 rejects requests", async || {
+            let reply = cluster
+                .api()
+                .get(&format!("{}/{path}", cluster.ingress(0)))
+                .await;
+            reply.text().contains("second cluster")
+        })
+        .await;
+    }
     observe::problem(&cluster, 1, "two-clusters").await;
     observe::leaders_leave(&cluster, 1, &[0]).await;
     count_to(&cluster, 1, 2).await;
