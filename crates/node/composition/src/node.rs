@@ -26,6 +26,8 @@ use crate::storage::{data_dir, node_name, outdated};
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time to send the last notice.
 const NOTICE_TIME: Duration = Duration::from_millis(20);
+/// How long a removed node keeps running. An operator may have sent the removal to this node, and waits for the reply.
+const LAST_REPLY_TIME: Duration = Duration::from_secs(2);
 /// How long a pod keeps serving after its signal. Kubernetes sends the signal at the same time as it begins to remove the pod
 /// from its Services, so new connections still arrive for a moment.
 const SERVICE_UPDATE_TIME: Duration = Duration::from_secs(5);
@@ -87,6 +89,9 @@ impl Node {
         let signal = match events.stop_signal().await {
             Ok(signal) => signal,
             Err(failure) => {
+                if matches!(failure, NodeError::Removed { .. }) {
+                    tokio::time::sleep(LAST_REPLY_TIME).await;
+                }
                 report_to_others(&running, &failure);
                 // Closing the databases could wait for a disk that does not respond.
                 mem::forget(running);
