@@ -64,7 +64,7 @@ pub(crate) struct Planned<T> {
 
 /// Plans a command and commits all documents that it has changed in one transaction.
 ///
-/// The transaction requires that the nodes and the replication are still those that `plan` has judged. Otherwise two
+/// The transaction requires that the nodes, the replication and the rules are still those that `plan` has judged. Otherwise two
 /// operators could each drain one of the last two spare nodes. After a conflict, `plan` runs again with the new documents.
 pub(crate) async fn apply<T>(
     cluster: &ClusterSnapshot,
@@ -102,7 +102,7 @@ fn transaction(before: &ClusterSnapshot, after: &ClusterSnapshot) -> Txn {
     let txn = require(Txn::new(), &before.nodes, &after.nodes);
     let txn = require(txn, &before.document, &after.document);
     let txn = write(txn, &before.table, &after.table);
-    write(txn, &before.rules, &after.rules)
+    require(txn, &before.rules, &after.rules)
 }
 
 /// Commits a transaction. Returns `false` if a document has another version than the transaction expects. In both cases, it
