@@ -5,7 +5,7 @@ import { splitAddress } from "../src/components/deployment-name";
 import { type History, linesOf } from "../src/data/figures";
 import { type Figures, fittingRange } from "../src/data/figures";
 import { type Filter, criteriaFor } from "../src/data/invocation-list";
-import { checkOf, maxProblems, moveFrom, startCheck, startMove } from "../src/data/jobs";
+import { checkOf, lastChange, maxProblems, moveFrom, startChange, startCheck, startMove } from "../src/data/jobs";
 import { countMatches, findNewest } from "../src/data/search";
 import { type Share, parseSteps, rollbackTargets } from "../src/data/traffic";
 
@@ -140,4 +140,17 @@ test("a period without data is zero for a count, and a gap for a latency", () =>
         linesOf(history, measure, 10).map((line) => line.map(({ at, value }) => `${at}:${value}`).join(" "));
     assert.deepEqual(values("succeeded"), ["10:2 20:2 30:0 50:0 60:2"]);
     assert.deepEqual(values("p50_ms"), ["10:7 20:7", "60:7"]);
+});
+
+test("a cancellation of all does not count the spared invocations as changed", async () => {
+    serve(3);
+    const search = globalThis.fetch;
+    globalThis.fetch = async (url, options) =>
+        options?.body
+            ? Response.json({ succeeded: [{ invocation_id: "inv_0" }], failed: [], spared: ["inv_1", "inv_2"] })
+            : search(url, options);
+    await startChange(await countMatches({}, signal), "cancel", "keep");
+    const job = lastChange.value;
+    assert.deepEqual([job?.counts.passed, job?.counts.refused], [1, 2]);
+    assert.match(job?.problems[0]?.examples[0].reason ?? "", /compensation/);
 });

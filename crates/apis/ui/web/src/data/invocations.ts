@@ -1,6 +1,7 @@
 /** Invocations: lists, one by id, and the actions on them. */
 import { useRef } from "preact/hooks";
 import type * as api from "../../../api";
+import { messages } from "../i18n";
 import type { Narrow } from "../lib/narrow";
 import { getJson, nullOn, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
@@ -288,7 +289,8 @@ export async function actOnAll(ids: string[], action: Action, deployment: Deploy
             },
         );
         result.succeeded += part.succeeded.length;
-        result.failed.push(...part.failed);
+        const spared = (part.spared ?? []).map((id) => ({ invocation_id: id, error: messages.value.jobs.spared }));
+        result.failed.push(...part.failed, ...spared);
     }
     return result;
 }

@@ -154,6 +154,7 @@ export const enJobs = {
     allMatching: "All that match the filters",
     all: { resume: "Resume all", cancel: "Cancel all", kill: "Kill all" },
     noneMatches: "This action applies to none of the matching invocations",
+    spared: "Spared, because it is part of a compensation. To interrupt that, cancel it on its own page.",
 };
 
 export const zhJobs: typeof enJobs = {
@@ -209,6 +210,7 @@ export const zhJobs: typeof enJobs = {
     allMatching: "符合筛选条件的全部调用",
     all: { resume: "全部恢复", cancel: "全部取消", kill: "全部强制终止" },
     noneMatches: "符合条件的调用都不适用此操作",
+    spared: "它属于补偿的一部分，因此未被取消。如需中断补偿，请在它自己的页面上取消。",
 };
 
 export const enFigures = {
