@@ -95,7 +95,9 @@ async fn remove_new_nodes(mut drill: UnderLoad) {
     let drain = format!("nodes drain {NEW_NODES}");
     drill.cluster.operate_until_done(&*drain).await;
     let remove = format!("nodes remove {NEW_NODES} --yes");
-    drill.cluster.operator(&*remove).await;
+    // This node removes itself, and must answer before it exits.
+    let removed = drill.cluster.tool(3, &*remove).await;
+    assert!(removed.is_success(), "{removed:?}");
     for node in 3..9 {
         observe::exit(&mut drill.cluster, node).await;
     }
