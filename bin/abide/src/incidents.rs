@@ -83,7 +83,7 @@ pub(crate) async fn after_rollback(
         0 < it.paused && it.cause.is_some() && it.deployments.iter().any(|on| on.id == id)
     });
     let resume = if has_paused { " --resume" } else { "" };
-    let command = |to: &&str| format!("\n  {}{resume}{target}", move_command(id, to));
+    let command = |to: &&str| format!("\n  {}{resume}{target}", rescue_command(id, to));
     let moves = successors.iter().map(command);
     format!("{remaining}; {MOVE_ADVICE}:{}", moves.collect::<String>())
 }
@@ -164,9 +164,14 @@ pub(crate) fn move_command(from: &str, to: &str) -> String {
     format!("abide deployments move {from} --to {to}")
 }
 
+/// The same for a release that was rolled back. An invocation that sleeps or waits still runs until it suspends.
+fn rescue_command(from: &str, to: &str) -> String {
+    move_command(from, to) + " --interrupt"
+}
+
 fn command(incident: &Incident) -> String {
     if let Some((from, to)) = incident.deployments.first().zip(incident.move_to.as_ref()) {
-        return move_command(&from.id, to);
+        return rescue_command(&from.id, to);
     }
     let Some(id) = &incident.id else {
         let status = if incident.kind == Kind::Failed {

@@ -428,6 +428,7 @@ export type ModifyServiceStateRequest = {
 export type MoveRequest = {
     dry_run?: boolean;
     force?: boolean;
+    interrupt?: boolean;
     invocation_ids: Array<string>;
     resume?: boolean;
 };

@@ -91,6 +91,9 @@ pub(crate) struct Move {
     /// Resume paused invocations after moving them
     #[arg(long)]
     pub(crate) resume: bool,
+    /// Also move invocations with a running attempt; their running steps are repeated
+    #[arg(long)]
+    pub(crate) interrupt: bool,
 }
 
 fn percent(text: &str) -> Result<i64, &'static str> {

@@ -157,8 +157,7 @@ pub(super) async fn move_all(
         confirm(&[plan.to_owned()], cli.yes)?;
     }
     let path = route(&["api", "v1", "deployments", &to.id, "moves"]);
-    let body =
-        json!({"dry_run": options.dry_run, "force": options.force, "resume": options.resume});
+    let body = json!({"dry_run": options.dry_run, "force": options.force, "resume": options.resume, "interrupt": options.interrupt});
     let Counts {
         passed,
         incompatible,
@@ -194,10 +193,18 @@ pub(super) async fn move_all(
 /// Says how to move the invocations that wait for an awakeable.
 fn force_hint(from: &str, to: &str, options: &Move, cli: &Cli) -> String {
     let (command, target) = (move_command(from, to), target_options(&cli.target));
-    let resume = if options.resume { " --resume" } else { "" };
-    let dry_run = if options.dry_run { " --dry-run" } else { "" };
+    let flags = [
+        (options.interrupt, " --interrupt"),
+        (options.resume, " --resume"),
+        (options.dry_run, " --dry-run"),
+    ];
+    let flags = String::from_iter(
+        flags
+            .into_iter()
+            .filter_map(|(is_set, flag)| is_set.then_some(flag)),
+    );
     format!(
-        "keep their deployment running; if both versions create the same awakeables in the same order, run `{command} --force{resume}{dry_run}{target}`"
+        "keep their deployment running; if both versions create the same awakeables in the same order, run `{command} --force{flags}{target}`"
     )
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use abide_admin_types::replays::{ReplayResult, ReplayResults, VerdictName};
 use abide_inspection::inspect::{Detail, Inspected, inspect};
 use abide_partition_client::api::{
-    DeploymentChoice, InvocationStatus, OperateOutcome, ResumeError,
+    DeploymentChoice, InvocationStatus, OperateOutcome, Operation, ResumeError,
 };
 use abide_partition_client::{Stored, cause_of};
 use abide_schema::{Deployment, Schema};
@@ -40,6 +40,8 @@ const IDS_MAX: usize = 100;
 /// The time for one replay, and that after which a request starts no more of them.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const COMPLETED: &str = "it has completed";
+const RUNNING: &str =
+    "an attempt is running; try again when it has suspended, or let the move interrupt it";
 
 #[derive(OpenApi)]
 #[openapi(paths(replay, move_to, export))]
@@ -70,6 +72,9 @@ struct MoveBody {
     /// Resume the paused ones after their move.
     #[serde(default)]
     resume: bool,
+    /// Also move those with a running attempt: pause them, check them again, and resume them. A running step is repeated.
+    #[serde(default)]
+    interrupt: bool,
     /// Only tell which would move.
     #[serde(default)]
     dry_run: bool,
@@ -220,6 +225,30 @@ struct Check<'a> {
 
 impl Check<'_> {
     async fn run(&self, id: InvocationId) -> Result<ReplayResult, AdminError> {
+        let result = self.check_and_move(id).await?;
+        let may_interrupt = self.moves.is_some_and(|options| options.interrupt);
+        if !may_interrupt || result.reason.as_deref() != Some(RUNNING) {
+            return Ok(result);
+        }
+        let engine = &self.context.engine;
+        let is_interrupted =
+            engine.operate(id, Operation::Pause).await? == OperateOutcome::Appended;
+        // The attempt may have added steps since the first check.
+        let result = self.check_and_move(id).await;
+        if is_interrupted {
+            self.resume(id).await?;
+        }
+        result
+    }
+
+    async fn resume(&self, id: InvocationId) -> Result<(), AdminError> {
+        match self.context.engine.resume(id, DeploymentChoice::Keep).await {
+            Err(ResumeError::Route(error)) => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    async fn check_and_move(&self, id: InvocationId) -> Result<ReplayResult, AdminError> {
         // Before the journal is read, so that it limits memory too. The semaphore is never closed.
         let permit = self.context.replays.running.acquire().await;
         let mut result = ReplayResult {
@@ -363,7 +392,9 @@ impl Check<'_> {
                 ));
             }
             (Some(from), _) if from == to => OperateOutcome::Done,
-            (_, InvocationStatus::Running) => OperateOutcome::CannotMove,
+            (_, InvocationStatus::Running) if !(options.interrupt && options.dry_run) => {
+                OperateOutcome::CannotMove
+            }
             _ if has_awakeable && !options.force => {
                 return Ok(Some(
                     "it may wait for an awakeable; force the move if the new code creates the same awakeables in the same order",
@@ -374,16 +405,11 @@ impl Check<'_> {
         };
         let is_paused = stored.info.status == InvocationStatus::Paused;
         if outcome == OperateOutcome::Done && is_paused && options.resume && !options.dry_run {
-            let resumed = engine.resume(stored.info.id, DeploymentChoice::Keep).await;
-            if let Err(ResumeError::Route(error)) = resumed {
-                return Err(error.into());
-            }
+            self.resume(stored.info.id).await?;
         }
         Ok(match outcome {
             OperateOutcome::Done => None,
-            OperateOutcome::CannotMove => {
-                Some("an attempt is running; try again when it has suspended, or pause it")
-            }
+            OperateOutcome::CannotMove => Some(RUNNING),
             OperateOutcome::AlreadyCompleted | OperateOutcome::NotFound => Some(COMPLETED),
             _ => Some("its journal has changed since the check; try again"),
         })

@@ -55,3 +55,33 @@ async fn a_rollback_counts_what_remains_and_prints_the_command_that_moves_it() {
         assert_eq!(shop.result(id).await, "first");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_command_also_moves_an_invocation_that_has_not_suspended_yet() {
+    let shop = Shop::open(1).await;
+    let abide = &shop.abide;
+    abide.prints(&["services", "register", &shop.url("buggy")]);
+    let patient = json!({"inactivity_timeout": "10m"});
+    (shop.cluster)
+        .configure(http::Method::PATCH, "/services/Order", &patient)
+        .await;
+    let id = shop.order("a", "sleep").await;
+    let sleeps = "select count(*) as found from sys_journal where entry_type = 'Command: Sleep'";
+    abide_test_cluster::observe::wait_for(&shop.cluster, 0, sleeps, 1).await;
+    assert_eq!(shop.count("running"), 1);
+
+    let said = abide.run("deployments rollback").stderr;
+    let (_, command) = said.trim_end().rsplit_once("abide ").unwrap();
+    let refused = abide.run(&command.replace(" --interrupt", ""));
+    assert!(
+        format!("{refused:?}").contains("an attempt is running"),
+        "{refused:?}"
+    );
+    assert_eq!(
+        abide.prints(&format!("{command} --dry-run")),
+        "1 of 1 would move"
+    );
+    assert_eq!(abide.prints(command), "1 of 1 moved");
+    abide.prints(&["invocations", "wake", &id]);
+    assert_eq!(shop.result(&id).await, "first");
+}

@@ -77,7 +77,7 @@ function Group({ incident }: { incident: Incident }) {
     const query = isStranded
         ? { service, deployment: from }
         : { service, incident: id, status: kind === "stuck" ? "attention" : "failed" };
-    const command = incident.move_to && `abide deployments move ${from} --to ${incident.move_to}`;
+    const command = incident.move_to && `abide deployments move ${from} --to ${incident.move_to} --interrupt`;
     return (
         <li class="incident">
             <div>
