@@ -48,6 +48,7 @@ impl MetadataServer {
         let core = &self.core;
         if core.node().is_none()
             && core.options.former_directory.is_none()
+            && !core.options.has_joined_before
             && let Some(settings) = core.options.auto_provision
         {
             core.provision_automatically(settings).await?;
@@ -72,6 +73,11 @@ impl MetadataServer {
     /// Creates a cluster with this server as its first member. Returns the fingerprint.
     pub async fn provision(&self, settings: ProvisionSettings) -> Result<u64, ProvisionError> {
         self.core.provision(settings, Vec::new()).await
+    }
+
+    /// See [`MetadataOptions::has_joined_before`].
+    pub fn has_joined_before(&self) -> bool {
+        self.core.options.has_joined_before
     }
 
     /// Why [`Self::join`] has not created a cluster yet, although the server is configured to create one.

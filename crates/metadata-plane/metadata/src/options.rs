@@ -25,6 +25,8 @@ pub struct MetadataOptions {
     pub auto_provision_timeout: Duration,
     /// The default settings for an operator who creates a cluster with this server.
     pub provision_defaults: ProvisionSettings,
+    /// The node has logs or stores of a cluster. It creates no new one, which would have other records at the same positions.
+    pub has_joined_before: bool,
     /// The random number of an outdated directory of this node. The server takes its place in the cluster.
     pub former_directory: Option<u64>,
     /// Clocks agree if they differ by at most this time.
@@ -72,6 +74,7 @@ impl Default for MetadataOptions {
             auto_provision: None,
             auto_provision_timeout: Duration::from_secs(30),
             provision_defaults: ProvisionSettings::default(),
+            has_joined_before: false,
             former_directory: None,
             clock_offset_max: Duration::from_millis(500),
             heartbeat_interval: Duration::from_millis(100),

@@ -64,6 +64,8 @@ impl Phase {
 pub enum JoinBlocker {
     /// No cluster exists, or none was found.
     Cluster,
+    /// The node has data of a cluster, but no metadata, and has not found that cluster.
+    OwnCluster,
     /// The node belongs to a cluster, but most of its metadata servers are missing.
     Majority,
     /// Its directory is an older copy, and the other servers are no majority.
@@ -80,6 +82,7 @@ impl std::fmt::Display for JoinBlocker {
             Self::Cluster => {
                 "waiting for a cluster to be provisioned or found at the metadata addresses"
             }
+            Self::OwnCluster => "waiting for the cluster that owns the data directory, which has no metadata; start the other nodes, or put the folder `metadata` back",
             Self::Majority => "waiting for a majority of the cluster's metadata servers",
             Self::Outdated => "the data directory is older than the state that another node has seen; waiting for a majority without it",
             Self::Server => "waiting for a metadata server at the metadata addresses",
@@ -93,7 +96,8 @@ impl From<JoinBlocker> for Status {
     fn from(blocker: JoinBlocker) -> Self {
         match blocker {
             JoinBlocker::Cluster => Self::failed_precondition(blocker.to_string()),
-            JoinBlocker::Majority
+            JoinBlocker::OwnCluster
+            | JoinBlocker::Majority
             | JoinBlocker::Outdated
             | JoinBlocker::Server
             | JoinBlocker::FormerSelf(_) => Self::unavailable(blocker.to_string()),
@@ -235,6 +239,9 @@ impl NodeState {
         }
         match server.map(|server| server.status().node) {
             Some(Some(_)) => JoinBlocker::Majority,
+            Some(None) if server.is_some_and(MetadataServer::has_joined_before) => {
+                JoinBlocker::OwnCluster
+            }
             Some(None) => JoinBlocker::Cluster,
             None => JoinBlocker::Server,
         }

@@ -101,6 +101,10 @@ impl Core {
         settings.validate().map_err(ProvisionError::Invalid)?;
         let _guard = self.joining_lock.lock().await;
         self.check_not_a_member()?;
+        if self.options.has_joined_before {
+            let reason = "this node has data of a cluster, which a new one could not use; choose a node with an empty data directory";
+            return Err(ProvisionError::Invalid(reason.to_owned()));
+        }
         let _turn = self.wait_for_turn(silence).await?;
         // The server may have joined a cluster while it was asking.
         self.check_not_a_member()?;

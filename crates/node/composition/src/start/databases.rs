@@ -64,10 +64,7 @@ async fn open_metadata_server(
     let mut options = joining::metadata_options(state);
     options.former_directory = former_directory;
     let has_joined_before = data_dir::is_claimed(&state.config.node_dir());
-    if has_joined_before {
-        // A new cluster would have other records at the same positions as the logs on this disk.
-        options.auto_provision = None;
-    }
+    options.has_joined_before = has_joined_before;
     let server = MetadataServer::start(&path, description, options).await?;
     if has_joined_before && former_directory.is_none() && server.status().node.is_none() {
         tracing::warn!(directory = %path.display(), "the metadata of this node is missing; waiting for its cluster");

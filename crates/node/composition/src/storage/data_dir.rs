@@ -51,8 +51,8 @@ pub enum DataDirError {
     },
     /// The data belongs to a former cluster with the same name.
     #[error(
-        "{} holds data of another cluster '{cluster}' (fingerprint {stored}, not {joined}); move the directory away to \
-         join with an empty one", path.display()
+        "{} holds data of another cluster '{cluster}' (fingerprint {stored}, not {joined}); check \
+         `metadata-client.addresses`, or move the directory away to join with an empty one, and keep it if it is the last copy", path.display()
     )]
     FormerCluster {
         /// The directory.

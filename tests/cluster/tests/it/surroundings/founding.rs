@@ -118,3 +118,31 @@ async fn a_node_that_has_lost_its_metadata_creates_no_cluster_however_often_it_s
         cluster.kill(0);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_lost_its_metadata_refuses_to_be_provisioned_and_keeps_its_data() {
+    let mut cluster = Cluster::start(1, Options::small()).await;
+    cluster.kill(0);
+    let [metadata, aside] = ["metadata", "aside"].map(|name| cluster.data(0).join(name));
+    fs::rename(&metadata, &aside).unwrap();
+    cluster.start_node(0);
+    let says = async |command: &str, text: &str| {
+        observe::eventually(command, async || {
+            let said = cluster.tool(0, command).await;
+            assert!(
+                !said.is_success() && !said.stderr.contains("run `abidectl provision`"),
+                "{said:?}"
+            );
+            observe::require(said.stderr.contains(text), said.stderr)
+        })
+        .await;
+    };
+    says("status", "put the folder `metadata` back").await;
+    says("provision --yes", "has data of a cluster").await;
+
+    cluster.kill(0);
+    fs::remove_dir_all(&metadata).unwrap();
+    fs::rename(&aside, &metadata).unwrap();
+    cluster.start_nodes().await;
+    observe::healthy(&cluster).await;
+}
