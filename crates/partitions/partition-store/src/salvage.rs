@@ -6,12 +6,12 @@
 //! fails, so no older version reappears. Start at [`PartitionStore::load_readable_rows`].
 
 use std::collections::BTreeSet;
-use std::io;
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use abide_state_machine::{Store, StoreError};
-use abide_types::{Epoch, Lsn};
+use abide_types::{Epoch, Lsn, Timestamp};
 use bytes::Bytes;
 
 use crate::engine::without_wal;
@@ -29,6 +29,8 @@ pub struct Unreadable {
     pub keys: BTreeSet<Bytes>,
     /// Whether further rows may be lost, whose keys are damaged as well.
     pub has_unknown_keys: bool,
+    /// The table files that cannot be opened, so that none of their keys is known.
+    pub files: Vec<PathBuf>,
 }
 
 impl PartitionStore {
@@ -58,6 +60,28 @@ impl PartitionStore {
             });
         (shared.stores.db().enable_file_deletions()).map_err(failed)?;
         copied.map(|()| unreadable)
+    }
+
+    /// Links the files of this store into a new directory beside the stores, where they outlast the salvage. A file that
+    /// cannot be opened still has intact rows, and blob files have the values of rows whose keys are lost.
+    ///
+    /// # Errors
+    /// A file can be neither linked nor copied.
+    pub fn keep_files(&self, now: Timestamp) -> Result<PathBuf, StoreError> {
+        let files = self.shared.files();
+        let files = files.map_err(|source| self.shared.other_error("list the files", source))?;
+        let aside = (self.shared.stores.dir()).with_extension(format!("salvaged-{}", now.0));
+        let keep = |file: &PathBuf| {
+            let kept = aside.join(file.file_name().unwrap_or_default());
+            match fs::hard_link(file, &kept).or_else(|_| fs::copy(file, &kept).map(drop)) {
+                // A missing file is one kind of damage.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                kept => kept,
+            }
+        };
+        let kept = fs::create_dir(&aside).and_then(|()| files.iter().try_for_each(keep));
+        kept.map_err(|error| self.io_error("keep the damaged files", error))?;
+        Ok(aside)
     }
 
     /// The applied LSN and the history of a store that has [lost its position](Self::is_position_lost), as the damaged files
@@ -93,6 +117,7 @@ impl PartitionStore {
     fn load_rows_of(&mut self, file: &Path, unreadable: &mut Unreadable) -> Result<(), StoreError> {
         let Some(mut table) = self.unless_damaged(TableFile::open(file))? else {
             unreadable.has_unknown_keys = true;
+            unreadable.files.push(file.to_owned());
             return Ok(());
         };
         for block in 0..table.block_count() {
@@ -128,10 +153,14 @@ impl PartitionStore {
         match read {
             Ok(read) => Ok(Some(read)),
             Err(error) if is_damaged_file(&error) => Ok(None),
-            Err(error) => Err(StoreError {
-                source: Some(Box::new(error)),
-                ..self.shared.bare_error("read a table file")
-            }),
+            Err(error) => Err(self.io_error("read a table file", error)),
+        }
+    }
+
+    fn io_error(&self, action: &'static str, error: io::Error) -> StoreError {
+        StoreError {
+            source: Some(Box::new(error)),
+            ..self.shared.bare_error(action)
         }
     }
 }

@@ -36,7 +36,14 @@ pub(super) async fn salvage(
         Err(reason) => return Ok(Err(reason)),
     };
     may_block(|| store.begin_load())?;
-    let repaired = may_block(|| load_repaired(context, store, applied));
+    let repaired = may_block(|| {
+        let repaired = load_repaired(context, store, applied)?;
+        if !is_dry_run {
+            let directory = store.keep_files(context.now())?;
+            tracing::warn!(%partition, directory = %directory.display(), "keeping the files of the damaged store");
+        }
+        Ok::<_, StoreError>(repaired)
+    });
     if is_dry_run || repaired.is_err() {
         may_block(|| store.abort_load())?;
     }
@@ -120,7 +127,12 @@ fn last_announcement(
 }
 
 fn reply(losses: BTreeSet<Loss>, unreadable: &Unreadable) -> SalvageReply {
-    let (count, mut bytes) = (losses.len() as u64, 0);
+    let (count, mut bytes) = ((unreadable.files.len() + losses.len()) as u64, 0);
+    let files = unreadable.files.iter().map(|file| LostItem {
+        kind: "file".to_owned(),
+        name: file.file_name().unwrap_or_default().display().to_string(),
+        consequence: "all rows in it are lost without being listed, which can be much of the partition; prefer a backup".to_owned(),
+    });
     let item = |Loss { kind, name }| LostItem {
         kind: kind.name().to_owned(),
         name,
@@ -131,7 +143,9 @@ fn reply(losses: BTreeSet<Loss>, unreadable: &Unreadable) -> SalvageReply {
         bytes <= NAMES_BYTES_MAX
     };
     SalvageReply {
-        losses: losses.into_iter().map(item).take_while(fits).collect(),
+        losses: (files.chain(losses.into_iter().map(item)))
+            .take_while(fits)
+            .collect(),
         count,
         may_lose_more: unreadable.has_unknown_keys,
         ..SalvageReply::default()

@@ -145,6 +145,40 @@ async fn a_last_copy_that_cannot_start_keeps_its_files_and_is_salvaged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_salvage_names_a_table_file_that_has_lost_its_end_and_keeps_the_old_files() {
+    let mut cluster = start(1, "").await;
+    store_document(&cluster, 0).await;
+    cluster.terminate(0).await;
+    let old = files(&cluster.data(0).join("partitions"), |it| {
+        it.ends_with(".sst") || it.ends_with(".blob")
+    });
+    let table = old
+        .iter()
+        .filter(|it| it.extension().unwrap() == "sst")
+        .min()
+        .unwrap();
+    // A later file has the position of the store.
+    cluster.start_nodes().await;
+    assert_eq!(drill::add(&cluster, 0, "other", 1).await, 1);
+    cluster.terminate(0).await;
+    let file = File::options().write(true).open(table).unwrap();
+    file.set_len(file.metadata().unwrap().len() / 2).unwrap();
+    cluster.start_node(0);
+    observe::problem(&cluster, 0, "last-store-damaged").await;
+
+    let salvaged = cluster.operator("--yes storage salvage 0").await;
+    let first = &salvaged[0]["losses"][0];
+    assert_eq!(first["kind"], "file");
+    assert!(table.ends_with(first["name"].as_str().unwrap()), "{first}");
+    observe::healthy(&cluster).await;
+    let aside = files(&cluster.data(0), |it| it.contains("partitions.salvaged-"));
+    assert!(
+        old.iter()
+            .all(|it| aside[0].join(it.file_name().unwrap()).exists())
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_replaces_a_damaged_store_only_if_the_log_continues_it() {
     let place = TempDir::new().unwrap();
     let config = format!(
