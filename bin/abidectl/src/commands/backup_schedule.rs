@@ -95,7 +95,7 @@ fn text(schedule: &BackupSchedule) -> String {
     let age = duration::format(Duration::from_secs(schedule.age_ms / 1000));
     let mut text = format!("a backup every {every} to {url}, keeping {keep}\n");
     text += &match last_id.as_str() {
-        "" => "last backup: none yet\n".to_owned(),
+        "" => "last backup: none yet since the schedule was set\n".to_owned(),
         id => format!("last backup: {id}, {age} ago\n"),
     };
     if !failure.is_empty() {

@@ -295,8 +295,8 @@ pub enum RouteError {
         /// How long the client tried.
         waited: Duration,
     },
-    /// Not done: the leader's queue is full.
-    #[error("partition {partition} is overloaded")]
+    /// Not done: the leader's queue or the disks of its log are full.
+    #[error("partition {partition} is overloaded, or the disks of its log are full")]
     Overloaded {
         /// The partition.
         partition: PartitionId,
