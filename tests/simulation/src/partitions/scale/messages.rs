@@ -13,6 +13,8 @@ use crate::world::Violation;
 const CLIENTS_PER_NODE: usize = 4;
 /// The calls of a client in one burst.
 const CALLS_PER_CLIENT: usize = 40;
+/// The bursts of the large cluster. With one, the means of different seeds differ by 3 %.
+const BURSTS: usize = 4;
 /// Followers report their progress once in this time. Both counts last whole periods, so that the reports cancel out.
 const PERIOD: Duration = Duration::from_secs(5);
 /// After this time, all replicas have the records of a call and know that they are committed.
@@ -37,8 +39,8 @@ pub(super) fn measure(loaded: &mut Loaded<'_>, nodes_max: usize) -> Result<Messa
 
     let (nodes, appends) = (loaded.cluster.count(), loaded.appends.clone());
     let clients = nodes * CLIENTS_PER_NODE;
-    // A small cluster repeats the burst, so that its mean is as exact as that of a large one.
-    let bursts = nodes_max / nodes;
+    // A small cluster has more bursts, so that its mean is as exact as that of a large one.
+    let bursts = BURSTS * nodes_max / nodes;
     for _ in 0..bursts {
         let hurry = |client| appends.clone().hurry(client % nodes, CALLS_PER_CLIENT);
         loaded.run_all((0..clients).map(hurry))?;
