@@ -61,7 +61,7 @@ pub struct IngressConfig {
     /// rejected with status 503, except for health checks. The limit on open files can lower it.
     /// [default: about half of the limit on open files, at most 65,536 and one per 64 KiB of memory]
     pub max_connections: Option<NonZeroU32>,
-    /// Memory for large request bodies, including those of the admin API. Further large requests wait.
+    /// Memory for large request bodies, including those of the admin API, and as much again for large results. Further ones wait.
     /// Higher values allow more of them at once. Lower values leave more memory to other parts.
     /// The default depends on the memory and the cores of the node.
     pub memory_limit: ByteCount,

@@ -1,0 +1,225 @@
+//! A node with 512 MiB handles values of 30 MB and journals of 10,000 entries, also when it applies its log again.
+
+use std::time::Duration;
+
+use abide_test_cluster::observe::{self, eventually, require};
+use abide_test_cluster::usage::memory_mib;
+use abide_test_cluster::{Api, Cluster, Language, Options, Services};
+use futures::future::join_all;
+use http::Method;
+use serde_json::{Value, json};
+
+const MEMORY_MIB: u64 = 512;
+/// Together, their copies of a value of 30 MB would exceed the memory.
+const READERS: usize = 20;
+
+struct World {
+    cluster: Cluster,
+    size: usize,
+    /// Of the value with that size.
+    digest: Value,
+    _services: Services,
+}
+
+impl World {
+    async fn start(nodes: usize, size: usize) -> World {
+        let services = Services::start(Language::Bounds).await;
+        // No flush by time, so that a start applies much of the log again.
+        let config =
+            format!("memory-limit = \"{MEMORY_MIB}MiB\"\nworker.storage.flush-interval = \"1h\"");
+        let mut cluster = Cluster::start(nodes, Options::small().with_config(config)).await;
+        cluster.set_api(Api::new(Duration::from_secs(300)));
+        cluster.register(&services.uri()).await;
+        // The version of the state machine is raised shortly after the start.
+        (cluster.configure(Method::PUT, "/api/v1/state/Reader/other/value", &json!(1))).await;
+        let digest = cluster
+            .call(0, "Values/digest", &json!(size))
+            .await
+            .expect_success();
+        World {
+            cluster,
+            size,
+            digest,
+            _services: services,
+        }
+    }
+
+    async fn call(&self, target: &str, input: Value) -> Value {
+        self.cluster.call(0, target, &input).await.expect_success()
+    }
+
+    /// Calls a handler of many objects or workflows at once, and checks all results.
+    async fn call_many(&self, target: impl Fn(usize) -> String, input: Value, expected: &Value) {
+        let targets = Vec::from_iter((0..READERS).map(target));
+        let results = join_all(targets.iter().map(|it| self.call(it, input.clone()))).await;
+        assert_eq!(results, vec![expected.clone(); READERS]);
+    }
+
+    async fn operate(&self, id: &str, operation: &str) -> Value {
+        let answer = self.cluster.operate(0, id, operation).await;
+        assert!(answer.status.is_success(), "{operation}: {}", answer.text());
+        serde_json::from_slice(&answer.body).unwrap_or_default()
+    }
+
+    async fn count(&self, rows: &str) -> Value {
+        let query = format!("select count(*) as n from {rows}");
+        self.cluster.query(0, &query).await[0]["n"].clone()
+    }
+
+    fn check_memory(&self, when: &str) {
+        for node in 0..self.cluster.len() {
+            let peak = memory_mib(self.cluster.id(node).unwrap(), "VmHWM:");
+            println!("{when}: node {node} has needed {peak} MiB");
+            assert!(
+                peak <= MEMORY_MIB,
+                "{when}: node {node} has needed {peak} MiB"
+            );
+        }
+    }
+
+    async fn replay(&mut self, what: &str) {
+        self.check_memory(what);
+        (0..self.cluster.len()).for_each(|node| self.cluster.kill(node));
+        self.cluster.start_nodes().await;
+        self.check_memory(&format!("the replay of {what}"));
+    }
+
+    async fn results(&mut self) {
+        let id = self.cluster.send(0, "Values/make", &json!(self.size)).await;
+        for _ in ["while it runs", "afterwards"] {
+            self.call_many(
+                |key| format!("Reader/{key}/attach"),
+                json!(id),
+                &self.digest,
+            )
+            .await;
+        }
+        let request = async |node: usize, path: &str| {
+            let url = format!(
+                "{}/Values/make{path}",
+                self.cluster.ingress(node % self.cluster.len())
+            );
+            let headers = [
+                ("idempotency-key", "today"),
+                ("content-type", "application/json"),
+            ];
+            let answer =
+                self.cluster
+                    .api()
+                    .request(Method::POST, &url, &headers, self.size.to_string());
+            let answer = answer.await.unwrap();
+            (answer.status.is_success(), answer.body.len())
+        };
+        assert_eq!(request(0, "").await, (true, self.size));
+        assert!(
+            join_all((0..150).map(|node| request(node, "/send")))
+                .await
+                .iter()
+                .all(|it| it.0)
+        );
+        let calls = join_all((0..READERS).map(|node| request(node, ""))).await;
+        assert_eq!(calls, [(true, self.size); READERS]);
+        self.replay("results").await;
+    }
+
+    async fn failures_and_promises(&mut self) {
+        let size = self.size / 10;
+        let id = self.cluster.send(0, "Values/fail", &json!(size)).await;
+        self.call_many(
+            |key| format!("Reader/{key}/attach"),
+            json!(id),
+            &json!(size),
+        )
+        .await;
+        let query =
+            format!("select length(completion_failure) as n from sys_invocation where id = '{id}'");
+        assert_eq!(
+            self.cluster.query(0, &query).await[0]["n"],
+            size + "[422] ".len()
+        );
+
+        self.call("Report/today/run", json!(self.size)).await;
+        self.call_many(
+            |_| "Report/today/read".to_owned(),
+            Value::Null,
+            &self.digest,
+        )
+        .await;
+        assert_eq!(self.count("sys_promise where completed").await, 1);
+        self.replay("failures and promises").await;
+    }
+
+    async fn journals_with_values(&mut self) {
+        let passed = self.call("Values/pass", json!(self.size)).await;
+        assert_eq!(passed, json!([self.digest, "secret"]));
+        self.call("Reader/k/set", json!(self.size)).await;
+        assert_eq!(self.call("Reader/k/get", json!(4)).await, self.digest);
+
+        let input = json!({"size": self.size, "count": READERS});
+        let id = self.cluster.send(0, "Values/steps", &input).await;
+        let entries = 1 + 2 * READERS;
+        eventually("all steps are stored", async || {
+            let count = self.count(&format!("sys_journal where id = '{id}'")).await;
+            require(count == entries, count)
+        })
+        .await;
+        self.operate(&id, "kill").await;
+        let restarted = self
+            .operate(&id, &format!("restart-as-new?from={}", entries - 1))
+            .await;
+        let restarted = restarted["new_invocation_id"].as_str().unwrap();
+        self.operate(&id, "purge").await;
+        self.call("Control/signal", json!(restarted)).await;
+        assert_eq!(
+            self.cluster.attach(0, restarted).await.expect_success(),
+            self.digest
+        );
+        self.replay("journals with values").await;
+    }
+
+    async fn long_journal(&mut self, entries: usize) {
+        let id = self.cluster.send(0, "Values/long", &json!(entries)).await;
+        let waiting = "select count(*) as found from sys_invocation where target_handler_name = 'wait' and status <> 'completed'";
+        observe::wait_for(&self.cluster, 0, waiting, 1).await;
+        observe::invocation(&self.cluster, &id, "suspended").await;
+        for operation in ["pause", "resume", "kill"] {
+            self.operate(&id, operation).await;
+        }
+        // Its call is the last entry of the journal.
+        observe::wait_for(&self.cluster, 0, waiting, 0).await;
+        let restarted = self
+            .operate(&id, &format!("restart-as-new?from={entries}"))
+            .await;
+        self.operate(&id, "purge").await;
+        assert_eq!(
+            self.count(&format!("sys_journal where id = '{id}'")).await,
+            0
+        );
+        observe::wait_for(&self.cluster, 0, waiting, 1).await;
+        self.operate(restarted["new_invocation_id"].as_str().unwrap(), "cancel")
+            .await;
+        observe::wait_for(&self.cluster, 0, waiting, 0).await;
+        self.replay("a long journal").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_of_several_pieces_reach_their_readers_on_three_nodes() {
+    let mut world = World::start(3, 1_200_000).await;
+    world.results().await;
+    world.failures_and_promises().await;
+    world.journals_with_values().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn within_its_memory_a_node_handles_values_of_30_mb() {
+    let mut world = World::start(1, 30_000_000).await;
+    world.results().await;
+    world.failures_and_promises().await;
+    world.journals_with_values().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn within_its_memory_a_node_handles_journals_of_10_000_entries() {
+    World::start(1, 1).await.long_journal(10_000).await;
+}
