@@ -15,6 +15,10 @@ use crate::process::Process;
 pub enum Language {
     /// The services of `conformance-services`, written with `restate-sdk`.
     Rust,
+    /// The services of `tests/it/age.rs`, in TypeScript.
+    Age,
+    /// The services of `tests/it/bounds.rs`, in TypeScript.
+    Bounds,
     /// The services of `tests/it/storage.rs`, in TypeScript.
     Chats,
     /// The services of `tests/it/ingress.rs`, in TypeScript.
@@ -34,6 +38,8 @@ impl Language {
             _ => {
                 let mut command = Command::new(node());
                 command.arg(package_folder("services/typescript").join(match self {
+                    Language::Age => "age.js",
+                    Language::Bounds => "bounds.js",
                     Language::Chats => "chats.js",
                     Language::Interventions => "interventions.js",
                     Language::Lifecycle => "lifecycle.js",

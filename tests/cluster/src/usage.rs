@@ -12,13 +12,14 @@ const GROWTH_MAX: f64 = 1.25;
 /// Samples of some resources during a run.
 #[derive(Debug)]
 pub struct Growth<const N: usize> {
-    resources: [(&'static str, f64); N],
+    resources: [(String, f64); N],
     samples: Vec<[f64; N]>,
 }
 
 impl<const N: usize> Growth<N> {
     /// Takes the name of each resource, with the growth that is ignored as noise.
-    pub fn new(resources: [(&'static str, f64); N]) -> Self {
+    pub fn new(resources: [(&str, f64); N]) -> Self {
+        let resources = resources.map(|(name, noise)| (name.to_owned(), noise));
         let samples = Vec::new();
         Self { resources, samples }
     }
@@ -34,7 +35,7 @@ impl<const N: usize> Growth<N> {
         let (earlier, last) = self.samples.split_at(self.samples.len() - third);
         let middle = &earlier[earlier.len() - third..];
         let mut violations = Vec::new();
-        for (index, (name, noise)) in self.resources.into_iter().enumerate() {
+        for (index, (name, noise)) in self.resources.iter().enumerate() {
             let [before, after] = [middle, last].map(|samples| {
                 samples.iter().map(|sample| sample[index]).sum::<f64>() / third as f64
             });

@@ -4,9 +4,11 @@
 
 mod abide;
 mod accepted;
+mod age;
 mod backlog;
 mod backups;
 mod bad_input;
+mod bounds;
 mod damage;
 mod failover;
 mod faults;
