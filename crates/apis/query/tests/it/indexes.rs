@@ -160,3 +160,28 @@ async fn counts_of_a_large_partition_need_no_scan() {
         }
     }
 }
+
+#[tokio::test]
+async fn only_queries_that_use_large_values_read_them() {
+    let sql = crate::fixture::sql();
+    for (text, reads_values) in [
+        ("select count(*) from sys_journal", false),
+        ("select entry_type, entry_lite_json from sys_journal", false),
+        ("select key from state", false),
+        ("select entry_json from sys_journal", true),
+        (
+            "select count(*) from sys_journal where raw_length > 5",
+            true,
+        ),
+        ("select key from state order by value_length", true),
+    ] {
+        sql.partitions.forget_scans();
+        assert!(!sql.rows(text).await.is_empty(), "{text}");
+        let scans = sql.partitions.scans();
+        assert_eq!(
+            scans.iter().any(|it| !it.1.omits_values),
+            reads_values,
+            "{text}"
+        );
+    }
+}

@@ -232,3 +232,26 @@ fn deleted_large_values_free_their_space() {
     let rest = compacted_bytes(6, &|store| store.put(key(1), vec![1]));
     assert!(0 < rest && rest < all * 6 / 10, "{rest} of {all}");
 }
+
+#[test]
+fn the_manifest_in_an_export_does_not_grow_with_the_flushes() {
+    let dir = TempDir::new().unwrap();
+    let stores = PartitionStores::open(dir.path().join("stores"), options()).unwrap();
+    let mut store = stores.partition(PARTITION).unwrap();
+    // Together, they add over 300 kB to the manifests.
+    for lsn in 1..=2000 {
+        write(&mut store, lsn, 0..1);
+        store.flush().unwrap();
+    }
+    let export = export(&mut store, &dir.path().join("export"))
+        .recv()
+        .unwrap()
+        .unwrap();
+    let manifest = export
+        .files
+        .iter()
+        .find(|it| it.starts_with("MANIFEST"))
+        .unwrap();
+    let bytes = fs::metadata(export.dir.join(manifest)).unwrap().len();
+    assert!(bytes < 140_000, "{bytes}");
+}

@@ -175,6 +175,33 @@ fn a_new_leader_reads_as_many_rows_whatever_the_history() {
 }
 
 #[test]
+fn failures_that_contain_names_do_not_make_a_new_leader_read_more() {
+    let read = [2000, 8000].map(|history| {
+        let mut world = World::new();
+        for number in 0..history {
+            let id = world.call(number, false);
+            // Digits do not count toward a cause.
+            let name = String::from_iter(
+                number
+                    .to_string()
+                    .bytes()
+                    .map(|it| char::from(it - b'0' + b'k')),
+            );
+            world.fail(&id, &format!("no user {name}"));
+        }
+        let read: usize = std::iter::from_fn(|| step(&mut world.new, &world.rows)).sum();
+        let [_, new] = world.summaries(100, false);
+        let counts = new.troubles.unwrap().counts;
+        assert_eq!(counts.iter().map(|it| it.1.count).sum::<u64>(), history);
+        read
+    });
+    assert!(
+        read.iter().all(|rows| *rows < 2 * LATEST_MAX + 300),
+        "{read:?}"
+    );
+}
+
+#[test]
 fn a_new_leader_lists_invocations_whose_journals_have_expired_without_reading_all() {
     let mut world = World::new();
     world.journal_retention_ms = 3_600_000;
