@@ -2,7 +2,7 @@
 //!
 //! Three nodes run a constant load with changing keys, scopes and errors. Their intervals are short, so that minutes hold the
 //! flushes, snapshots, backups, deployments and takeovers of days. The test records each kind of file and what the processes
-//! use, and fails if anything is larger in the last third of the run than in the middle one. `ABIDE_TEST_MINUTES` sets its
+//! use, and fails if anything stays larger in the last third of the run than it was in the middle one. `ABIDE_TEST_MINUTES` sets its
 //! length.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -24,12 +24,17 @@ const ROUND: Duration = Duration::from_secs(5);
 /// The last node is killed once in this many rounds. The others run all the time, so that a leak in memory shows.
 const ROUNDS_A_KILL: u64 = 8;
 const RESTARTED: usize = 2;
-/// The log of the metadata grows to 6,000 entries and is then cut. That takes longer than a run, so its tables get a limit.
-const METADATA_TABLES: [&str; 2] = [
-    "KiB in nodes/metadata/*.sst",
-    "KiB in nodes/metadata/spare/*.sst",
+/// These files are cut at a fixed length, which a run does not reach: the log of the metadata at 6,000 entries, RocksDB's own
+/// logs at 1 or 4 MiB, and the audit log at 64 MiB. Their sums on all nodes are compared with [`CUT_KIB_MAX`] instead.
+const CUT: [&str; 6] = [
+    "metadata/*.sst",
+    "metadata/spare/*.sst",
+    "metadata/LOG",
+    "log/db/LOG",
+    "partitions/LOG",
+    "audit/change-*.jsonl",
 ];
-const METADATA_KIB_MAX: f64 = 16.0 * 1024.0;
+const CUT_KIB_MAX: f64 = 16.0 * 1024.0;
 const UNFINISHED: &str = "select id, target, status, last_failure from sys_invocation \
     where status <> 'completed' and created_at < now() - interval '30 seconds'";
 
@@ -124,11 +129,11 @@ async fn nothing_grows_under_a_constant_load() {
         }
         let mut sample = sample(cluster, place.path()).await;
         sample.insert("seconds to start".to_owned(), (start.as_secs_f64(), 2.0));
-        for (kib, _) in METADATA_TABLES
-            .iter()
-            .filter_map(|name| sample.remove(*name))
-        {
-            assert!(kib < METADATA_KIB_MAX, "the metadata has {kib} KiB");
+        for name in CUT {
+            let (kib, _) = sample
+                .remove(&format!("KiB in nodes/{name}"))
+                .unwrap_or_default();
+            assert!(kib < CUT_KIB_MAX, "{name} has {kib} KiB");
         }
         samples.push(sample);
     }
@@ -255,9 +260,18 @@ fn growing(samples: &[Sample]) -> Vec<String> {
         .map(|(name, (_, noise))| (name, *noise))
         .collect();
     let audit = |(name, noise): (&String, f64)| {
+        let value = |sample: &Sample| sample.get(name).map_or(0.0, |it| it.0);
         let mut growth = Growth::new([(name.as_str(), noise)]);
-        (samples.iter()).for_each(|sample| growth.add([sample.get(name).map_or(0.0, |it| it.0)]));
-        growth.audit().expect("the run is long enough")
+        samples
+            .iter()
+            .for_each(|sample| growth.add([value(sample)]));
+        let problems = growth.audit().expect("the run is long enough");
+        // Files that come and go, such as exports, have means that depend on the moments of the samples.
+        let third = samples.len() / 3;
+        let (earlier, last) = samples.split_at(samples.len() - third);
+        let mean = earlier.iter().rev().take(third).map(value).sum::<f64>() / third as f64;
+        let stays_larger = last.iter().all(|sample| mean < value(sample));
+        problems.into_iter().filter(move |_| stays_larger)
     };
     names.into_iter().flat_map(audit).collect()
 }
