@@ -15,7 +15,7 @@ use abide_test_cluster::under_load::UnderLoad;
 use abide_test_cluster::usage::{Growth, descriptors, memory_mib};
 use abide_test_cluster::{Api, Cluster, Language, Load, Options, Profile, Services};
 use http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const PARTITIONS: u16 = 4;
@@ -91,21 +91,12 @@ async fn nothing_grows_under_a_constant_load() {
     let (begun, mut samples, mut start) = (Instant::now(), Vec::new(), Duration::ZERO);
     for round in (0..).take_while(|_| begun.elapsed() < Duration::from_secs(60 * minutes)) {
         let (next, cluster) = (tokio::time::sleep(ROUND), &mut load.cluster);
-        deployments.push_back(
-            cluster
-                .register(&format!("{}/v{round}", services.uri()))
-                .await,
-        );
-        while 4 < deployments.len() {
-            let path = format!("/deployments/{}", deployments[0]["id"].as_str().unwrap());
-            let answer = cluster.ask(0, Method::DELETE, &path, &json!({})).await;
-            // It still has invocations, or a partition could not be asked.
-            if !answer.status.is_success() {
-                println!("round {round}: {}", answer.text());
-                break;
-            }
-            deployments.pop_front();
-        }
+        deploy(
+            cluster,
+            &mut deployments,
+            &format!("{}/v{round}", services.uri()),
+        )
+        .await;
         let (partition, node) = (round % u64::from(PARTITIONS), round % 3 + 1);
         let command = format!("--yes partitions move {partition} --to node{node}");
         eventually("a leader moves", async || {
@@ -141,6 +132,20 @@ async fn nothing_grows_under_a_constant_load() {
     let problems = growing(&samples);
     load.finish().await;
     assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+/// Registers a deployment, and removes all but the last four.
+async fn deploy(cluster: &Cluster, deployments: &mut VecDeque<Value>, uri: &str) {
+    deployments.push_back(cluster.register(uri).await);
+    while 4 < deployments.len() {
+        let path = format!("/deployments/{}", deployments[0]["id"].as_str().unwrap());
+        let answer = cluster.ask(0, Method::DELETE, &path, &json!({})).await;
+        // It still has invocations, or a partition could not be asked.
+        if !answer.status.is_success() {
+            return println!("{}", answer.text());
+        }
+        deployments.pop_front();
+    }
 }
 
 /// Calls handlers at a constant rate, each time with another name.

@@ -1,5 +1,7 @@
 //! Passes stored entries to attempts. The leader reads none of their large values: an attempt does that while it sends them.
 
+use std::collections::BTreeMap;
+
 use abide_invoker::api::LargeValue;
 use abide_partition_store::PartitionStore;
 use abide_service_protocol::RawEntry;
@@ -30,4 +32,18 @@ pub(crate) fn for_attempt(
         }
     });
     (rest, large_value)
+}
+
+/// A journal in that form, and its large values by the indexes of their entries.
+pub(super) fn for_replay(
+    store: &PartitionStore,
+    journal: Vec<StoredEntry>,
+) -> (Vec<RawEntry>, BTreeMap<usize, LargeValue>) {
+    let mut large_values = BTreeMap::new();
+    let entries = journal.into_iter().enumerate().map(|(index, entry)| {
+        let (entry, large_value) = for_attempt(store, entry);
+        large_values.extend(large_value.map(|value| (index, value)));
+        entry
+    });
+    (entries.collect(), large_values)
 }

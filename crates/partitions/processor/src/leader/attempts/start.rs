@@ -1,6 +1,5 @@
 //! Starts the attempts that the scheduler chooses, as far as the invoker has slots.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use abide_clock::Instant;
@@ -147,12 +146,7 @@ fn start(
     running.state_limits = state_limits;
     running.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
     let (awakeable_owner, run) = awakeable_owner(&id, &row);
-    let mut large_values = BTreeMap::new();
-    let journal = journal.into_iter().enumerate().map(|(index, entry)| {
-        let (entry, large_value) = entries::for_attempt(partition.store, entry);
-        large_values.extend(large_value.map(|value| (index, value)));
-        entry
-    });
+    let (journal, large_values) = entries::for_replay(partition.store, journal);
     let attempt = Attempt {
         invocation: id,
         awakeable_owner,
@@ -161,7 +155,7 @@ fn start(
         target,
         idempotency_key: row.idempotency_key,
         pinned,
-        journal: journal.collect(),
+        journal,
         large_values,
         state: preloaded.entries,
         partial_state: preloaded.is_partial,

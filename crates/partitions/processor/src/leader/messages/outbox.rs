@@ -390,6 +390,7 @@ impl Outbox<'_> {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
     use crate::leader::messages::inbound::{Arrival, Inbound};
