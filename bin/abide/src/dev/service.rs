@@ -70,6 +70,8 @@ impl Service {
                 .await
                 .is_ok()
             {
+                // A dying process can close this connection before its port. A discovery would then wait for its successor.
+                tokio::time::sleep(RETRY).await;
                 return Ok(());
             }
         }
