@@ -120,12 +120,6 @@ async fn nothing_grows_under_a_constant_load() {
         }
         let mut sample = sample(cluster, place.path()).await;
         sample.insert("seconds to start".to_owned(), (start.as_secs_f64(), 2.0));
-        for name in CUT {
-            let (kib, _) = sample
-                .remove(&format!("KiB in nodes/{name}"))
-                .unwrap_or_default();
-            assert!(kib < CUT_KIB_MAX, "{name} has {kib} KiB");
-        }
         samples.push(sample);
     }
     shoppers.abort();
@@ -217,6 +211,12 @@ async fn sample(cluster: &Cluster, place: &Path) -> Sample {
             bytes as f64,
             2000.0,
         );
+    }
+    for name in CUT {
+        let (kib, _) = sample
+            .remove(&format!("KiB in nodes/{name}"))
+            .unwrap_or_default();
+        assert!(kib < CUT_KIB_MAX, "{name} has {kib} KiB");
     }
     sample
 }
