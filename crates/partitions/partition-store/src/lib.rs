@@ -14,6 +14,7 @@
 
 mod blobs;
 mod current;
+mod deleted_pieces;
 mod engine;
 mod error;
 mod export;

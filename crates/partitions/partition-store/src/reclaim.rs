@@ -5,7 +5,6 @@
 //! large values. A compaction also needs space, because it deletes its old files last. Start at [`PartitionStores::reclaim`]
 //! and [`PartitionStores::reclaim_deleted_values`].
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -34,14 +33,6 @@ const REWRITE_BLOBS: [Override; 2] = [
 
 /// The flush intervals between two searches for the space of deleted values.
 const SEARCH_FLUSHES: u32 = 10;
-
-/// The pieces of large values that were deleted since their space was last reclaimed.
-#[derive(Default)]
-pub(crate) struct DeletedPieces {
-    /// A partition without an entry may have deleted any number before the node started.
-    counts: BTreeMap<PartitionId, u64>,
-    searched_at: Option<Instant>,
-}
 
 impl PartitionStores {
     /// Tells the stores whether their disk is full. While it is, they flush their changes within seconds, so that

@@ -15,12 +15,12 @@ use rocksdb::{
 };
 
 use crate::current::{self, CURRENT_FILE};
+use crate::deleted_pieces::DeletedPieces;
 use crate::engine::{Budget, Db, Parallelism, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::full_disk::FullDisk;
 use crate::health::Health;
 use crate::layout::{APPLIED_KEY, decode_applied};
-use crate::reclaim::DeletedPieces;
 use crate::scrub::Scrubber;
 use crate::writers::Writers;
 

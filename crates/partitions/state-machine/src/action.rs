@@ -9,7 +9,7 @@ use abide_types::{
 };
 use bytes::Bytes;
 
-use crate::journal_rows::StoredEntry;
+use crate::journal_reads::StoredEntry;
 use crate::lane::LaneId;
 use crate::outcomes::StoredOutcome;
 use crate::position::OutboxPosition;

@@ -19,7 +19,7 @@ use bytes::Bytes;
 
 use crate::apply::Transaction;
 use crate::convert::signal_result;
-use crate::journal_rows::StoredEntry;
+use crate::journal_reads::StoredEntry;
 use crate::keys;
 use crate::proto::{self, Invocation, ServiceKind, Status};
 use crate::repeats::remember_request;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use crate::action::OperateOutcome;
 use crate::apply::Transaction;
-use crate::journal_rows::{later_rows, visit_journal};
+use crate::journal_reads::{later_rows, visit_journal};
 use crate::keys::{TimerKey, TimerKind};
 use crate::lifecycle::is_forgotten;
 use crate::proto::{self, Interruption, Invocation, Operation, Status};

@@ -7,9 +7,8 @@ use prost::Message as _;
 
 use crate::apply::Transaction;
 use crate::keys;
-use crate::lifecycle::decode_row;
 use crate::proto::{self, Invocation, JournalEvent, journal_event::Kind};
-use crate::store::StoreError;
+use crate::store::{StoreError, decode_row};
 
 /// The number of events that are kept per invocation. Without a limit, an invocation that fails
 /// with a new message every minute would fill the disk.

@@ -22,9 +22,9 @@ use crate::apply::Transaction;
 use crate::cause::cause_of;
 use crate::indexed::Indexed;
 use crate::keys::{self, Table, TallyId};
-use crate::lifecycle::{counted_until, decode_row, listed_status};
+use crate::lifecycle::{counted_until, listed_status};
 use crate::proto::{Failures, Invocation, Status, Tally, TallyKind};
-use crate::store::StoreError;
+use crate::store::{StoreError, decode_row};
 
 /// One record reads at most this many bytes of earlier invocations, which contain their results.
 const EARLIER_BYTES_MAX: usize = 1 << 20;

@@ -18,14 +18,14 @@ use crate::backlog::read_lanes;
 use crate::cancellation::kill_timer;
 use crate::events::EVENTS_MAX;
 use crate::journal_commands::object;
-use crate::journal_rows::{StoredEntry, journal_rows, read_journal};
+use crate::journal_reads::{StoredEntry, journal_rows, read_journal};
 use crate::keys::{self, Table, TimerKey, TimerKind};
-use crate::lifecycle::{decode_row, exclusive_object};
+use crate::lifecycle::exclusive_object;
 use crate::mutations::Waiting;
 use crate::names::{NAMES_COMPLETE, lacks_name, names_of};
 use crate::notification_index;
 use crate::proto::{Interruption, Invocation, Promise, Schedule, Status, Timer};
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, decode_row};
 
 /// Why the rows did not pass [`check_invariants`].
 #[derive(Debug, thiserror::Error)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::action::Action;
 use crate::apply::Transaction;
 use crate::cancellation::Origin;
-use crate::journal_rows::StoredEntry;
+use crate::journal_reads::StoredEntry;
 use crate::proto::{self, Invocation, SharedValue, Status};
 use crate::repeats::remember_request;
 use crate::state_rows::StateValue;

@@ -18,7 +18,7 @@ use crate::action::Action;
 use crate::apply::Transaction;
 use crate::cancellation::calls_compensation;
 use crate::convert::outcome_to_stored;
-use crate::journal_rows::StoredEntry;
+use crate::journal_reads::StoredEntry;
 use crate::keys::{self, TimerKey, TimerKind};
 use crate::outcomes::StoredOutcome;
 use crate::proto::{self, Interruption, Invocation, Sink, SinkKind, Status, attempt_effect};

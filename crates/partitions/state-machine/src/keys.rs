@@ -312,6 +312,14 @@ pub(crate) fn piece(table: Table, id: &[u8]) -> Bytes {
     [&[table as u8], id].concat().into()
 }
 
+/// The first byte in the name of a piece that has bytes of a value.
+pub(crate) const LEAF: u8 = 0;
+
+/// Whether the row with this key has bytes of a value.
+pub(crate) fn is_leaf_row(key: &[u8]) -> bool {
+    key.starts_with(&[Table::Piece as u8, LEAF])
+}
+
 /// Key of [`Table::Garbage`].
 pub(crate) fn garbage(since: u64, piece: &[u8]) -> Bytes {
     let mut key = with_number(Table::Garbage, since, piece.len());

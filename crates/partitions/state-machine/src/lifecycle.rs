@@ -13,7 +13,7 @@ use crate::apply::Transaction;
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::outcomes::{HasOutcome as _, StoredOutcome};
 use crate::proto::{self, Interruption, Invocation, Status};
-use crate::store::StoreError;
+use crate::store::{StoreError, decode_row};
 
 /// The failure of a second call to the same workflow: see `docs/interfaces/service-protocol.md`,
 /// "Effects of commands".
@@ -700,18 +700,5 @@ fn decode_position(producer: &[u8], value: &[u8]) -> Result<u64, StoreError> {
         what: "decode the position of a producer",
         place: format!("{producer:x?}"),
         source: Some(Box::new(error)),
-    })
-}
-
-/// Decodes a stored row. An invalid row is damage, so it is an error that the operator sees.
-pub(crate) fn decode_row<M: prost::Message + Default>(
-    what: &'static str,
-    id: &InvocationId,
-    value: Bytes,
-) -> Result<M, StoreError> {
-    M::decode(value).map_err(|source| StoreError {
-        what,
-        place: id.to_string(),
-        source: Some(Box::new(source)),
     })
 }

@@ -2,20 +2,18 @@
 //!
 //! When a handler suspends, each replica has to know which of the awaited notifications have arrived. Reading the journal
 //! for this would make the cost of a suspension grow with its length. From [`INDEXED_FROM`] on, each notification therefore
-//! has a row in [`Table::Notification`]. Start at [`first_arrival`].
+//! has a row in [`keys::Table::Notification`]. Start at [`first_arrival`].
 
 use std::ops::ControlFlow;
 
 use abide_service_protocol::awaiting::IsFailure;
 use abide_service_protocol::{Notification, NotificationId};
-use abide_types::{Feature, InvocationId};
+use abide_types::InvocationId;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::apply::Transaction;
-use crate::journal_rows::StoredEntry;
-use crate::keys::{self, Table};
-use crate::proto::Invocation;
+use crate::journal_reads::StoredEntry;
+use crate::keys;
 use crate::store::{Store, StoreError};
 
 /// The index of the first entry that gets a row. Shorter journals are read quickly, and most journals are shorter.
@@ -57,42 +55,4 @@ pub(crate) fn first_arrival(
         ControlFlow::Break(())
     })?;
     Ok(first)
-}
-
-impl Transaction<'_> {
-    /// Adds the last entry of a journal to the index, if the journal is long.
-    pub(crate) fn index_notification(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-        index: u32,
-        entry: &StoredEntry,
-    ) {
-        if index < INDEXED_FROM || !self.has(Feature::BoundedRecords) {
-            return;
-        }
-        if invocation.indexed_from == 0 {
-            invocation.indexed_from = index;
-        }
-        if let Some((key, value)) = row_of(id, index, entry) {
-            self.store.create(key, value);
-            self.earn_upkeep();
-        }
-    }
-
-    /// Deletes up to `rows` rows of the index of a journal. The caller saves the invocation.
-    pub(crate) fn delete_notification_index(
-        &mut self,
-        id: &InvocationId,
-        invocation: &mut Invocation,
-        rows: &mut usize,
-    ) -> Result<(), StoreError> {
-        if 0 < invocation.indexed_from
-            && 0 < *rows
-            && self.delete_some(&keys::rows_of(Table::Notification, id), rows)?
-        {
-            invocation.indexed_from = 0;
-        }
-        Ok(())
-    }
 }

@@ -12,10 +12,9 @@ use crate::apply::Transaction;
 use crate::convert::{outcome_from_stored, outcome_to_stored};
 use crate::journal_commands::{object, sink};
 use crate::keys;
-use crate::lifecycle::decode_row;
 use crate::outcomes::StoredOutcome;
 use crate::proto::{Invocation, Promise, Sink, SinkKind};
-use crate::store::StoreError;
+use crate::store::{StoreError, decode_row};
 
 impl Transaction<'_> {
     fn load_promise(

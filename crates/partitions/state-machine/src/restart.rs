@@ -14,7 +14,7 @@ use crate::action::{Reply, RestartOutcome};
 use crate::apply::Transaction;
 use crate::awakeables::{Answers, answers_to_copy, awakeable_owner};
 use crate::convert::outcome_to_stored;
-use crate::journal_rows::{StoredEntry, journal_rows, visit_journal};
+use crate::journal_reads::{StoredEntry, journal_rows, visit_journal};
 use crate::outcomes::HasOutcome as _;
 use crate::proto::{self, Invocation, Status, command::Kind};
 use crate::store::StoreError;

@@ -21,12 +21,11 @@ use sha2::{Digest as _, Sha256};
 use crate::action::{Action, Reply, ScheduleOutcome};
 use crate::apply::Transaction;
 use crate::keys::{self, TimerKey, TimerKind};
-use crate::lifecycle::decode_row;
 use crate::proto::change_schedule::Change;
 use crate::proto::{
     self, Backfill, Operation, Overlap, Schedule, ScheduleRun, SkipReason, StepSchedule,
 };
-use crate::store::StoreError;
+use crate::store::{StoreError, decode_row};
 
 /// The number of backfills that wait behind the one that runs. They are part of the row of the schedule.
 const QUEUED_BACKFILLS_MAX: usize = 100;

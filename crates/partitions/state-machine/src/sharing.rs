@@ -12,9 +12,9 @@ use bytes::Bytes;
 use fastcdc::v2020::FastCDC;
 use prost::Message as _;
 
+use crate::pieces::{LEAF_BYTES_MAX, PieceId, SHARED_BYTES_MIN, Use, children, leaf_id, node_id};
 use crate::proto::{AttemptEffect, Entry, Piece, SharedValue, Sharing, attempt_effect::Kind};
 use crate::store::{Store, StoreError};
-use crate::values::{LEAF_BYTES_MAX, PieceId, SHARED_BYTES_MIN, Use, children, leaf_id, node_id};
 
 /// The least, the usual and the largest size of a leaf. An edit writes a leaf or two again, and each leaf costs two rows.
 const LEAF_BYTES: [usize; 3] = [1 << 10, 4 << 10, 16 << 10];

@@ -12,9 +12,9 @@ use prost::Message as _;
 
 use crate::apply::Transaction;
 use crate::keys;
+use crate::pieces::{SHARED_BYTES_MIN, read_value};
 use crate::proto::SharedValue;
 use crate::store::{Lookup, Store, StoreError};
-use crate::values::{SHARED_BYTES_MIN, read_value};
 
 /// The value of a state entry.
 #[derive(Debug, Clone, PartialEq)]

@@ -3,9 +3,10 @@
 use std::cell::Cell;
 use std::ops::ControlFlow;
 
+use abide_types::InvocationId;
 use bytes::Bytes;
 
-use crate::values::is_leaf_row;
+use crate::keys::is_leaf_row;
 
 /// The store failed. The partition cannot continue.
 #[derive(Debug, thiserror::Error)]
@@ -126,4 +127,17 @@ impl Store for Counting<'_> {
             visit(key, value)
         })
     }
+}
+
+/// Decodes a stored row. An invalid row is damage, so it is an error that the operator sees.
+pub(crate) fn decode_row<M: prost::Message + Default>(
+    what: &'static str,
+    id: &InvocationId,
+    value: Bytes,
+) -> Result<M, StoreError> {
+    M::decode(value).map_err(|source| StoreError {
+        what,
+        place: id.to_string(),
+        source: Some(Box::new(source)),
+    })
 }

@@ -10,7 +10,7 @@ use abide_service_protocol::{Await, Notification, NotificationId};
 use abide_types::InvocationId;
 use bytes::Bytes;
 
-use crate::journal_rows::visit_journal;
+use crate::journal_reads::visit_journal;
 use crate::notification_index::{INDEXED_FROM, first_arrival};
 use crate::proto::Invocation;
 use crate::store::{Store, StoreError};

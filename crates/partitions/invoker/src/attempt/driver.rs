@@ -16,6 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{Attempt, Demand, Effect, Effects, Guard, LargeValue, Sent, ToAttempt};
+use crate::attempt::handover::{Reporter, Started, StreamEnd};
 use crate::attempt::head;
 use crate::attempt::idle_limits::IDLE_MIN;
 use crate::attempt::plan::{Plan, start_message};
@@ -45,43 +46,6 @@ const MEMORY_FREE_BYTES: usize = 64 * 1024;
 const SUSPENSION_TIME: Duration = Duration::from_secs(1);
 /// The pause after a value of the journal could not be read. Its files are damaged, and their repair takes time.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(60);
-
-/// An attempt whose request has been sent.
-pub(super) struct Started {
-    pub(super) exchange: Exchange,
-    pub(super) plan: Plan,
-    pub(super) remote: Arc<Remote>,
-}
-
-/// Sends effects of one attempt to the leader.
-pub(super) struct Reporter {
-    pub(super) invocation: abide_types::InvocationId,
-    pub(super) attempt: crate::api::AttemptId,
-    pub(super) sender: mpsc::Sender<Effects>,
-}
-
-impl Reporter {
-    pub(super) fn effects(&self, effects: Vec<Effect>) -> Effects {
-        Effects {
-            invocation: self.invocation,
-            attempt: self.attempt,
-            effects,
-            memory: None,
-            sent: Sent::default(),
-        }
-    }
-}
-
-/// What to do with the stream of an attempt that has ended.
-#[derive(Clone, Copy)]
-pub(super) enum StreamEnd {
-    /// The last effect was delivered. Wait for the end of the response.
-    Drain,
-    /// The handler has not ended, but may finish its step. Wait for the end of the response, or for the next attempt.
-    Unfinished,
-    /// The leader aborted the attempt, or the stream has failed. Reset it.
-    Aborted,
-}
 
 /// The state of the request's body.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 //! without any effect.
 
 mod driver;
+mod handover;
 pub(crate) mod head;
 pub(crate) mod idle_limits;
 mod plan;

@@ -13,7 +13,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{Attempt, Demand, Effect, Effects, ToAttempt};
-use crate::attempt::driver::{Driver, Reporter, Started, StreamEnd};
+use crate::attempt::driver::Driver;
+use crate::attempt::handover::{Reporter, Started, StreamEnd};
 use crate::attempt::plan::{StartError, plan, request};
 use crate::attempt::shared::Shared;
 use crate::attempt::slots::Claim;

@@ -13,12 +13,12 @@ use super::rows::{for_each_row, has_rows};
 use crate::awakeables::restart_key;
 use crate::events::EVENTS_MAX;
 use crate::journal_commands::object;
-use crate::journal_rows::{journal_rows, unpack_entries};
+use crate::journal_reads::{journal_rows, unpack_entries};
 use crate::keys::{self, Table, TimerKey, TimerKind};
-use crate::lifecycle::{decode_row, exclusive_object};
+use crate::lifecycle::exclusive_object;
 use crate::names::names_of;
 use crate::proto::{Invocation, JournalEntry, Outcome, Status, StoredLane, Timer};
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, decode_row};
 
 /// The failure of an invocation whose journal or result is lost.
 pub(super) fn lost_outcome() -> Outcome {

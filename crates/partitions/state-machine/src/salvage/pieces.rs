@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use super::rows::delete_rows;
 use crate::keys::{self, Table};
+use crate::pieces::{Use, children};
 use crate::proto::SharedValue;
 use crate::store::{Store, StoreError};
-use crate::values::{Use, children};
 
 /// The references of the rows that remain.
 ///

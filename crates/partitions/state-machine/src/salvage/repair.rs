@@ -11,11 +11,10 @@ use super::loss::Loss;
 use super::rows::{delete_rows, for_each_row};
 use crate::apply::{StateMachine, Transaction};
 use crate::keys::{self, Table, TimerKey, TimerKind};
-use crate::lifecycle::decode_row;
 use crate::mutations::Waiting;
 use crate::outbox::value_of_message;
 use crate::proto::{AnnounceLeader, Promise, Schedule, SharedValue};
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, decode_row};
 use crate::term::Term;
 
 /// The tables whose rows all follow from those of invocations. The next leader fills the last three again, in the same way as

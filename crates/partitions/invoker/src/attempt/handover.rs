@@ -1,0 +1,47 @@
+//! What `run` gives to the driver of an attempt, and what it gets back.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use crate::api::{Effect, Effects, Sent};
+use crate::attempt::plan::Plan;
+use crate::transport::exchange::Exchange;
+use crate::transport::pool::Remote;
+
+/// An attempt whose request has been sent.
+pub(super) struct Started {
+    pub(super) exchange: Exchange,
+    pub(super) plan: Plan,
+    pub(super) remote: Arc<Remote>,
+}
+
+/// Sends effects of one attempt to the leader.
+pub(super) struct Reporter {
+    pub(super) invocation: abide_types::InvocationId,
+    pub(super) attempt: crate::api::AttemptId,
+    pub(super) sender: mpsc::Sender<Effects>,
+}
+
+impl Reporter {
+    pub(super) fn effects(&self, effects: Vec<Effect>) -> Effects {
+        Effects {
+            invocation: self.invocation,
+            attempt: self.attempt,
+            effects,
+            memory: None,
+            sent: Sent::default(),
+        }
+    }
+}
+
+/// What to do with the stream of an attempt that has ended.
+#[derive(Clone, Copy)]
+pub(super) enum StreamEnd {
+    /// The last effect was delivered. Wait for the end of the response.
+    Drain,
+    /// The handler has not ended, but may finish its step. Wait for the end of the response, or for the next attempt.
+    Unfinished,
+    /// The leader aborted the attempt, or the stream has failed. Reset it.
+    Aborted,
+}

@@ -1,0 +1,14 @@
+//! Counts deletions of large values, so that [`crate::reclaim`] knows where a compaction is worthwhile.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use abide_types::PartitionId;
+
+/// The pieces of large values that were deleted since their space was last reclaimed.
+#[derive(Default)]
+pub(crate) struct DeletedPieces {
+    /// A partition without an entry may have deleted any number before the node started.
+    pub(crate) counts: BTreeMap<PartitionId, u64>,
+    pub(crate) searched_at: Option<Instant>,
+}
