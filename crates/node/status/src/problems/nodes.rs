@@ -38,7 +38,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
             );
         }
         if node.state == "draining" {
-            report_drain(node, status, allows_removal, report);
+            report_drain(cluster, node, status, allows_removal, report);
         }
     }
     for node in &cluster.nodes {
@@ -84,7 +84,29 @@ fn restart_or_remove(node: &NodeEntry, allows_removal: bool) -> String {
     }
 }
 
+/// The advice for a node without replicas. Its logs and its vote move after them.
+fn wait_and_remove(cluster: &ClusterStatus, id: u32, status: Option<&NodeStatus>) -> String {
+    let steps = format!("`abidectl nodes drain N{id} --wait`, then `abidectl nodes remove N{id}`");
+    let server = status.and_then(|it| it.metadata_server.as_ref());
+    if server.is_none_or(|it| it.voters != [id]) {
+        return format!("run {steps}");
+    }
+    // An operator may have taken the votes of all others. The drain would then wait for ever.
+    let can_succeed = |it: &&NodeEntry| {
+        let is_server = (it.status.as_ref()).is_some_and(|it| it.metadata_server.is_some());
+        it.state == "active" && is_server
+    };
+    match cluster.nodes.iter().find(can_succeed) {
+        Some(other) => format!(
+            "it has the only metadata vote; run `abidectl metadata-server add-node N{}`, then {steps}",
+            other.node
+        ),
+        None => "it has the only metadata vote; start another metadata server".to_owned(),
+    }
+}
+
 fn report_drain(
+    cluster: &ClusterStatus,
     node: &NodeEntry,
     status: Option<&NodeStatus>,
     allows_removal: bool,
@@ -98,8 +120,7 @@ fn report_drain(
         ),
         Some(0) => (
             format!("{name} is drained"),
-            // Its logs and its vote move after its replicas.
-            format!("run `abidectl nodes drain N{id} --wait`, then `abidectl nodes remove N{id}`"),
+            wait_and_remove(cluster, id, status),
         ),
         Some(left) => (
             format!("{name} is draining: {left} replicas left"),

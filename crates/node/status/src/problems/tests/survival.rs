@@ -118,6 +118,22 @@ fn a_drained_node_is_kept_while_the_metadata_plane_has_no_quorum() {
 }
 
 #[test]
+fn the_drain_of_the_only_voter_is_advised_to_allow_a_successor() {
+    let mut cluster = healthy();
+    cluster.nodes.push(node(4));
+    cluster.nodes[3].state = "draining".to_owned();
+    status(&mut cluster, 4).replicas.clear();
+    for id in 1..=4 {
+        let server = status(&mut cluster, id).metadata_server.as_mut();
+        server.unwrap().voters = vec![4];
+    }
+    let mut problems = find::all(&cluster).into_iter();
+    let problem = problems.find(|it| it.code == "node-draining").unwrap();
+    let steps = "`abidectl metadata-server add-node N1`, then `abidectl nodes drain N4 --wait`";
+    assert!(problem.advice.contains(steps), "{problem:?}");
+}
+
+#[test]
 fn a_damaged_copy_is_not_complete() {
     let copies = |cluster: &ClusterStatus| {
         let survival = Layout::of(cluster, &[].into()).survival();
