@@ -112,10 +112,6 @@ impl Transaction<'_> {
         if self.has_not_started(&invocation, waits) {
             return self.end_unstarted(id, invocation);
         }
-        // One that has only inherited its cancellation can have done so from a caller in the same bulk.
-        let is_spared = origin == Origin::Bulk
-            && invocation.cancelled_directly
-            && self.has(Feature::Compensations);
         invocation.cancelled_directly |=
             (is_named || origin == Origin::Bulk) && self.has(Feature::Safeguards);
         if is_delivered {
@@ -130,10 +126,7 @@ impl Transaction<'_> {
             self.start(id, &mut invocation);
         }
         self.save(id, &mut invocation);
-        Ok(match is_spared {
-            true => OperateOutcome::Spared,
-            false => OperateOutcome::Appended,
-        })
+        Ok(OperateOutcome::Appended)
     }
 
     /// Completes a cancelled invocation that waits for its first attempt.

@@ -57,7 +57,10 @@ fn a_repeated_bulk_cancellation_spares_all_that_a_compensation_has_called() {
     let queued = callee(&mut world, &booking, queued, "inv4");
     let delayed = send("Mail", None, "sorry", 50_000, 1);
     let delayed = callee(&mut world, &nested, delayed, "inv5");
-    assert_eq!(cancel_in_bulk(&mut world, &booking), OperateOutcome::Spared);
+    assert_eq!(
+        cancel_in_bulk(&mut world, &booking),
+        OperateOutcome::Appended
+    );
     for (id, status) in [
         (refund, Status::Invoked),
         (nested, Status::Invoked),
@@ -231,7 +234,7 @@ fn the_restart_of_a_compensation_is_a_compensation() {
     // Entry 1 of the booking is its cancellation.
     for (number, old, from, outcome, signals) in [
         (1, refund, 0, OperateOutcome::Spared, 0),
-        (2, booking, 1, OperateOutcome::Spared, 1),
+        (2, booking, 1, OperateOutcome::Appended, 1),
         (3, booking, 0, OperateOutcome::Appended, 1),
     ] {
         let new = world.id_beside(&old, number);
