@@ -143,7 +143,7 @@ impl Transaction<'_> {
         let mut promise = promise.unwrap_or_default();
         let refused =
             (promise.outcome.is_some()).then(|| Failure::new(409, "promise was already completed"));
-        // Without a key there is no row that could keep the value.
+        // An invocation without a key stores no promise, so nothing would release the value.
         if refused.is_none() && object(invocation).is_some() {
             let outcome = self.set_outcome(&mut promise, outcome_to_stored(outcome))?;
             let mut waiters = std::mem::take(&mut promise.waiters);
