@@ -6,4 +6,4 @@ mod unpacked;
 mod whole;
 
 pub(crate) use scan::Scans;
-pub(crate) use transfer::{Transfers, rows_of, unavailable};
+pub(crate) use transfer::{PIECE_WITHIN, Transfers, pay_for_piece, rows_of, unavailable};

@@ -27,8 +27,10 @@ use crate::store_writes::may_block;
 
 /// A transfer ends after this time without a call.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// Approximate size of one piece in bytes; a single row may be larger.
-const PIECE_BYTES: usize = 1 << 20;
+/// The time limit of a call for one piece.
+pub(crate) const PIECE_WITHIN: Duration = Duration::from_secs(10);
+/// Approximate size of the largest piece in bytes; a single row may be larger.
+const PIECE_BYTES_MAX: usize = 1 << 20;
 /// Greater than every key.
 const END: &[u8] = &[u8::MAX; 64];
 
@@ -38,6 +40,8 @@ pub(crate) struct Transfers {
     /// Each transfer keeps RocksDB from deleting overwritten rows, and competes with requests for disk and network.
     running_max: usize,
     bandwidth: Bandwidth,
+    /// What one transfer may send in a second while all of them run, up to [`PIECE_BYTES_MAX`].
+    piece_bytes: usize,
 }
 
 struct Running {
@@ -58,6 +62,7 @@ struct Ask {
 
 impl Transfers {
     pub(crate) fn new(options: &ProcessorOptions) -> Self {
+        let share = options.copy_bytes_per_second as usize / options.copies_max.max(1);
         Self {
             running: Mutex::new(Running {
                 // Random, so that a call for a transfer from before this node's restart does not match a new one.
@@ -66,6 +71,7 @@ impl Transfers {
             }),
             running_max: options.copies_max,
             bandwidth: Bandwidth::new(options.copy_bytes_per_second),
+            piece_bytes: share.clamp(1, PIECE_BYTES_MAX),
         }
     }
 
@@ -136,7 +142,7 @@ impl Transfers {
         let (sender, asks) = mpsc::channel(1);
         let (transfers, reader) = (Arc::clone(self), reader.clone());
         tokio::spawn(async move {
-            send_pieces(&reader, id, first, asks, &transfers.bandwidth).await;
+            send_pieces(&reader, id, first, asks, &transfers).await;
             transfers.running.lock().transfers.remove(&id);
         });
         let asks = sender.clone();
@@ -159,7 +165,7 @@ async fn send_pieces(
     transfer: u64,
     first: Lsn,
     mut asks: Receiver<Ask>,
-    bandwidth: &Bandwidth,
+    transfers: &Transfers,
 ) {
     let view = may_block(|| reader.view());
     while let Ok(Some(ask)) = abide_clock::timeout(IDLE_MAX, asks.recv()).await {
@@ -171,13 +177,13 @@ async fn send_pieces(
                 );
                 return ask.reply.send(unavailable(reason));
             }
-            Ok(view) => may_block(|| piece(view, transfer, &ask.after)),
+            Ok(view) => may_block(|| piece(view, transfer, &ask.after, transfers.piece_bytes)),
             Err(error) => return ask.reply.send(unavailable(error_chain(error))),
         };
         match piece {
             Ok(piece) => {
                 let done = piece.done;
-                bandwidth.pay(piece.rows.len() as u64).await;
+                pay_for_piece(&transfers.bandwidth, &piece).await;
                 ask.reply.send(answer(Kind::Piece(piece)));
                 if done {
                     return;
@@ -195,14 +201,28 @@ async fn send_pieces(
     }
 }
 
-fn piece(view: &View<'_>, transfer: u64, after: &Bytes) -> Result<StatePiece, StoreError> {
+/// Waits until the bandwidth allows the next piece, but not so long that the other node gives up.
+///
+/// At 1 MiB a second, a row of 30 MB would otherwise outlast its call, and the transfer would start again forever. The bandwidth
+/// keeps the rest of the debt, which delays the following pieces.
+pub(crate) async fn pay_for_piece(bandwidth: &Bandwidth, piece: &StatePiece) {
+    let paid = bandwidth.pay(piece.rows.len() as u64);
+    let _ = abide_clock::timeout(PIECE_WITHIN / 2, paid).await;
+}
+
+fn piece(
+    view: &View<'_>,
+    transfer: u64,
+    after: &Bytes,
+    bytes: usize,
+) -> Result<StatePiece, StoreError> {
     let mut from = after.to_vec();
     // The smallest key after `after`.
     from.push(0);
     let mut rows = BytesMut::new();
     let mut done = true;
     view.scan(&from, END, &mut |key, value| {
-        if PIECE_BYTES <= rows.len() {
+        if bytes <= rows.len() {
             done = false;
             return ControlFlow::Break(());
         }
@@ -330,6 +350,20 @@ mod tests {
         assert!(rows_of(&short, b"a").is_err());
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_large_row_is_paid_for_before_its_call_ends_and_delays_the_next_pieces() {
+        let bandwidth = Bandwidth::new(1 << 20);
+        let large = piece_of(&[("a", &"x".repeat(30 << 20))], false);
+        let (start, mut waits) = (abide_clock::now(), Vec::new());
+        for piece in [large].into_iter().chain(vec![piece_of(&[], false); 6]) {
+            let before = abide_clock::now();
+            pay_for_piece(&bandwidth, &piece).await;
+            waits.push(abide_clock::now() - before);
+        }
+        assert!(waits.iter().all(|wait| *wait < PIECE_WITHIN), "{waits:?}");
+        assert_eq!((abide_clock::now() - start).as_secs(), 29);
+    }
+
     #[test]
     fn pieces_carry_every_row_of_one_moment() {
         let dir = tempfile::tempdir().unwrap();
@@ -354,7 +388,7 @@ mod tests {
         let mut after = Bytes::new();
         let mut pieces = 0;
         loop {
-            let piece = piece(&view, 1, &after).unwrap();
+            let piece = piece(&view, 1, &after, PIECE_BYTES_MAX).unwrap();
             assert_eq!(piece.applied, 6);
             let rows = rows_of(&piece, &after).unwrap();
             to.load(rows.iter().map(|(key, value)| (&key[..], &value[..])))

@@ -26,11 +26,9 @@ use super::evidence::{Effects, Requirement};
 use super::{progress, restore};
 use crate::context::Context;
 use crate::error::PartitionError;
-use crate::readers::rows_of;
+use crate::readers::{PIECE_WITHIN, pay_for_piece, rows_of};
 use crate::store_writes::may_block;
 
-/// The time limit for one piece of a replica's state.
-const PIECE_WITHIN: Duration = Duration::from_secs(10);
 /// How often a piece is requested before the next replica is tried.
 const PIECE_ATTEMPTS: usize = 3;
 /// The first and the longest pause before the replicas are tried again.
@@ -299,11 +297,7 @@ async fn fetch(
         let slices = rows.iter().map(|(key, value)| (&key[..], &value[..]));
         may_block(|| store.load(slices)).map_err(FetchError::Store)?;
         progress::count_copied(context, partition, piece.rows.len());
-        context
-            .catch_ups
-            .bandwidth
-            .pay(piece.rows.len() as u64)
-            .await;
+        pay_for_piece(&context.catch_ups.bandwidth, &piece).await;
         if piece.done {
             let finished = restore::finish(store, applied, history).await;
             finished.map_err(FetchError::Store)?;
