@@ -13,6 +13,7 @@
 //! complete replacement is on the disk; see [`PartitionStore::begin_load`].
 
 mod blobs;
+mod compacted_rows;
 mod current;
 mod deleted_pieces;
 mod engine;

@@ -257,6 +257,7 @@ pub const FAMILIES: &[Family] = &[
     gauge("restate_memory_pool_capacity_bytes", &["name"], "Capacity of a memory pool."),
     gauge("restate_memory_pool_usage_bytes", &["name"], "Used bytes of a memory pool."),
     gauge("abide_partition_store_overlay_bytes", &[], "Rows in memory that are not written to RocksDB yet.").when(WORKER),
+    gauge("abide_partition_store_compacted_rows", &[], "Rows that compactions of the node's partitions have written since its start, rounded.").when(WORKER),
     gauge("abide_rocksdb_live_data_bytes", &["db"], "Estimated size of the live data, by database: partitions, log, metadata."),
     gauge("abide_rocksdb_sst_files_bytes", &["db"], "Total size of the database files."),
     gauge("abide_rocksdb_blob_files_bytes", &["db"], "Size of the files with large values."),

@@ -63,6 +63,7 @@ pub(super) fn update(member: &Member) {
         return;
     };
     gauge!("abide_partition_store_overlay_bytes").set(count(stores.overlay_bytes()));
+    gauge!("abide_partition_store_compacted_rows").set(number(stores.compacted_rows()));
     // All column families share the block cache. Summing it over them would count it several times.
     database("partitions", |name| match name {
         BLOCK_CACHE => stores.database_property(name),
