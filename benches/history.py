@@ -7,23 +7,28 @@ from collections.abc import Iterator
 from bench import (
     IN_FLIGHT,
     UNLIMITED,
-    WARMUP,
     Bench,
+    Line,
     Round,
     result_of,
     wait_for,
     without_errors,
 )
 from figures import Failure, quotient
+from loads import LOADS
 from usage import Metrics
 
 EXPIRED = "abide_partition_expired_invocations_total"
 EXPIRY_ROWS = "abide_partition_expiry_rows_read_total"
 EXPIRY_LAG = "abide_partition_expiry_lag_seconds"
 COUNTS_ROWS = "abide_partition_counts_rows_read_total"
+COMPLETED = "abide_partition_invocations_completed_total"
+COMPACTED_ROWS = "abide_partition_store_compacted_rows"
 SHORT_RETENTION = {"idempotency_retention": "1s", "journal_retention": "1s"}
 # Results are kept for at least a minute.
 RETENTION_SECONDS = 60
+# After this time, a load deletes as many invocations as it creates.
+STEADY_SECONDS = RETENTION_SECONDS + 10
 # The number of invocations that `expiry` deletes, by workload. All calls of `hot` have one key.
 EXPIRING = {"counter": 2000, "hot": 1000}
 PERIODS = 8
@@ -76,44 +81,68 @@ def note_counts(bench: Bench, case: str, stored: int) -> None:
 
 
 def measure_history(measuring: Round) -> None:
-    """Compares an empty cluster with one that stores many invocations, and deletes others as fast as they arrive.
+    """Compares a cluster that stores many invocations with an empty one. Both delete new invocations as fast as they arrive.
 
     The speed of a machine varies, so an empty cluster runs both before and after the other one."""
-    stored, seconds = measuring.arguments.stored, measuring.arguments.duration
+    stored, names = measuring.arguments.stored, measuring.arguments.history_loads
+    before = rates_of_empty_cluster(measuring, "before")
     with measuring.bench() as bench:
-        first = bench.load("steps", IN_FLIGHT, seconds, WARMUP)["rate"]
-        bench.note("history: rate of an empty cluster before", "per s", first)
         bench.call("Bench/echo", 1, key="needle")
         bench.fill("echo", stored)
         for what, (method, path, body) in QUERIES.items() if measuring.side.is_abide else ():
             bench.note(f"history: {what}", "ms", bench.admin_ms(method, path, body))
-        bench.admin("PATCH", "/services/Bench", SHORT_RETENTION)
-        rate = rate_while_expiring(bench, measuring.arguments.history_seconds)
-        bench.note("history: rate", "per s", rate)
+        shorten_retention(bench)
+        rates = {name: rate_beside_history(bench, name) for name in names}
         bench.note("history: first call after all nodes were killed", "s", bench.cluster.restart())
         if measuring.side.is_abide:
             note_counts(bench, "history", stored)
+    after = rates_of_empty_cluster(measuring, "after")
+    for name in names:
+        measuring.note(f"history, {name}: rate / empty cluster", "", rates[name] / ((before[name] + after[name]) / 2))
+
+
+def shorten_retention(bench: Bench) -> None:
+    """Lets new invocations expire soon. The stored ones keep their retention."""
+    bench.admin("PATCH", "/services/Bench", SHORT_RETENTION)
+    bench.admin("PATCH", "/services/BenchCounter", SHORT_RETENTION)
+    bench.admin("PATCH", "/services/BenchWorkflow", {"workflow_completion_retention": "1s", **SHORT_RETENTION})
+
+
+def rates_of_empty_cluster(measuring: Round, when: str) -> dict[str, float]:
+    rates = {}
     with measuring.bench() as bench:
-        last = bench.load("steps", IN_FLIGHT, seconds, WARMUP)["rate"]
-    measuring.note("history: rate of an empty cluster after", "per s", last)
-    measuring.note("history: rate / empty cluster", "", rate / ((first + last) / 2))
+        shorten_retention(bench)
+        for name in measuring.arguments.history_loads:
+            line = bench.load(LOADS[name].workload, LOADS[name].options, measuring.arguments.duration, STEADY_SECONDS)
+            note_costs(bench, f"history, {name}, empty cluster {when}", line)
+            rates[name] = line["rate"]
+    return rates
 
 
-def rate_while_expiring(bench: Bench, seconds: float) -> float:
-    warmup = RETENTION_SECONDS + 10
+def rate_beside_history(bench: Bench, name: str) -> float:
+    case, seconds = f"history, {name}", bench.round.arguments.history_seconds
     samples: list[Metrics] = []
-    with bench.start_load("steps", IN_FLIGHT, seconds, warmup) as load:
-        for elapsed in times(warmup, seconds):
+    with bench.start_load(LOADS[name].workload, LOADS[name].options, seconds, STEADY_SECONDS) as load:
+        for elapsed in times(STEADY_SECONDS, seconds):
             samples.append(bench.cluster.metrics())
-            bench.note(f"history: disk of all nodes after {elapsed:.0f} s", "MiB", bench.cluster.disk_mib())
+            bench.note(f"{case}: disk of all nodes after {elapsed:.0f} s", "MiB", bench.cluster.disk_mib())
         line = without_errors(result_of(load))
     before, after = samples[0], samples[-1]
-    expired = after.since(before, EXPIRED)
+    expired, completed = after.since(before, EXPIRED), after.since(before, COMPLETED)
     lags = [lag for sample in samples if (lag := sample.highest(EXPIRY_LAG)) is not None]
-    bench.note("history: deleted / completed invocations", "", quotient(expired, line["requests"]))
-    bench.note("history: rows read for a deletion", "", quotient(after.since(before, EXPIRY_ROWS), expired))
-    bench.note("history: highest lag of deletions", "s", max(lags, default=None))
+    rewritten = quotient(after.since(before, COMPACTED_ROWS), len(bench.cluster.nodes))
+    bench.note(f"{case}: rows that a replica rewrites for an invocation", "", quotient(rewritten, completed))
+    bench.note(f"{case}: deleted / completed invocations", "", quotient(expired, completed))
+    bench.note(f"{case}: rows read for a deletion", "", quotient(after.since(before, EXPIRY_ROWS), expired))
+    bench.note(f"{case}: highest lag of deletions", "s", max(lags, default=None))
+    note_costs(bench, case, line)
     return line["rate"]
+
+
+def note_costs(bench: Bench, case: str, line: Line) -> None:
+    bench.note(f"{case}: rate", "per s", line["rate"])
+    bench.note(f"{case}: CPU", "ms per call", line["cpu_s_per_1000"])
+    bench.note(f"{case}: written", "bytes per call", line["written_bytes_per_request"])
 
 
 def times(warmup: float, seconds: float) -> Iterator[float]:

@@ -25,6 +25,7 @@ LOADS = {
     "echo-256": Load("echo", IN_FLIGHT),
     "steps-1": Load("steps", in_flight(1)),
     "steps-256": Load("steps", IN_FLIGHT),
+    "workflow-256": Load("workflow", IN_FLIGHT),
     "slow-steps-1": Load("slow-steps", in_flight(1)),
     "low-rate": Load("steps", LOW_RATE),
     "counter-256": Load("counter", IN_FLIGHT),
@@ -50,6 +51,8 @@ def measure_loads(measuring: Round, names: list[str]) -> None:
     with measuring.bench() as bench:
         bench.note("start until the first calls", "s", bench.start_seconds)
         measure_idle(bench, measuring.arguments.idle)
+        if measuring.arguments.prefill:
+            bench.fill("echo", measuring.arguments.prefill)
         for name in names:
             measure_load(bench, name, LOADS[name], WARMUP)
         bench.note("memory after the loads", "MiB per node", resident_mib(bench.cluster.running))

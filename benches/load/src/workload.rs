@@ -19,7 +19,7 @@ pub enum Workload {
     Steps,
     /// The same with steps of 10 ms.
     SlowSteps,
-    /// A workflow with three steps and a new key. Only `benches/services.js` and `benches/dbos.js` have it.
+    /// A workflow with three steps and a new key.
     Workflow,
     /// Increments one of a thousand counters.
     Counter,

@@ -144,6 +144,20 @@ fn random_text(random: &mut impl Rng, bytes: usize) -> String {
     String::from_utf8(text).unwrap_or_default()
 }
 
+struct BenchWorkflow;
+
+#[workflow]
+impl BenchWorkflow {
+    #[handler]
+    async fn run(&self, ctx: WorkflowContext<'_>, number: u64) -> HandlerResult<u64> {
+        let mut sum = 0;
+        for step in 1..=3 {
+            sum += ctx.run(move || async move { Ok(number + step) }).await?;
+        }
+        Ok(sum)
+    }
+}
+
 struct BenchCounter;
 
 #[object]
@@ -184,6 +198,7 @@ async fn main() {
     let arguments = Arguments::parse();
     let endpoint = Endpoint::builder()
         .bind(Bench)
+        .bind(BenchWorkflow)
         .bind(BenchCounter)
         .bind(BenchDocument)
         .build();
