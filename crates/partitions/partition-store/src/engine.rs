@@ -22,6 +22,9 @@ const EMPTY_MEMTABLES_PERCENT: usize = 25;
 const EMPTY_MEMTABLE_BYTES_MIN: usize = 24 << 10;
 const EMPTY_MEMTABLE_BYTES_MAX: usize = 384 << 10;
 
+/// The flushes after which their files are compacted.
+const LEVEL_ZERO_FILES: i32 = 16;
+
 /// The cache of open files has at most one shard for this many, because each shard rounds its share of the limit up.
 const FILES_PER_SHARD: usize = 128;
 
@@ -209,12 +212,15 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     options.set_blob_gc_force_threshold(0.5);
     options.set_target_file_size_base(32 << 20);
     options.set_max_bytes_for_level_base(128 << 20);
-    // Keys are hashes, so each compaction of level 0 rewrites the whole next level.
-    options.set_level_zero_file_num_compaction_trigger(8);
-    // A new leader has to skip the deletions at the head of queues and timers, so compact files with long runs of them
-    // early, and those with little else. Such a compaction rewrites the whole next level. It must not follow each flush of a
-    // cluster that deletes as many rows as it creates.
-    options.add_compact_on_deletion_collector_factory(36 << 10, 32 << 10, 0.9);
+    // Keys are hashes, so each compaction of level 0 rewrites the whole next level. Higher: fewer rows are rewritten. Lower: a
+    // read asks fewer files. Large files are compacted sooner, when they have the size of the base level.
+    options.set_level_zero_file_num_compaction_trigger(LEVEL_ZERO_FILES);
+    options.set_level_zero_slowdown_writes_trigger(LEVEL_ZERO_FILES + 12);
+    options.set_level_zero_stop_writes_trigger(LEVEL_ZERO_FILES + 28);
+    // A new leader has to skip the deletions at the head of queues and timers, so compact files with long runs of them early.
+    // The share of deletions in a file is no reason: a hundred of them would rewrite the whole next level. `reclaim` compares
+    // them with the rows of the partition.
+    options.add_compact_on_deletion_collector_factory(36 << 10, 32 << 10, 0.0);
     // Flushes and compactions constantly replace the files of a busy partition. Without this
     // option, blocks of deleted files remain in the cache until it is full. RocksDB's headers
     // announce 300 as the future default.

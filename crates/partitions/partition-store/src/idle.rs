@@ -1,42 +1,43 @@
-//! Decides when a partition that has become idle is flushed early.
+//! Decides when the partitions of a node that has become idle are flushed early.
 //!
-//! A flush frees memory, shortens the replay after a crash and lets the log be trimmed. Start at [`Idle::is_worth_a_flush`].
+//! A flush frees memory, shortens the replay after a crash and lets the log be trimmed. It also brings the next compaction
+//! closer, which rewrites many rows. The pause of a single partition is therefore no reason for it: the partitions of a busy
+//! node take turns, and each pauses most of the time. Start at [`Idle::is_worth_a_flush`].
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_types::Lsn;
+use abide_types::{Lsn, PartitionId};
 
-/// A partition is idle after this time without a record.
+/// A node is idle after this time without a record for a partition that has many changes.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// Fewer changes wait for the regular flush, because small files cause more compactions.
 const BYTES_MIN: usize = 256 << 10;
 
-/// The last record of one partition, and when it was first seen.
+/// The last record of each partition with many changes, and when the latest of these records was first seen.
+#[derive(Default)]
 pub(crate) struct Idle {
-    applied: Lsn,
-    since: Instant,
+    applied: BTreeMap<PartitionId, Lsn>,
+    since: Option<Instant>,
 }
 
 impl Idle {
-    pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            applied: Lsn::ZERO,
-            since: now,
-        }
-    }
-
-    /// Whether to flush `unflushed` bytes now. Call it at intervals.
+    /// Whether to flush the `unflushed` bytes of a partition now. Call it at intervals.
     pub(crate) fn is_worth_a_flush(
         &mut self,
+        partition: PartitionId,
         applied: Lsn,
         unflushed: usize,
         now: Instant,
     ) -> bool {
-        if self.applied != applied {
-            (self.applied, self.since) = (applied, now);
+        if unflushed < BYTES_MIN {
+            return false;
         }
-        self.since + IDLE_AFTER <= now && BYTES_MIN <= unflushed
+        if self.applied.insert(partition, applied) != Some(applied) {
+            self.since = Some(now);
+        }
+        self.since.is_some_and(|since| since + IDLE_AFTER <= now)
     }
 }
 
@@ -45,12 +46,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_changes_are_flushed_when_no_further_record_arrives() {
-        let start = abide_clock::now();
-        let (mut idle, later) = (Idle::new(start), start + IDLE_AFTER);
-        assert!(!idle.is_worth_a_flush(Lsn(1), BYTES_MIN, start));
-        assert!(!idle.is_worth_a_flush(Lsn(1), BYTES_MIN - 1, later));
-        assert!(idle.is_worth_a_flush(Lsn(1), BYTES_MIN, later));
-        assert!(!idle.is_worth_a_flush(Lsn(2), BYTES_MIN, later));
+    fn many_changes_are_flushed_when_no_partition_gets_more_of_them() {
+        let (mut idle, start) = (Idle::default(), abide_clock::now());
+        let mut flushes = |pauses, partition, applied, unflushed| {
+            let now = start + pauses * IDLE_AFTER;
+            idle.is_worth_a_flush(PartitionId(partition), Lsn(applied), unflushed, now)
+        };
+        assert!(!flushes(0, 0, 1, BYTES_MIN));
+        // The next partition has its turn.
+        assert!(!flushes(1, 1, 1, BYTES_MIN));
+        assert!(!flushes(1, 0, 1, BYTES_MIN));
+        // A trickle keeps no other partition waiting.
+        assert!(!flushes(2, 2, 1, BYTES_MIN - 1));
+        assert!(flushes(2, 0, 1, BYTES_MIN));
+        assert!(flushes(2, 1, 1, BYTES_MIN));
+        assert!(!flushes(2, 1, 2, BYTES_MIN));
     }
 }

@@ -14,7 +14,6 @@ use crate::engine::BLOB_BYTES_MIN;
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::flush_times::FlushTimes;
 use crate::health::Health;
-use crate::idle::Idle;
 use crate::layout::{OWN_TABLE, ROWS_START};
 use crate::merge;
 use crate::overlay::{Below, Tables};
@@ -45,7 +44,6 @@ pub struct PartitionStore {
     pub(crate) next_check: Instant,
     pub(crate) next_flush: Instant,
     flush_times: FlushTimes,
-    idle: Idle,
     pub(crate) verifier: Verifier,
     pub(crate) load: Load,
     lock: PartitionLock,
@@ -102,7 +100,6 @@ impl PartitionStore {
             next_check: now,
             next_flush: flush_times.after(now),
             flush_times,
-            idle: Idle::new(now),
             load: Load::None,
             lock,
         };
@@ -426,7 +423,11 @@ impl PartitionStore {
             self.durable = self.durable.max(durable);
         }
         let unflushed = self.counted_bytes + self.shared.unflushed_bytes.load(Ordering::Relaxed);
-        if self.idle.is_worth_a_flush(applied, unflushed, now) {
+        let idle = &self.shared.stores.idle;
+        if idle
+            .lock()
+            .is_worth_a_flush(self.lock.partition, applied, unflushed, now)
+        {
             self.next_flush = now;
         }
         let due = self.next_flush <= now && self.durable < applied;

@@ -3,7 +3,7 @@
 //! Deleting a row frees nothing until the deletion is flushed and a compaction has rewritten the file with the row. RocksDB
 //! starts compactions only after many writes. A node with a full disk accepts none, and a few deletions can stand for many
 //! large values. A compaction also needs space, because it deletes its old files last. Start at [`PartitionStores::reclaim`]
-//! and [`PartitionStores::reclaim_deleted_values`].
+//! and [`PartitionStores::reclaim_deleted`].
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use abide_state_machine::LEAF_BYTES_MAX;
 use abide_state_machine::keys::{self, Table};
 use abide_types::PartitionId;
 use bytes::Bytes;
-use rocksdb::{AsColumnFamilyRef, BottommostLevelCompaction, CompactOptions};
+use rocksdb::{AsColumnFamilyRef, BottommostLevelCompaction, CompactOptions, LiveFile};
 
 use crate::stores::{PartitionStores, family_name};
 
@@ -31,7 +31,10 @@ const REWRITE_BLOBS: [Override; 2] = [
     ("blob_garbage_collection_age_cutoff", "1.0", "0.5"),
 ];
 
-/// The flush intervals between two searches for the space of deleted values.
+/// All keys of a partition.
+static EVERYTHING: Range<Bytes> = Bytes::new()..Bytes::from_static(&[u8::MAX]);
+
+/// The flush intervals between two searches for the space of deleted rows.
 const SEARCH_FLUSHES: u32 = 10;
 
 impl PartitionStores {
@@ -51,14 +54,13 @@ impl PartitionStores {
         let names = self.intact_partitions().map(family_name);
         let mut families: Vec<_> = names.filter_map(|it| self.db().cf_handle(&it)).collect();
         families.sort_by_cached_key(|family| self.step_bytes(family));
-        let everything = Bytes::new()..Bytes::from_static(&[u8::MAX]);
-        let results = (families.iter()).map(|it| self.reclaim_family(it, &everything, room));
+        let results = (families.iter()).map(|it| self.reclaim_family(it, &EVERYTHING, room));
         results.filter_map(Result::err).min().map_or(Ok(()), Err)
     }
 
-    /// Compacts the pieces of large values in each partition where the deleted ones can take a quarter of its space. Call it
-    /// every few seconds; it does its work once in ten flush intervals. Blocks.
-    pub fn reclaim_deleted_values(&self, room: &dyn Fn() -> u64, now: Instant) {
+    /// Compacts each partition in which half of the rows are deleted. In the others, it compacts the pieces of large values if the
+    /// deleted ones can take a quarter of the space. Call it every few seconds; it does its work once in ten flush intervals. Blocks.
+    pub fn reclaim_deleted(&self, room: &dyn Fn() -> u64, now: Instant) {
         let _running = self.full_disk.reclaiming.lock();
         let interval = SEARCH_FLUSHES * self.options().flush_interval;
         if now < *self.deleted_pieces.lock().searched_at.get_or_insert(now) + interval {
@@ -66,6 +68,7 @@ impl PartitionStores {
         }
         self.deleted_pieces.lock().searched_at = Some(now);
         let pieces = keys::table_start(Table::Piece)..keys::table_end(Table::Piece);
+        let files = self.db().live_files().unwrap_or_default();
         for partition in self.intact_partitions() {
             let Some(family) = self.db().cf_handle(&family_name(partition)) else {
                 continue;
@@ -75,7 +78,11 @@ impl PartitionStores {
             let deleted = self.deleted_pieces.lock().counts.insert(partition, 0);
             // The sizes of deleted pieces are unknown, because a deletion reads nothing.
             let most = deleted.map_or(blobs, |count| blobs.min(count * LEAF_BYTES_MAX as u64));
-            if most <= all / 4 || self.reclaim_family(&family, &pieces, room).is_err() {
+            let keys = match is_half_deleted(&files, partition) {
+                true => Some(&EVERYTHING),
+                false => Some(&pieces).filter(|_| all / 4 < most),
+            };
+            if keys.is_none_or(|keys| self.reclaim_family(&family, keys, room).is_err()) {
                 self.note_deleted_pieces(partition, deleted.unwrap_or(0));
             }
         }
@@ -148,6 +155,15 @@ impl PartitionStores {
     }
 }
 
+/// Whether the files of a partition have a deletion for every second row.
+fn is_half_deleted(files: &[LiveFile], partition: PartitionId) -> bool {
+    let name = family_name(partition);
+    let own = || files.iter().filter(|file| file.column_family_name == name);
+    let deletions: u64 = own().map(|file| file.num_deletions).sum();
+    let entries: u64 = own().map(|file| file.num_entries).sum();
+    0 < deletions && entries.saturating_sub(deletions) <= 2 * deletions
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
@@ -180,7 +196,7 @@ mod tests {
         let values = || stores.property("rocksdb.live-blob-file-size").unwrap() / VALUE_BYTES;
         let mut now = Instant::now();
         let mut search = || {
-            stores.reclaim_deleted_values(&|| u64::MAX, now);
+            stores.reclaim_deleted(&|| u64::MAX, now);
             now += SEARCH_FLUSHES * options.flush_interval;
         };
         for number in 0..100 {

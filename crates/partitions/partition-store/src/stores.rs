@@ -20,6 +20,7 @@ use crate::engine::{Budget, Db, Parallelism, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::full_disk::FullDisk;
 use crate::health::Health;
+use crate::idle::Idle;
 use crate::layout::{APPLIED_KEY, decode_applied};
 use crate::scrub::Scrubber;
 use crate::writers::Writers;
@@ -102,6 +103,7 @@ pub struct PartitionStores {
     overlays_bytes: AtomicUsize,
     allows_blobs: AtomicBool,
     pub(crate) full_disk: FullDisk,
+    pub(crate) idle: Mutex<Idle>,
     pub(crate) deleted_pieces: Mutex<DeletedPieces>,
 }
 
@@ -168,6 +170,7 @@ impl PartitionStores {
             overlays_bytes: AtomicUsize::new(0),
             allows_blobs: AtomicBool::new(false),
             full_disk: FullDisk::default(),
+            idle: Mutex::default(),
             deleted_pieces: Mutex::default(),
         }))
     }

@@ -55,7 +55,7 @@ pub(crate) fn start(member: &Member, stop: &CancellationToken) {
     abide_supervisor::spawn("log scrubber", stop, scrub.map(drop));
 }
 
-/// Compacts the partition stores while the disk is full, and otherwise where large values were deleted. The log server frees
+/// Compacts the partition stores while the disk is full, and otherwise where much was deleted. The log server frees
 /// its own files.
 fn free_space(server: &Weak<LogServer>, stores: &Weak<PartitionStores>, stop: &CancellationToken) {
     let mut next_compaction = Instant::now();
@@ -73,7 +73,7 @@ fn free_space(server: &Weak<LogServer>, stores: &Weak<PartitionStores>, stop: &C
             stores.set_disk_full(is_full);
             let begun = Instant::now();
             if !is_full {
-                stores.reclaim_deleted_values(&room, begun);
+                stores.reclaim_deleted(&room, begun);
             } else if next_compaction <= begun {
                 if let Err(needed) = stores.reclaim(&room) {
                     tracing::warn!(

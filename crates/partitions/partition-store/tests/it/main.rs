@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod compactions;
 mod crash;
 mod damage;
 mod export;

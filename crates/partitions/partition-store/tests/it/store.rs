@@ -1,7 +1,7 @@
 //! The contents of a store after writes, spills, flushes, crashes and damage.
 
 use std::fs;
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -60,7 +60,7 @@ fn all(store: &PartitionStore) -> String {
     rows(store, "", "~")
 }
 
-fn until(what: &str, mut done: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !done() {
         assert!(Instant::now() < deadline, "timed out waiting for {what}");
@@ -366,34 +366,6 @@ fn many_small_partitions_leave_most_memory_for_rows() {
         let used = stores.property("rocksdb.size-all-mem-tables").unwrap();
         assert!((1 << 20..8 << 20).contains(&used), "{used}");
     }
-}
-
-#[test]
-fn a_flush_is_compacted_early_only_if_it_has_little_besides_deletions() {
-    let dir = dir();
-    let stores = open(dir.path());
-    let mut store = stores.partition(P1).unwrap();
-    let files = || {
-        let paths = fs::read_dir(dir.path())
-            .unwrap()
-            .map(|it| it.unwrap().path());
-        paths
-            .filter(|path| path.extension() == Some("sst".as_ref()))
-            .count()
-    };
-    let mut flush = |lsn, created: Range<u32>, deleted: Range<u32>| {
-        created.for_each(|key| put(&mut store, lsn, &key.to_string(), "row"));
-        deleted.for_each(|key| delete(&mut store, lsn, &key.to_string()));
-        store.flush().unwrap();
-    };
-    flush(1, 0..2000, 0..0);
-    flush(2, 2000..3000, 0..1500);
-    // In the order in which a compaction would show.
-    assert_eq!(stores.property("rocksdb.compaction-pending"), Some(0));
-    assert_eq!(stores.property("rocksdb.num-running-compactions"), Some(0));
-    assert_eq!(files(), 2);
-    flush(3, 0..0, 1500..3000);
-    until("a compaction", || files() == 1);
 }
 
 #[test]
