@@ -86,6 +86,8 @@ features! {
     BoundedRecords = Version(8),
     /// The number of tallies of a handler is limited, and the pages that list its invocations are written once.
     BoundedHistory = Version(8),
+    /// Leaders compress their records.
+    CompressedRecords = Version(8),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The journals of log servers have salted checksums.

@@ -14,13 +14,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use abide_types::{Feature, InvocationId, Lsn, PartitionId, Timestamp};
 use bytes::Bytes;
-use prost::Message as _;
 
 use crate::action::{Action, Reply, Trouble};
 use crate::heads::Heads;
 use crate::indexed::Indexed;
 use crate::keys::{self, Table};
 use crate::proto::{self, command::Kind};
+use crate::record::{RecordError, decode_record};
 use crate::store::{Counting, Reads, Store, StoreError};
 use crate::term::{Term, VERSION};
 use crate::waits::Waits;
@@ -38,7 +38,7 @@ pub enum ApplyError {
         /// The record.
         lsn: Lsn,
         /// The error of the decoder.
-        source: prost::DecodeError,
+        source: RecordError,
     },
     /// The store failed.
     #[error("cannot apply record {lsn}")]
@@ -121,6 +121,11 @@ impl StateMachine {
         }
     }
 
+    /// The version that was announced last, as of the last record that this has applied. 0 before the first one.
+    pub fn version(&self) -> u32 {
+        self.term.map_or(0, |(term, _)| term.version)
+    }
+
     /// The leases that the keeper has announced, as of the last record that this has applied.
     pub fn keeper_leases(&self) -> Option<proto::KeeperLeases> {
         self.term?.0.keeper_leases
@@ -143,7 +148,7 @@ impl StateMachine {
 
     /// Decodes a record's payload.
     pub fn decode(lsn: Lsn, payload: Bytes) -> Result<proto::Batch, ApplyError> {
-        proto::Batch::decode(payload).map_err(|source| ApplyError::Decode { lsn, source })
+        decode_record(payload).map_err(|source| ApplyError::Decode { lsn, source })
     }
 
     /// Applies one committed record to `store`.

@@ -3,6 +3,7 @@
 //! [`StateMachine::apply`] takes the commands of one committed record, changes rows in a [`Store`],
 //! and returns [`Action`]s for the leader. Start there.
 //!
+//! - `record`: the bytes of a record
 //! - `lifecycle`: how an invocation is created, queued, started and completed
 //! - `identity`: the random seed and the tag of a run
 //! - `retries`: failed attempts, for the next leader
@@ -69,6 +70,7 @@ mod outcomes;
 mod pieces;
 mod position;
 mod promises;
+mod record;
 mod repeats;
 mod restart;
 mod retention;
@@ -118,6 +120,7 @@ pub use outbox::{value_of_message, whole_message};
 pub use outcomes::{HasOutcome, StoredOutcome};
 pub use pieces::{LEAF_BYTES_MAX, ValueReader};
 pub use position::OutboxPosition;
+pub use record::{RecordError, batch_bytes, encode_record};
 pub use retention::journal_expires_at;
 pub use salvage::{Loss, LossKind, Salvage, salvage};
 pub use schedules::schedule_id;

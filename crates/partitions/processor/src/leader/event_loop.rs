@@ -541,7 +541,9 @@ impl<'a> Leader<'a> {
         } else {
             let (context, scheduler) = (self.partition.context, &self.parts.attempts.scheduler);
             let clock = || context.times(scheduler.is_paused);
-            (self.partition.proposals).append(self.log.sequencer_mut(), clock);
+            // Not the proposed version: an older program must be able to read the announcement that stops it.
+            let version = self.machine.version();
+            (self.partition.proposals).append(self.log.sequencer_mut(), version, clock);
         }
         self.log.send();
     }

@@ -16,9 +16,9 @@ use abide_partition_client::Responder;
 use abide_partition_client::protocol::{Request, Response};
 use abide_probe::{self as probe, Probe};
 use abide_scheduler::Admitted;
+use abide_state_machine::encode_record;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{InvocationId, InvocationTarget, Lsn, Timestamp};
-use bytes::Bytes;
 use prost::Message as _;
 
 use super::attempts::running::Start;
@@ -186,8 +186,13 @@ impl<'a> Proposals<'a> {
             && self.waiting_bytes < self.options.proposals_bytes_max
     }
 
-    /// Appends the queued commands to the log, in as few records as possible.
-    pub(crate) fn append(&mut self, sequencer: &mut Sequencer, clock: impl Fn() -> Times) {
+    /// Appends the queued commands to the log, in as few records as possible. Replicas know this `version` of the state machine.
+    pub(crate) fn append(
+        &mut self,
+        sequencer: &mut Sequencer,
+        version: u32,
+        clock: impl Fn() -> Times,
+    ) {
         self.lazy_until.take_if(|at| *at <= abide_clock::now());
         if self.lazy_until.is_some() {
             return;
@@ -204,7 +209,7 @@ impl<'a> Proposals<'a> {
                 expiry: expiry.map(|expiry| Timestamp::from_system(expiry).0),
                 commands,
             };
-            let payload = Bytes::from(batch.encode_to_vec());
+            let payload = encode_record(&batch, version);
             let appended = Appended {
                 commands: batch.commands.len(),
                 bytes: payload.len(),

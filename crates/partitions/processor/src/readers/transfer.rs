@@ -304,7 +304,9 @@ fn answer(kind: Kind) -> Bytes {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use abide_clock::simulated;
     use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions};
+    use futures::FutureExt as _;
 
     const P: PartitionId = PartitionId(3);
 
@@ -350,14 +352,18 @@ mod tests {
         assert!(rows_of(&short, b"a").is_err());
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_large_row_is_paid_for_before_its_call_ends_and_delays_the_next_pieces() {
+    #[test]
+    fn a_large_row_is_paid_for_before_its_call_ends_and_delays_the_next_pieces() {
+        let _clock = simulated::Simulated::begin();
         let bandwidth = Bandwidth::new(1 << 20);
         let large = piece_of(&[("a", &"x".repeat(30 << 20))], false);
         let (start, mut waits) = (abide_clock::now(), Vec::new());
         for piece in [large].into_iter().chain(vec![piece_of(&[], false); 6]) {
             let before = abide_clock::now();
-            pay_for_piece(&bandwidth, &piece).await;
+            let mut paid = std::pin::pin!(pay_for_piece(&bandwidth, &piece));
+            while (&mut paid).now_or_never().is_none() {
+                assert!(simulated::advance());
+            }
             waits.push(abide_clock::now() - before);
         }
         assert!(waits.iter().all(|wait| *wait < PIECE_WITHIN), "{waits:?}");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use abide_log::{Found, LogChain, Record};
 use abide_partition_store::PartitionStore;
-use abide_state_machine::StateMachine;
+use abide_state_machine::{StateMachine, batch_bytes};
 use abide_types::Timestamp;
 
 use crate::chain_store::superseded;
@@ -50,9 +50,11 @@ pub(super) async fn apply(
         }
         if TURN_BYTES <= turn_bytes {
             turn_bytes = 0;
+            // Few compressed records can contain many rows.
+            store_writes::maintain(store).await?;
             tokio::task::yield_now().await;
         }
-        turn_bytes += record.weight();
+        turn_bytes += record.weight().max(batch_bytes(record.payload()));
         let batch = StateMachine::decode(lsn, record.into_payload())?;
         context.metrics.read(Timestamp(batch.at));
         machine.apply(store, lsn, batch)?;
