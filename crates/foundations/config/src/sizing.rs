@@ -156,8 +156,8 @@ impl Budgets {
 impl FileShares {
     fn of(machine: Machine, storage_cores: usize) -> Self {
         let (files, database_min) = (open_files(machine), DATABASE_FILES_MIN as usize);
-        // A table file has up to 32 MiB, so each further core adds 128 GiB.
-        let store_max = 512 + 4096 * storage_cores.saturating_sub(2);
+        // A table file has up to 32 MiB, so each further core adds 128 GiB. The small files of recent flushes need 400 more.
+        let store_max = 1024 + 4096 * storage_cores.saturating_sub(2);
         Self {
             store: (files / 12).clamp(database_min, store_max),
             log: (files / 32).clamp(database_min, 1024),

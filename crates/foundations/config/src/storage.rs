@@ -78,7 +78,7 @@ pub struct PartitionStoreConfig {
     /// core, from 4 to 256]
     pub rocksdb_cache_shards: Option<NonZeroU32>,
     /// Number of database files that stay open, up to a quarter of the limit on open files. Higher
-    /// values open fewer files for a read. Lower values allow more connections. [default: 512, and 4,096
+    /// values open fewer files for a read. Lower values allow more connections. [default: 1,024, and 4,096
     /// for each CPU core after the second, at most 1/12 of the limit on open files]
     pub rocksdb_max_open_files: Option<NonZeroU32>,
 }

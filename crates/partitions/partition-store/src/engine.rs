@@ -218,8 +218,8 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     options.set_level_zero_slowdown_writes_trigger(LEVEL_ZERO_FILES + 12);
     options.set_level_zero_stop_writes_trigger(LEVEL_ZERO_FILES + 28);
     // A new leader has to skip the deletions at the head of queues and timers, so compact files with long runs of them early.
-    // The share of deletions in a file is no reason: a hundred of them would rewrite the whole next level. `reclaim` compares
-    // them with the rows of the partition.
+    // Ignore the share of deletions in a file, because a hundred of them would rewrite the whole next level. `reclaim`
+    // compares them with the rows of the partition.
     options.add_compact_on_deletion_collector_factory(36 << 10, 32 << 10, 0.0);
     // Flushes and compactions constantly replace the files of a busy partition. Without this
     // option, blocks of deleted files remain in the cache until it is full. RocksDB's headers

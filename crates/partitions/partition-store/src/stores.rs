@@ -78,7 +78,7 @@ impl Default for StoreOptions {
             spill_after_bytes: 4 << 20,
             flush_after_bytes: 16 << 20,
             flush_interval: Duration::from_secs(60),
-            open_files_max: 512,
+            open_files_max: 1024,
             parallelism: Parallelism::default(),
             expected_partitions: 0,
             simulation: None,
