@@ -104,7 +104,8 @@ def measure_history(measuring: Round) -> None:
 def shorten_retention(bench: Bench) -> None:
     """Lets new invocations expire soon. The stored ones keep their retention."""
     bench.admin("PATCH", "/services/Bench", SHORT_RETENTION)
-    bench.admin("PATCH", "/services/BenchCounter", SHORT_RETENTION)
+    if not bench.round.arguments.typescript:
+        bench.admin("PATCH", "/services/BenchCounter", SHORT_RETENTION)
     bench.admin("PATCH", "/services/BenchWorkflow", {"workflow_completion_retention": "1s", **SHORT_RETENTION})
 
 
