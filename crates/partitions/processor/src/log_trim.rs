@@ -21,7 +21,8 @@ pub enum DurabilityMode {
     Balanced,
     /// On the disks of all replicas.
     ReplicaSetOnly,
-    /// In a snapshot.
+    /// In a snapshot, and applied by every reachable replica, whether or not they are on its disk yet. Without the second
+    /// condition, a replica whose copy takes longer than the time between two snapshots would never catch up.
     SnapshotOnly,
     /// In a snapshot and on the disks of all replicas.
     SnapshotAndReplicaSet,
@@ -39,6 +40,8 @@ impl DurabilityMode {
 /// The state of a replica other than the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Follower {
+    /// The last record that it has applied.
+    pub applied: Lsn,
     /// The last record whose effects are on its disk.
     pub durable: Lsn,
     /// Whether it has reported this recently.
@@ -57,13 +60,16 @@ pub(crate) fn point(
         .map(|follower| follower.durable)
         .fold(own, Lsn::min);
     let in_reach = followers.iter().filter(|follower| follower.in_reach);
-    let in_reach = in_reach
-        .map(|follower| follower.durable)
-        .fold(own, Lsn::min);
     match mode {
-        DurabilityMode::Balanced => snapshot_lsn.map(|snapshot_lsn| snapshot_lsn.min(in_reach)),
+        DurabilityMode::Balanced => {
+            let durable = in_reach.map(|follower| follower.durable);
+            Some(durable.fold(snapshot_lsn?.min(own), Lsn::min))
+        }
         DurabilityMode::ReplicaSetOnly => Some(all),
-        DurabilityMode::SnapshotOnly => snapshot_lsn,
+        DurabilityMode::SnapshotOnly => {
+            let applied = in_reach.map(|follower| follower.applied);
+            Some(applied.fold(snapshot_lsn?, Lsn::min))
+        }
         DurabilityMode::SnapshotAndReplicaSet => {
             snapshot_lsn.map(|snapshot_lsn| snapshot_lsn.min(all))
         }
@@ -171,6 +177,7 @@ mod tests {
 
     fn follower(durable: u64, in_reach: bool) -> Follower {
         Follower {
+            applied: Lsn(durable + 15),
             durable: Lsn(durable),
             in_reach,
         }
@@ -188,6 +195,7 @@ mod tests {
         assert_eq!(of(DurabilityMode::ReplicaSetOnly, Some(80)), Some(10));
         assert_eq!(of(DurabilityMode::ReplicaSetOnly, None), Some(10));
         assert_eq!(of(DurabilityMode::SnapshotOnly, Some(80)), Some(80));
+        assert_eq!(of(DurabilityMode::SnapshotOnly, Some(88)), Some(85));
         assert_eq!(of(DurabilityMode::SnapshotOnly, None), None);
         assert_eq!(
             of(DurabilityMode::SnapshotAndReplicaSet, Some(80)),

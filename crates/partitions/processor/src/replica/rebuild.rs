@@ -190,7 +190,7 @@ async fn is_log_complete(context: &Context, requirement: &Requirement) -> bool {
     empty.await.is_ok()
 }
 
-/// Keeps telling the leader that no record is durable here, whatever the present store has.
+/// Keeps telling the leader that no record is applied here, whatever the present store has.
 ///
 /// The leader trims its log without regard to a silent replica. If a copy took longer than the time between two snapshots, the
 /// records after it would then be gone when it ends, and the rebuild would start again forever.

@@ -163,7 +163,7 @@ impl<'a> Maintenance<'a> {
     }
 
     pub(crate) fn on_progress(&mut self, node: NodeId, progress: &Progress) {
-        self.trimming.on_progress(node, Lsn(progress.durable));
+        self.trimming.on_progress(node, progress);
     }
 
     /// The last record that all retained snapshots contain.

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use abide_clock::Instant;
 use abide_log::Sequencer;
-use abide_rpc::proto::partition::{ReplicaDisk, TrimLog, TrimState, archive_reply::Kind as Answer};
+use abide_rpc::proto::partition::{
+    Progress, ReplicaDisk, TrimLog, TrimState, archive_reply::Kind as Answer,
+};
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{Purge, command::Kind};
 use abide_types::{Lsn, NodeId, error_chain};
@@ -27,8 +29,8 @@ pub(super) struct Trimming {
     replicas: Vec<NodeId>,
     /// When this leader began, or its replicas last changed.
     since: Instant,
-    /// The last record whose effects are on the disk of each follower, and when the follower reported that.
-    durable: BTreeMap<NodeId, (Lsn, Instant)>,
+    /// The last report of each follower, and when it arrived.
+    reports: BTreeMap<NodeId, (Progress, Instant)>,
     delay: Delay,
     /// The first record that this leader has not trimmed.
     first: Lsn,
@@ -43,7 +45,7 @@ impl Trimming {
         Self {
             replicas: Vec::new(),
             since: now,
-            durable: BTreeMap::new(),
+            reports: BTreeMap::new(),
             delay: Delay::default(),
             first,
             inherited: first,
@@ -58,8 +60,8 @@ impl Trimming {
         }
     }
 
-    pub(super) fn on_progress(&mut self, node: NodeId, durable: Lsn) {
-        self.durable.insert(node, (durable, abide_clock::now()));
+    pub(super) fn on_progress(&mut self, node: NodeId, progress: &Progress) {
+        self.reports.insert(node, (*progress, abide_clock::now()));
     }
 
     /// Trims what the configured durability mode allows.
@@ -261,10 +263,11 @@ impl Trimming {
         let others = self.replicas.iter().filter(|node| **node != own);
         let disks = others.map(|node| {
             // A new replica reports within moments. Until then it counts as reachable.
-            let (durable, at) =
-                (self.durable.get(node).copied()).unwrap_or((Lsn::ZERO, self.since));
+            let (report, at) =
+                (self.reports.get(node).copied()).unwrap_or((Progress::default(), self.since));
             let follower = Follower {
-                durable,
+                applied: Lsn(report.applied),
+                durable: Lsn(report.durable),
                 in_reach: connected(node) && now < at + patience,
             };
             (*node, follower)
