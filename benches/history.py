@@ -8,7 +8,6 @@ from bench import (
     IN_FLIGHT,
     UNLIMITED,
     Bench,
-    Line,
     Round,
     result_of,
     wait_for,
@@ -16,7 +15,7 @@ from bench import (
 )
 from figures import Failure, quotient
 from loads import LOADS
-from usage import Metrics
+from usage import Metrics, resident_mib
 
 EXPIRED = "abide_partition_expired_invocations_total"
 EXPIRY_ROWS = "abide_partition_expiry_rows_read_total"
@@ -83,22 +82,22 @@ def note_counts(bench: Bench, case: str, stored: int) -> None:
 def measure_history(measuring: Round) -> None:
     """Compares a cluster that stores many invocations with an empty one. Both delete new invocations as fast as they arrive.
 
-    The speed of a machine varies, so an empty cluster runs both before and after the other one."""
+    Afterwards the first load runs alone, so that its compactions are those of the full rate."""
     stored, names = measuring.arguments.stored, measuring.arguments.history_loads
-    before = rates_of_empty_cluster(measuring, "before")
     with measuring.bench() as bench:
         bench.call("Bench/echo", 1, key="needle")
         bench.fill("echo", stored)
         for what, (method, path, body) in QUERIES.items() if measuring.side.is_abide else ():
             bench.note(f"history: {what}", "ms", bench.admin_ms(method, path, body))
         shorten_retention(bench)
-        rates = {name: rate_beside_history(bench, name) for name in names}
+        with measuring.bench() as empty:
+            shorten_retention(empty)
+            for name in names:
+                compare_with_empty(bench, empty, name)
+        measure_alone(bench, names[0])
         bench.note("history: first call after all nodes were killed", "s", bench.cluster.restart())
         if measuring.side.is_abide:
             note_counts(bench, "history", stored)
-    after = rates_of_empty_cluster(measuring, "after")
-    for name in names:
-        measuring.note(f"history, {name}: rate / empty cluster", "", rates[name] / ((before[name] + after[name]) / 2))
 
 
 def shorten_retention(bench: Bench) -> None:
@@ -109,18 +108,16 @@ def shorten_retention(bench: Bench) -> None:
     bench.admin("PATCH", "/services/BenchWorkflow", {"workflow_completion_retention": "1s", **SHORT_RETENTION})
 
 
-def rates_of_empty_cluster(measuring: Round, when: str) -> dict[str, float]:
-    rates = {}
-    with measuring.bench() as bench:
-        shorten_retention(bench)
-        for name in measuring.arguments.history_loads:
-            line = bench.load(LOADS[name].workload, LOADS[name].options, measuring.arguments.duration, STEADY_SECONDS)
-            note_costs(bench, f"history, {name}, empty cluster {when}", line)
-            rates[name] = line["rate"]
-    return rates
+def compare_with_empty(bench: Bench, empty: Bench, name: str) -> None:
+    """Runs a load on both clusters at once. They share the cores, so a change of the machine's speed affects both alike."""
+    load = (LOADS[name].workload, LOADS[name].options, bench.round.arguments.duration, STEADY_SECONDS)
+    with bench.start_load(*load) as of_history, empty.start_load(*load) as of_empty:
+        line, empty_line = without_errors(result_of(of_history)), without_errors(result_of(of_empty))
+    for what, figure in {"rate": "rate", "CPU": "cpu_s_per_1000", "written": "written_bytes_per_request"}.items():
+        bench.note(f"history, {name}: {what} / empty cluster", "", quotient(line[figure], empty_line[figure]))
 
 
-def rate_beside_history(bench: Bench, name: str) -> float:
+def measure_alone(bench: Bench, name: str) -> None:
     case, seconds = f"history, {name}", bench.round.arguments.history_seconds
     samples: list[Metrics] = []
     with bench.start_load(LOADS[name].workload, LOADS[name].options, seconds, STEADY_SECONDS) as load:
@@ -129,6 +126,7 @@ def rate_beside_history(bench: Bench, name: str) -> float:
             bench.note(f"{case}: disk of all nodes after {elapsed:.0f} s", "MiB", bench.cluster.disk_mib())
         line = without_errors(result_of(load))
     before, after = samples[0], samples[-1]
+    bench.note(f"{case}: memory", "MiB per node", resident_mib(bench.cluster.running))
     expired, completed = after.since(before, EXPIRED), after.since(before, COMPLETED)
     lags = [lag for sample in samples if (lag := sample.highest(EXPIRY_LAG)) is not None]
     rewritten = quotient(after.since(before, COMPACTED_ROWS), len(bench.cluster.nodes))
@@ -136,11 +134,6 @@ def rate_beside_history(bench: Bench, name: str) -> float:
     bench.note(f"{case}: deleted / completed invocations", "", quotient(expired, completed))
     bench.note(f"{case}: rows read for a deletion", "", quotient(after.since(before, EXPIRY_ROWS), expired))
     bench.note(f"{case}: highest lag of deletions", "s", max(lags, default=None))
-    note_costs(bench, case, line)
-    return line["rate"]
-
-
-def note_costs(bench: Bench, case: str, line: Line) -> None:
     bench.note(f"{case}: rate", "per s", line["rate"])
     bench.note(f"{case}: CPU", "ms per call", line["cpu_s_per_1000"])
     bench.note(f"{case}: written", "bytes per call", line["written_bytes_per_request"])
