@@ -11,4 +11,6 @@ pub(crate) struct DeletedPieces {
     /// A partition without an entry may have deleted any number before the node started.
     pub(crate) counts: BTreeMap<PartitionId, u64>,
     pub(crate) searched_at: Option<Instant>,
+    /// The number of searches since the node started.
+    pub(crate) searches: u64,
 }

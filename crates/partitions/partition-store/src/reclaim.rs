@@ -36,6 +36,8 @@ static EVERYTHING: Range<Bytes> = Bytes::new()..Bytes::from_static(&[u8::MAX]);
 
 /// The flush intervals between two searches for the space of deleted rows.
 const SEARCH_FLUSHES: u32 = 10;
+/// The table files of a partition that one search may rewrite on average, without evidence of deletions.
+const SEARCH_BYTES: u64 = 16 << 20;
 
 impl PartitionStores {
     /// Tells the stores whether their disk is full. While it is, they flush their changes within seconds, so that
@@ -58,15 +60,23 @@ impl PartitionStores {
         results.filter_map(Result::err).min().map_or(Ok(()), Err)
     }
 
-    /// Compacts each partition in which half of the rows are deleted. In the others, it compacts the pieces of large values if the
-    /// deleted ones can take a quarter of the space. Call it every few seconds; it does its work once in ten flush intervals. Blocks.
+    /// Searches for the space of deleted rows. Call it every few seconds; it does its work once in ten flush intervals. Blocks.
+    ///
+    /// 1. It compacts each partition in which half of the rows are deleted.
+    /// 2. Earlier versions have left large values in rows of any table, and no count shows their deletion. A partition with many
+    ///    large values is therefore compacted regularly: by each search if its table files are small, and less often otherwise.
+    /// 3. In the others, it compacts the pieces of large values if the deleted ones can take a quarter of the space.
     pub fn reclaim_deleted(&self, room: &dyn Fn() -> u64, now: Instant) {
         let _running = self.full_disk.reclaiming.lock();
         let interval = SEARCH_FLUSHES * self.options().flush_interval;
         if now < *self.deleted_pieces.lock().searched_at.get_or_insert(now) + interval {
             return;
         }
-        self.deleted_pieces.lock().searched_at = Some(now);
+        let search = {
+            let mut deleted = self.deleted_pieces.lock();
+            (deleted.searched_at, deleted.searches) = (Some(now), deleted.searches + 1);
+            deleted.searches
+        };
         let pieces = keys::table_start(Table::Piece)..keys::table_end(Table::Piece);
         let files = self.db().live_files().unwrap_or_default();
         for partition in self.intact_partitions() {
@@ -74,11 +84,14 @@ impl PartitionStores {
                 continue;
             };
             let blobs = self.number(&family, "rocksdb.live-blob-file-size");
-            let all = blobs + self.number(&family, "rocksdb.live-sst-files-size");
+            let tables = self.number(&family, "rocksdb.live-sst-files-size");
+            let all = blobs + tables;
+            let period = tables.div_ceil(SEARCH_BYTES).next_power_of_two();
+            let is_due = all / 4 < blobs && search.is_multiple_of(period);
             let deleted = self.deleted_pieces.lock().counts.insert(partition, 0);
             // The sizes of deleted pieces are unknown, because a deletion reads nothing.
             let most = deleted.map_or(blobs, |count| blobs.min(count * LEAF_BYTES_MAX as u64));
-            let keys = match is_half_deleted(&files, partition) {
+            let keys = match is_due || is_half_deleted(&files, partition) {
                 true => Some(&EVERYTHING),
                 false => Some(&pieces).filter(|_| all / 4 < most),
             };
@@ -185,14 +198,14 @@ mod tests {
         words.collect()
     }
 
-    #[test]
-    fn deleted_pieces_free_their_space_beside_rows_that_stay() {
+    /// Deletes most large values of a table beside 100 times `rows` small rows, and searches once.
+    fn check_space_returns(table: Table, rows: u8) {
         let directory = tempfile::tempdir().unwrap();
         let options = StoreOptions::default();
         let stores = PartitionStores::open(directory.path(), options).unwrap();
         stores.allow_blobs();
         let mut store = stores.partition(PartitionId(0)).unwrap();
-        let piece = |number| vec![Table::Piece as u8, number];
+        let key = |number| vec![table as u8, number];
         let values = || stores.property("rocksdb.live-blob-file-size").unwrap() / VALUE_BYTES;
         let mut now = Instant::now();
         let mut search = || {
@@ -200,22 +213,33 @@ mod tests {
             now += SEARCH_FLUSHES * options.flush_interval;
         };
         for number in 0..100 {
-            store.put(
-                vec![Table::State as u8, number],
-                value(number.into())[..3000].to_vec(),
-            );
-            store.put(piece(number), value(number.into()));
+            for row in 0..rows {
+                let small = value(u64::from(number) << 8 | u64::from(row))[..3000].to_vec();
+                store.put(vec![Table::State as u8, number, row], small);
+            }
+            store.put(key(number), value(number.into()));
         }
         store.set_applied(Lsn(1));
         store.flush().unwrap();
-        (0..2).for_each(|_| search());
-        (5..100).for_each(|number| store.delete(piece(number)));
+        (0..3).for_each(|_| search());
+        (5..100).for_each(|number| store.delete(key(number)));
         store.set_applied(Lsn(2));
         store.flush().unwrap();
         assert_eq!(values(), 100);
         search();
         assert_eq!(values(), 5);
-        assert_eq!(store.get(&piece(4)).unwrap().unwrap(), value(4));
+        assert_eq!(store.get(&key(4)).unwrap().unwrap(), value(4));
+    }
+
+    /// The table files are too large for the regular compaction of this search.
+    #[test]
+    fn deleted_pieces_free_their_space_beside_rows_that_stay() {
+        check_space_returns(Table::Piece, 60);
+    }
+
+    #[test]
+    fn deleted_values_in_the_rows_of_earlier_versions_free_their_space() {
+        check_space_returns(Table::Journal, 2);
     }
 
     #[test]
