@@ -17,6 +17,10 @@ const CONNECTIONS_DROPPED: &str = "restate_ingress_http_connection_dropped_total
 /// The label of requests that were rejected before their service was known.
 const UNKNOWN: &str = "unknown";
 
+/// A series stays until the node restarts, even if its service is deleted. Services beyond this number share the label [`OTHER`].
+const SERVICES_MAX: usize = 1000;
+const OTHER: &str = "(other)";
+
 /// How a request ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequestOutcome {
@@ -111,9 +115,14 @@ impl Metrics {
             Mode::Send => series.send.clone(),
         };
         let known = self.services.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some(series) = known.get(service) {
+        if let Some(series) = known.get(service).or_else(|| known.get(OTHER)) {
             return choose(series);
         }
+        let service = if known.len() < SERVICES_MAX {
+            service
+        } else {
+            OTHER
+        };
         drop(known);
         let mut services = self
             .services
@@ -126,5 +135,20 @@ impl Metrics {
                 send: Arc::new(Series::new(service, "send")),
             });
         choose(series)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn services_beyond_the_limit_share_their_series() {
+        let metrics = Metrics::new();
+        let of = |number: usize| metrics.of(&number.to_string(), Mode::Call);
+        let all = Vec::from_iter((0..2 * SERVICES_MAX).map(of));
+        assert!(Arc::ptr_eq(&of(0), &all[0]));
+        assert!(!Arc::ptr_eq(&all[SERVICES_MAX - 1], &all[SERVICES_MAX]));
+        assert!(Arc::ptr_eq(&all[SERVICES_MAX], &of(usize::MAX)));
     }
 }
