@@ -1,7 +1,7 @@
 //! Messages between invocations. Those for another partition wait in the outbox until their receiver has acknowledged them.
 //!
-//! Start at [`Transaction::send`]. The row of a response can refer to a [shared value](crate::values), which the leader
-//! inserts with [`whole_message`].
+//! Start at [`Transaction::send`]. The row of a large message refers to a [shared value](crate::values): to the result of a
+//! response, or else to the whole message. The leader reads the value with [`whole_message`].
 
 use abide_types::{InvocationId, PartitionId, partition_of};
 use bytes::Bytes;
@@ -11,12 +11,22 @@ use crate::action::Action;
 use crate::apply::Transaction;
 use crate::keys;
 use crate::outcomes::HasOutcome as _;
+use crate::pieces::read_value;
 use crate::position::OutboxPosition;
 use crate::proto::{self, message::Kind};
 use crate::store::{Lookup, StoreError};
 
 /// The first byte of an encoded message that is a response.
 const RESPONSE_TAG: u8 = 3 << 3 | 2;
+
+/// The first byte of a row that begins with a [`proto::LargeMessage`].
+const LARGE_TAG: u8 = 6 << 3 | 2;
+
+/// The value with the whole message of a row, if the row refers to one.
+fn large_message(row: &Bytes) -> Option<proto::SharedValue> {
+    let row = (row.first() == Some(&LARGE_TAG)).then(|| row.clone())?;
+    proto::LargeMessage::decode(row).ok()?.whole
+}
 
 /// The response in a row of the outbox, if it refers to a value.
 fn response_with_value(row: &Bytes) -> Option<proto::Response> {
@@ -30,7 +40,7 @@ fn response_with_value(row: &Bytes) -> Option<proto::Response> {
 
 /// The value that a row of the outbox refers to.
 pub fn value_of_message(row: &Bytes) -> Option<proto::SharedValue> {
-    Some(*response_with_value(row)?.shared_outcome?)
+    large_message(row).or_else(|| Some(*response_with_value(row)?.shared_outcome?))
 }
 
 /// The message to send for a row of the outbox.
@@ -38,6 +48,9 @@ pub fn value_of_message(row: &Bytes) -> Option<proto::SharedValue> {
 /// # Errors
 /// A piece of its value cannot be read.
 pub fn whole_message(rows: &(impl Lookup + ?Sized), row: &Bytes) -> Result<Bytes, StoreError> {
+    if let Some(value) = large_message(row) {
+        return read_value(rows, &value);
+    }
     let Some(mut response) = response_with_value(row) else {
         return Ok(row.clone());
     };
@@ -64,7 +77,7 @@ impl Transaction<'_> {
             lsn: lsn.0,
             index,
         };
-        let message = Bytes::from(message.encode_to_vec());
+        let message = self.row_of_message(message);
         self.store
             .put(keys::outbox(partition, position), message.clone());
         self.actions.push(Action::Send {
@@ -72,6 +85,22 @@ impl Transaction<'_> {
             position,
             message,
         });
+    }
+
+    /// Moves a large message into a value, so that the leader needs no memory for it until it is sent.
+    fn row_of_message(&mut self, mut message: proto::Message) -> Bytes {
+        let encoded = message.encode_to_vec();
+        if !self.is_large(encoded.len()) || matches!(message.kind, Some(Kind::Response(_))) {
+            return encoded.into();
+        }
+        let whole = Some(self.store_value(&encoded));
+        let mut row = proto::LargeMessage { whole }.encode_to_vec();
+        // The search for calls that need a deployment reads their targets.
+        if let Some(Kind::Invoke(invoke)) = &mut message.kind {
+            invoke.input.clear();
+            row.extend(message.encode_to_vec());
+        }
+        row.into()
     }
 
     /// Like [`Self::send`]. A response in the outbox keeps its value until it is acknowledged.

@@ -6,7 +6,7 @@
 //! accepted a message whose predecessor was lost, it would reject the predecessor later. [`super::inbound`] is the other
 //! end.
 //!
-//! The row of a response only refers to a large result. The leader reads the result when it sends the message and the node
+//! The row of a large message only refers to its value. The leader reads the value when it sends the message and the node
 //! has [memory](crate::value_memory) for it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
