@@ -10,7 +10,7 @@ select id, target, status, created_at, modified_at, retry_count, next_retry_at, 
 select index, entry_type, name, appended_at, raw_length, invoked_target, entry_lite_json from sys_journal where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um' and index >= 0 order by index limit 1001
 select after_journal_entry_index, appended_at, event_type, event_json from sys_journal_events where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um' limit 1000
 select sum(raw_length) as bytes from sys_journal where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
-select entry_json from sys_journal where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um' and index = 1
+select entry_json from sys_journal where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um' and index = 1 and raw_length < 1000
 select entry_json from sys_journal where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um' and index = 0 and raw_length < 4000000
 select invocation_id from sys_keyed_service_status where service_name = 'Counter' and service_key = 'k1'
 select id, sequence_number from sys_inbox where service_name = 'Counter' and service_key = 'k1' order by sequence_number limit 101

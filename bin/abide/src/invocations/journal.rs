@@ -16,7 +16,8 @@ use crate::server::{Server, quote};
 
 /// The largest entry whose content is downloaded.
 const ENTRY_BYTES_MAX: u64 = 16 << 10;
-/// The same for the input and the output.
+/// The input and the output, which have a higher limit.
+const ENDS: [&str; 2] = ["Command: Input", "Command: Output"];
 const END_BYTES_MAX: u64 = 1 << 20;
 /// Further entries are downloaded only if they are small.
 const ENTRIES_MAX: u32 = 1000;
@@ -72,18 +73,40 @@ pub(super) enum Outcome {
     Failed(Option<Timestamp>),
 }
 
-/// Reads the whole journal.
+/// The content of an entry.
+#[derive(Deserialize)]
+struct Content {
+    index: u32,
+    raw: String,
+}
+
+/// Reads the whole journal, and the contents of its small entries.
 pub(super) async fn load(server: &Server, id: &str) -> Result<Journal, Failure> {
+    let rows = format!("sys_journal where id = {}", quote(id));
     let query = format!(
-        "select index, entry_type, name, invoked_target, appended_at, entry_lite_json, raw_length, \
-         case when raw_length <= {SMALL_BYTES_MAX} or index < {ENTRIES_MAX} and raw_length <= {ENTRY_BYTES_MAX} \
-         or entry_type in ('Command: Input', 'Command: Output') and raw_length <= {END_BYTES_MAX} then raw end as raw \
-         from sys_journal where id = {}",
-        quote(id)
+        "select index, entry_type, name, invoked_target, appended_at, entry_lite_json, raw_length from {rows}"
     );
     let mut entries: Vec<Entry> = server.rows(&query).await?;
     // The server would need memory for all entries to sort them.
     entries.sort_by_key(|entry| entry.index);
+    // The server reads no value above the limit of the first condition.
+    let ends = entries
+        .iter()
+        .filter(|entry| ENDS.contains(&entry.entry_type.as_str()));
+    let ends = ends
+        .map(|entry| entry.raw_length)
+        .filter(|it| *it <= END_BYTES_MAX);
+    let bytes_max = ends.fold(ENTRY_BYTES_MAX, u64::max);
+    let query = format!(
+        "select index, raw from {rows} and raw_length <= {bytes_max} and (raw_length <= {SMALL_BYTES_MAX} \
+         or index < {ENTRIES_MAX} and raw_length <= {ENTRY_BYTES_MAX} or entry_type in ({}))",
+        ENDS.map(quote).join(", ")
+    );
+    for content in server.rows::<Content>(&query).await? {
+        if let Ok(position) = entries.binary_search_by_key(&content.index, |entry| entry.index) {
+            entries[position].raw = Some(content.raw);
+        }
+    }
     Ok(combine(&entries))
 }
 

@@ -103,6 +103,7 @@ pub(crate) fn finished(id: &InvocationId, finished: Finished, schema: &Schema) -
         outcome,
         expires_at,
         target,
+        memory,
     } = finished;
     let mut response = match outcome {
         Outcome::Value(value) => {
@@ -123,7 +124,8 @@ pub(crate) fn finished(id: &InvocationId, finished: Finished, schema: &Schema) -
             }
             response
         }
-        Outcome::Failure(failure) => failed(&failure),
+        Outcome::Failure(failure) => failed(&failure)
+            .map(|body| Full::new(memory.attach_to(body.into_inner().unwrap_or_default()))),
     };
     if let Some(expires) = expires_at.and_then(expiry) {
         response.headers_mut().insert(EXPIRES, expires);

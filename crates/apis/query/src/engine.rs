@@ -171,6 +171,8 @@ impl QueryEngine {
             .with_default_catalog_and_schema(CATALOG, SCHEMA)
             .with_create_default_catalog_and_schema(false)
             .with_information_schema(true)
+            // Scans have several streams already. Spreading their rows again would collect thousands of them, whatever their size.
+            .with_round_robin_repartition(false)
             .with_target_partitions(self.options.parallelism.max(1));
         config.options_mut().sql_parser.dialect = Dialect::PostgreSQL;
         let disk = match &self.options.spill_dir {

@@ -397,6 +397,26 @@ fn statuses(filters: &[Expr], statuses_of: fn(&str) -> &'static [Status]) -> Opt
     (left.len() < STATUSES.len()).then_some(left)
 }
 
+/// The size of the largest value in rows that pass all `filters`, such as `raw_length <= 1000`; `None` if they do not limit it.
+pub(crate) fn value_bytes_max(filters: &[Expr]) -> Option<u64> {
+    let limit = |filter: &Expr| match filter {
+        Expr::BinaryExpr(BinaryExpr {
+            left,
+            op: Operator::Lt | Operator::LtEq | Operator::Eq,
+            right,
+        }) => match (&**left, &**right) {
+            (Expr::Column(column), Expr::Literal(value, _))
+                if matches!(column.name.as_str(), "raw_length" | "value_length") =>
+            {
+                number(value)
+            }
+            _ => None,
+        },
+        _ => None,
+    };
+    filters.iter().filter_map(limit).min()
+}
+
 /// The values that `column` can have if all `filters` hold; `None` if they do not limit it.
 fn values_of(filters: &[Expr], column: &str) -> Option<Vec<ScalarValue>> {
     filters

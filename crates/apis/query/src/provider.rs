@@ -28,7 +28,7 @@ use crate::column::{Column, batch, schema_of};
 use crate::counts;
 use crate::guard::{self, Gate, Guard};
 use crate::indexes;
-use crate::lookup::{Lookup, PartitionRows, ScanPlan};
+use crate::lookup::{Lookup, PartitionRows, ScanPlan, value_bytes_max};
 use crate::source::Sources;
 
 /// Tables by name.
@@ -130,7 +130,10 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         let projected = || projection.iter().map(|index| &columns[*index]);
         let needs = ScanRequest {
             attempts: projected().any(|column| column.live),
-            omits_values: !projected().any(|column| column.reads_values),
+            value_bytes_max: match projected().any(|column| column.reads_values) {
+                true => value_bytes_max(filters),
+                false => Some(0),
+            },
             ..ScanRequest::default()
         };
         let streams = state.config().target_partitions().max(1);
@@ -159,7 +162,7 @@ fn split_requests(plan: &ScanPlan, needs: &ScanRequest, streams: usize) -> Vec<R
     let request = |rows: &PartitionRows, ranges: &[_]| ScanRequest {
         ranges: ranges.to_vec(),
         attempts: needs.attempts,
-        omits_values: needs.omits_values,
+        value_bytes_max: needs.value_bytes_max,
         services: plan.services.clone(),
         statuses: plan.statuses.clone(),
         scoped: rows.scoped,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use abide_partition_client::rows::page_of;
+use abide_partition_client::rows::{described_page_of, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest};
 use abide_partition_client::{PartitionClient, Stored};
 use abide_schema::{Deployment, Schema};
@@ -90,10 +90,9 @@ pub async fn for_each_invocation(
 ) -> Result<(), ScanError> {
     let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
     let request = ScanRequest {
-        attempts: true,
         services,
         statuses,
-        ..page_of(vec![table])
+        ..described_page_of(vec![table])
     };
     for partition in (0..client.partition_count()).map(PartitionId) {
         client

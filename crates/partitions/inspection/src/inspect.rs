@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use abide_partition_client::api::{InvocationStatus, RouteError};
-use abide_partition_client::rows::{decode_entry, only_key, page_of};
+use abide_partition_client::rows::{decode_entry, described_page_of, only_key, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest};
 use abide_partition_client::{PartitionClient, Stored};
 use abide_service_protocol::replay::Recording;
@@ -58,10 +58,7 @@ pub async fn inspect(
     detail: Detail,
 ) -> Result<Option<Inspected>, ScanError> {
     let partition = client.partition_of(&id);
-    let request = ScanRequest {
-        attempts: true,
-        ..page_of(vec![only_key(keys::invocation(&id))])
-    };
+    let request = described_page_of(vec![only_key(keys::invocation(&id))]);
     let now = Timestamp::from_system(abide_clock::times().expiry);
     let row = client.scan(partition, request).await?.rows.pop();
     let Some(Some(stored)) = row
@@ -76,7 +73,7 @@ pub async fn inspect(
     let is_needed = detail == Detail::Entries || stored.row.status() != Status::Completed;
     if range.start < range.end && is_needed {
         let request = ScanRequest {
-            omits_values: detail != Detail::Entries,
+            value_bytes_max: (detail != Detail::Entries).then_some(0),
             ..page_of(vec![range])
         };
         client

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
 use abide_partition_client::api::{InvocationInfo, InvocationStatus, MayRead, Outcome};
-use abide_partition_client::rows::{only_key, page_of};
+use abide_partition_client::rows::{described_page_of, only_key, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest, ScanRow};
 use abide_partition_client::summary::Listed;
 use abide_partition_client::troubles::IncidentId;
@@ -143,10 +143,9 @@ async fn visit_matches(
         let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
         let (ranges, until) = indexed.unwrap_or_else(|| (vec![table], None));
         let request = ScanRequest {
-            attempts: true,
             services: search.service.iter().cloned().collect(),
             statuses: search.status.map(StatusFilter::stored).unwrap_or_default(),
-            ..page_of(between(ranges, from, until))
+            ..described_page_of(between(ranges, from, until))
         };
         let mut flow = ControlFlow::Continue(());
         if !request.ranges.is_empty() {

@@ -1,5 +1,7 @@
 //! Requests to partitions, their results and errors.
 
+use std::any::Any;
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_schema::Retention;
@@ -46,6 +48,43 @@ pub struct Finished {
     pub expires_at: Option<Timestamp>,
     /// Service and handler, for the content type of the answer.
     pub target: InvocationTarget,
+    /// The reservation for a large failure. A large value keeps its own, as part of its bytes.
+    pub memory: HeldMemory,
+}
+
+/// Keeps memory of this node reserved until it is dropped.
+#[derive(Debug, Clone, Default)]
+pub struct HeldMemory(Option<Arc<dyn Any + Send + Sync>>);
+
+impl HeldMemory {
+    /// Holds a reservation.
+    pub fn new(reservation: impl Any + Send + Sync) -> Self {
+        Self(Some(Arc::new(reservation)))
+    }
+
+    /// The same bytes, which keep the memory reserved as long as a part of them exists.
+    pub fn attach_to(self, bytes: Bytes) -> Bytes {
+        struct Reserved(
+            Bytes,
+            #[expect(dead_code, reason = "only dropped")] HeldMemory,
+        );
+        impl AsRef<[u8]> for Reserved {
+            fn as_ref(&self) -> &[u8] {
+                &self.0
+            }
+        }
+        match self.0 {
+            Some(_) => Bytes::from_owner(Reserved(bytes, self)),
+            None => bytes,
+        }
+    }
+}
+
+/// A reservation is not part of a result.
+impl PartialEq for HeldMemory {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// The invocation that a send created or joined.

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use tokio::sync::{Mutex, watch};
 
 use crate::api::{
-    Accepted, AttachOutcome, DeploymentChoice, Finished, IngestOutcome, InvocationInfo,
+    Accepted, AttachOutcome, DeploymentChoice, Finished, HeldMemory, IngestOutcome, InvocationInfo,
     NewInvocation, OperateOutcome, Operation, Outcome, Produced, Producer, RestartOptions,
     RestartOutcome, ResumeError, RouteError, StateChange,
 };
@@ -155,6 +155,7 @@ impl PartitionClient {
                         )),
                         expires_at: None,
                         target,
+                        memory: HeldMemory::default(),
                     });
                 }
                 other => return Err(unexpected(partition, &other)),
@@ -176,6 +177,7 @@ impl PartitionClient {
             outcome: Outcome::Failure(Failure::new(code, message)),
             expires_at: None,
             target: target.clone(),
+            memory: HeldMemory::default(),
         };
         if target.handler_kind == HandlerKind::Workflow && !accepted.new {
             return Ok(failed(409, "the workflow method was already invoked"));

@@ -16,8 +16,8 @@ use prost::Message as _;
 pub use self::time::millis;
 use crate::Refusal;
 use crate::api::{
-    Accepted, DeploymentChoice, Finished, IngestOutcome, InvocationInfo, InvocationStatus,
-    OperateOutcome, RestartOutcome, Unsuitable,
+    Accepted, DeploymentChoice, Finished, HeldMemory, IngestOutcome, InvocationInfo,
+    InvocationStatus, OperateOutcome, RestartOutcome, Unsuitable,
 };
 use crate::protocol::{Malformed, Mode, Request, Response, Restart};
 use crate::scan::{ScanPage, ScanRequest};
@@ -229,6 +229,7 @@ impl Response {
                     outcome: abide_state_machine::outcome_from_stored(outcome),
                     expires_at: some_time(finished.expires_at),
                     target: InvocationTarget::from(&target),
+                    memory: HeldMemory::default(),
                 })
             }
             Kind::NotReady(_) => Self::NotReady,

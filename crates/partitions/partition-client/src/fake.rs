@@ -24,7 +24,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::{Notify, watch};
 
-use crate::api::{Accepted, Finished, IngestOutcome, InvocationInfo, InvocationStatus, Outcome};
+use crate::api::{
+    Accepted, Finished, HeldMemory, IngestOutcome, InvocationInfo, InvocationStatus, Outcome,
+};
 use crate::protocol::{Mode, Request, Response};
 use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
@@ -244,6 +246,7 @@ impl FakePartitions {
             outcome: Outcome::Value(input_of(&invoke).1),
             expires_at: None,
             target,
+            memory: HeldMemory::default(),
         });
         let Responder::Local(mut sender) = responder else {
             unreachable!("there is one node");
@@ -365,6 +368,7 @@ impl State {
                 page.rows.push(ScanRow {
                     key: key.clone(),
                     value: value.clone(),
+                    omitted_bytes: 0,
                     attempt: attempt.clone().filter(|_| request.attempts),
                     last_heartbeat_at: (request.attempts && is_instance).then_some(HEARTBEAT),
                 });

@@ -20,7 +20,7 @@ use crate::api::{
 use crate::client::unexpected;
 use crate::codec::describe;
 use crate::protocol::{Request, Response};
-use crate::rows::{only_key, page_of};
+use crate::rows::{described_page_of, only_key};
 use crate::scan::{AttemptInfo, ScanError, ScanRequest, ScanRow};
 
 /// Invocations that a listing returns by default.
@@ -40,13 +40,12 @@ impl PartitionClient {
         let now = Timestamp::from_system(abide_clock::times().expiry);
         let table = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
         let request = ScanRequest {
-            attempts: true,
             services: filter.service.iter().cloned().collect(),
             statuses: filter
                 .status
                 .map(InvocationStatus::stored)
                 .unwrap_or_default(),
-            ..page_of(vec![table])
+            ..described_page_of(vec![table])
         };
         let mut found = Vec::new();
         for partition in (0..self.partition_count()).map(PartitionId) {
@@ -129,10 +128,7 @@ impl PartitionClient {
         ids.sort_unstable();
         ids.dedup();
         let keys = ids.iter().map(|id| only_key(keys::invocation(id)));
-        let request = ScanRequest {
-            attempts: true,
-            ..page_of(keys.collect())
-        };
+        let request = described_page_of(keys.collect());
         let now = Timestamp::from_system(abide_clock::times().expiry);
         let mut found = Vec::with_capacity(ids.len());
         self.for_each_row(partition, request, |row| {

@@ -73,7 +73,7 @@ impl PartitionClient {
         let behind = keys::journal(&id, index.saturating_add(1))..keys::prefix_end(&journal);
         let wanted = NotificationId::Completion(completion);
         let request = ScanRequest {
-            omits_values: true,
+            value_bytes_max: Some(0),
             ..page_of(vec![behind])
         };
         let mut key = None;
@@ -165,6 +165,15 @@ pub fn page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
         rows_max: PAGE_ROWS_MAX,
         bytes_max: PAGE_BYTES_MAX,
         ..ScanRequest::default()
+    }
+}
+
+/// Like [`page_of`], for rows of invocations that are described with their attempts.
+pub fn described_page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
+    ScanRequest {
+        attempts: true,
+        value_bytes_max: Some(abide_state_machine::DESCRIBED_FAILURE_BYTES_MAX),
+        ..page_of(ranges)
     }
 }
 

@@ -22,8 +22,9 @@ pub struct ScanRequest {
     pub statuses: Vec<Status>,
     /// Only invocations with a scope. A leader of an older version returns the others as well.
     pub scoped: bool,
-    /// Whether large values of journal entries, states and promises can be empty, which saves reading them.
-    pub omits_values: bool,
+    /// Larger values can be left out, which saves reading them. The value of a journal entry, a state or a promise is then empty,
+    /// and a failure has only its beginning.
+    pub value_bytes_max: Option<u64>,
     /// Maximum number of rows of a page.
     pub rows_max: usize,
     /// Approximate size of a page.
@@ -56,6 +57,8 @@ pub struct ScanRow {
     pub key: Bytes,
     /// The value in the store, without large results of invocations.
     pub value: Bytes,
+    /// By how much a journal entry or a state value is shorter because of [`ScanRequest::value_bytes_max`].
+    pub omitted_bytes: u64,
     /// The attempts of an invocation in the state `invoked`, if the leader knows them.
     pub attempt: Option<AttemptInfo>,
     /// When an instance of a service sent its last heartbeat, if the leader knows it.

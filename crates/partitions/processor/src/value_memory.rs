@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use abide_partition_client::api::HeldMemory;
+use tokio::sync::Semaphore;
 
 use crate::limits::ProcessorOptions;
 
@@ -50,18 +50,16 @@ impl Pool {
     }
 
     /// Waits for the memory of a value.
-    pub(crate) async fn reserve(self, bytes: usize) -> Reservation {
+    pub(crate) async fn reserve(self, bytes: usize) -> HeldMemory {
         let pages = self.pages_for(bytes);
         // The semaphore is never closed.
-        let _pages = self.pages.acquire_many_owned(pages).await.ok();
-        Reservation { _pages }
+        HeldMemory::new(self.pages.acquire_many_owned(pages).await.ok())
     }
 
     /// Returns `None` instead of waiting.
-    pub(crate) fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
+    pub(crate) fn try_reserve(&self, bytes: usize) -> Option<HeldMemory> {
         let pages = Arc::clone(&self.pages).try_acquire_many_owned(self.pages_for(bytes));
-        let _pages = Some(pages.ok()?);
-        Some(Reservation { _pages })
+        pages.ok().map(HeldMemory::new)
     }
 
     fn pages_for(&self, bytes: usize) -> u32 {
@@ -74,30 +72,11 @@ impl Pool {
     }
 }
 
-/// Reserved memory, which is free again when this is dropped.
-pub(crate) struct Reservation {
-    _pages: Option<OwnedSemaphorePermit>,
-}
-
-impl Reservation {
-    /// The same bytes, which keep the reservation as long as a part of them exists.
-    pub(crate) fn attach_to(self, bytes: Bytes) -> Bytes {
-        struct Reserved(
-            Bytes,
-            #[expect(dead_code, reason = "only dropped")] Reservation,
-        );
-        impl AsRef<[u8]> for Reserved {
-            fn as_ref(&self) -> &[u8] {
-                &self.0
-            }
-        }
-        Bytes::from_owner(Reserved(bytes, self))
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     #[test]

@@ -9,6 +9,9 @@ use crate::pieces::read_value;
 use crate::proto::{Failure, Invocation, Outcome, Promise, Response, SharedValue, outcome};
 use crate::store::{Lookup, StoreError};
 
+/// Lists and statuses of invocations show only the beginning of a larger failure, because they reserve no memory.
+pub const DESCRIBED_FAILURE_BYTES_MAX: u64 = 256 << 10;
+
 /// A result as a row has it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct StoredOutcome {
@@ -95,18 +98,23 @@ pub trait HasOutcome {
         Ok(())
     }
 
-    /// Like [`Self::read_outcome`], but only for a failure. Descriptions of invocations show no other result.
+    /// Like [`Self::read_outcome`], but only for a failure of at most `bytes_max` bytes. Descriptions of invocations show no
+    /// other result.
     ///
     /// # Errors
     /// A piece of the failure cannot be read.
-    fn read_failure(&mut self, rows: &(impl Lookup + ?Sized)) -> Result<(), StoreError> {
-        match self
-            .outcome_fields()
-            .0
-            .as_ref()
-            .and_then(|it| it.outcome.as_ref())
-        {
-            Some(outcome::Outcome::Failure(_)) => self.read_outcome(rows),
+    fn read_failure(
+        &mut self,
+        rows: &(impl Lookup + ?Sized),
+        bytes_max: u64,
+    ) -> Result<(), StoreError> {
+        let (Some(inline), Some(shared)) = self.outcome_fields() else {
+            return Ok(());
+        };
+        match inline.outcome {
+            Some(outcome::Outcome::Failure(_)) if shared.size <= bytes_max => {
+                self.read_outcome(rows)
+            }
             _ => Ok(()),
         }
     }

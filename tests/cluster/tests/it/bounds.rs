@@ -9,6 +9,8 @@ use futures::future::join_all;
 use http::Method;
 use serde_json::{Value, json};
 
+use crate::abide::Abide;
+
 const MEMORY_MIB: u64 = 512;
 /// Together, their copies of a value of 30 MB would exceed the memory.
 const READERS: usize = 20;
@@ -138,6 +140,26 @@ impl World {
             size + "[422] ".len()
         );
 
+        let id = self.cluster.send(0, "Values/fail", &json!(self.size)).await;
+        let attach = async |_| {
+            let answer = self.cluster.attach(0, &id).await;
+            (answer.status.as_u16(), self.size < answer.body.len())
+        };
+        assert_eq!(
+            join_all((0..READERS).map(attach)).await,
+            [(422, true); READERS]
+        );
+        let path = format!("/invocations/{id}");
+        let described = self
+            .cluster
+            .ask(0, Method::GET, &path, &Value::Null)
+            .await
+            .expect_success();
+        assert_eq!(
+            described["completion_failure"].as_str().unwrap().len(),
+            "[422] ".len() + 2048
+        );
+
         self.call("Report/today/run", json!(self.size)).await;
         self.call_many(
             |_| "Report/today/read".to_owned(),
@@ -163,6 +185,18 @@ impl World {
             require(count == entries, count)
         })
         .await;
+        let shown = Abide::at(&self.cluster, 0).json(&["invocations", "show", &id]);
+        assert_eq!(shown[0]["steps"].as_array().unwrap().len(), 1 + READERS);
+        let lengths = format!(
+            "sys_journal where id = '{id}' and raw_length > {}",
+            self.size
+        );
+        assert_eq!(self.count(&lengths).await, READERS);
+        assert_eq!(
+            self.count(&format!("state where value_length = {}", self.size))
+                .await,
+            1
+        );
         self.operate(&id, "kill").await;
         let restarted = self
             .operate(&id, &format!("restart-as-new?from={}", entries - 1))
@@ -175,6 +209,14 @@ impl World {
             self.digest
         );
         self.replay("journals with values").await;
+    }
+
+    /// Most of the calls wait in the outboxes for other partitions.
+    async fn large_calls(&mut self) {
+        let expected = json!([self.digest, "secret"]);
+        self.call_many(|_| "Values/pass".to_owned(), json!(self.size), &expected)
+            .await;
+        self.replay("large calls").await;
     }
 
     async fn long_journal(&mut self, entries: usize) {
@@ -209,6 +251,7 @@ async fn values_of_several_pieces_reach_their_readers_on_three_nodes() {
     world.results().await;
     world.failures_and_promises().await;
     world.journals_with_values().await;
+    world.large_calls().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -217,6 +260,11 @@ async fn within_its_memory_a_node_handles_values_of_30_mb() {
     world.results().await;
     world.failures_and_promises().await;
     world.journals_with_values().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn within_its_memory_a_node_handles_many_calls_of_30_mb() {
+    World::start(1, 30_000_000).await.large_calls().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use abide_partition_client::api::HeldMemory;
 use std::time::Duration;
 
 use abide_partition_client::api::RouteError;
@@ -58,6 +59,7 @@ fn ended(outcome: Outcome, expires_at: Option<Timestamp>, service: &str) -> Resp
             outcome,
             expires_at,
             target,
+            memory: HeldMemory::default(),
         },
         &schema(),
     )

@@ -5,7 +5,7 @@ use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
 use abide_access::{AccessControl, Grant, Mode, Role, Tokens};
-use abide_partition_client::api::{Finished, Outcome};
+use abide_partition_client::api::{Finished, HeldMemory, Outcome};
 use abide_partition_client::fake::FakePartitions;
 use abide_schema::Defaults;
 use abide_types::{HandlerKind, InvocationTarget, ServiceKind};
@@ -373,6 +373,7 @@ async fn results_of_private_handlers_are_hidden() {
             outcome: Outcome::Value(Bytes::new()),
             expires_at: None,
             target,
+            memory: HeldMemory::default(),
         };
         fake.insert_result(id, finished);
         for path in ["attach", "output"] {
@@ -426,6 +427,7 @@ async fn limited_callers_reach_only_the_handlers_that_their_token_names() {
             outcome: Outcome::Value(Bytes::new()),
             expires_at: None,
             target,
+            memory: HeldMemory::default(),
         };
         fake.insert_result(id, finished);
         let read = ask("GET", &format!("/restate/attach/{id}")).await;

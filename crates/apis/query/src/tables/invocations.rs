@@ -494,14 +494,15 @@ fn completion() -> [Column<Row>; 2] {
                 })
                 .into()
         }),
-        Column::new("completion_failure", Ty::Text, |row| {
+        Column::new("completion_failure", Ty::Text, |row: &Row| {
             match row.completed() {
                 Some(Outcome::Failure(failure)) => {
                     format!("[{}] {}", failure.code, failure.message).into()
                 }
                 _ => Cell::Null,
             }
-        }),
+        })
+        .reading_values(),
     ]
 }
 

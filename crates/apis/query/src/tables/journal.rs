@@ -28,6 +28,8 @@ struct Entry {
     index: u32,
     at: u64,
     entry: RawEntry,
+    /// What the scan has left out of the entry.
+    omitted_bytes: u64,
     callee: Callee,
     schema: Arc<Schema>,
 }
@@ -100,6 +102,7 @@ fn read_entries(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Entry>, Stri
             index,
             at: stored.at,
             entry,
+            omitted_bytes: row.omitted_bytes,
             callee: Callee::default(),
             schema: schema.clone(),
         });
@@ -152,9 +155,8 @@ fn sys_journal() -> Vec<Column<Entry>> {
         })
         .reading_values(),
         Column::new("raw_length", Ty::U64, |row: &Entry| {
-            (row.entry.payload.len() as u64).into()
-        })
-        .reading_values(),
+            (row.entry.payload.len() as u64 + row.omitted_bytes).into()
+        }),
         Column::new("version", Ty::U32, |_| JOURNAL_VERSION.into()),
         Column::new("entry_json", Ty::Text, |row: &Entry| {
             json::entry(&row.entry, &row.schema, &row.callee).into()

@@ -26,6 +26,8 @@ struct Row<V> {
     key: String,
     rest: Vec<u8>,
     value: V,
+    /// What the scan has left out of the value.
+    omitted_bytes: u64,
 }
 
 impl<V> Row<V> {
@@ -135,6 +137,7 @@ fn read<V>(
             key: object.key.to_owned(),
             rest: object.rest.to_vec(),
             value: value(row.value)?,
+            omitted_bytes: row.omitted_bytes,
         })
     };
     page.rows.into_iter().map(row).collect()
@@ -204,9 +207,8 @@ fn state_columns() -> Vec<Column<Row<Bytes>>> {
         })
         .reading_values(),
         Column::new("value_length", Ty::U64, |row: &Row<Bytes>| {
-            (row.value.len() as u64).into()
-        })
-        .reading_values(),
+            (row.value.len() as u64 + row.omitted_bytes).into()
+        }),
     ]);
     columns
 }

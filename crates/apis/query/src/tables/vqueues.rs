@@ -330,6 +330,7 @@ async fn queues(sources: Sources) -> Result<Vec<Queue>, String> {
             ranges: vec![all],
             attempts: true,
             scoped: true,
+            value_bytes_max: Some(0),
             rows_max: PAGE_ROWS,
             bytes_max: PAGE_BYTES,
             ..ScanRequest::default()

@@ -164,23 +164,37 @@ async fn counts_of_a_large_partition_need_no_scan() {
 #[tokio::test]
 async fn only_queries_that_use_large_values_read_them() {
     let sql = crate::fixture::sql();
-    for (text, reads_values) in [
-        ("select count(*) from sys_journal", false),
-        ("select entry_type, entry_lite_json from sys_journal", false),
-        ("select key from state", false),
-        ("select entry_json from sys_journal", true),
+    for (text, value_bytes_max) in [
+        ("select count(*) from sys_journal", Some(0)),
         (
-            "select count(*) from sys_journal where raw_length > 5",
-            true,
+            "select entry_type, entry_lite_json from sys_journal",
+            Some(0),
         ),
-        ("select key from state order by value_length", true),
+        ("select sum(raw_length) from sys_journal", Some(0)),
+        ("select key from state order by value_length", Some(0)),
+        ("select id, completion_result from sys_invocation", Some(0)),
+        ("select completion_failure from sys_invocation", None),
+        ("select entry_json from sys_journal", None),
+        ("select raw from sys_journal where raw_length > 5", None),
+        (
+            "select raw from sys_journal where raw_length < 5 or index = 0",
+            None,
+        ),
+        (
+            "select raw from sys_journal where 5000 >= raw_length",
+            Some(5000),
+        ),
+        (
+            "select value from state where value_length < 900",
+            Some(900),
+        ),
     ] {
         sql.partitions.forget_scans();
         assert!(!sql.rows(text).await.is_empty(), "{text}");
         let scans = sql.partitions.scans();
         assert_eq!(
-            scans.iter().any(|it| !it.1.omits_values),
-            reads_values,
+            scans.last().unwrap().1.value_bytes_max,
+            value_bytes_max,
             "{text}"
         );
     }

@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use crate::api::HeldMemory;
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -286,6 +287,7 @@ async fn a_large_input_is_freed_before_the_invocation_ends() {
         outcome: Outcome::Value(Bytes::new()),
         expires_at,
         target: produced(1, "").invocation.target,
+        memory: HeldMemory::default(),
     };
     let expiry = Some(abide_types::Timestamp(7));
     for (new, expected) in [(true, None), (false, expiry)] {

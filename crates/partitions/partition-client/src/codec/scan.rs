@@ -27,7 +27,7 @@ impl ScanRequest {
             rows_max: u32::try_from(self.rows_max).unwrap_or(u32::MAX),
             bytes_max: u32::try_from(self.bytes_max).unwrap_or(u32::MAX),
             scoped: self.scoped,
-            omits_values: self.omits_values,
+            value_bytes_max: self.value_bytes_max,
         }
     }
 
@@ -49,7 +49,7 @@ impl ScanRequest {
             rows_max: scan.rows_max as usize,
             bytes_max: scan.bytes_max as usize,
             scoped: scan.scoped,
-            omits_values: scan.omits_values,
+            value_bytes_max: scan.value_bytes_max,
         })
     }
 }
@@ -59,6 +59,7 @@ impl ScanPage {
         let row = |row: ScanRow| wire::ScanRow {
             key: row.key,
             value: row.value,
+            omitted_bytes: row.omitted_bytes,
             attempt: row.attempt.map(AttemptInfo::into_wire),
             last_heartbeat_at: row.last_heartbeat_at.map_or(0, |at| at.0),
         };
@@ -74,6 +75,7 @@ impl ScanPage {
                 key: row.key,
                 // A search keeps a few rows of each page. A slice would keep the whole page.
                 value: Bytes::copy_from_slice(&row.value),
+                omitted_bytes: row.omitted_bytes,
                 attempt: row.attempt.map(AttemptInfo::from_wire).transpose()?,
                 last_heartbeat_at: Some(row.last_heartbeat_at)
                     .filter(|at| 0 < *at)

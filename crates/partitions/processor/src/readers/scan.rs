@@ -27,7 +27,7 @@ use prost::Message as _;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::unpacked;
-use super::whole::WholeRows;
+use super::whole::{Shown, WholeRows};
 use crate::event::{Event, Invoked, Question};
 
 /// Pages that a node reads at the same time.
@@ -92,7 +92,7 @@ async fn page(
 ) -> Result<ScanPage, Response> {
     // Ask before reading: a replica that does not lead yet has not applied everything.
     ask(events, Vec::new(), Event::Attempts).await?;
-    let wants_attempts = request.attempts;
+    let (wants_attempts, value_bytes_max) = (request.attempts, request.value_bytes_max);
     let mut page = read(pages, reader.clone(), request).await?;
     if !wants_attempts {
         return Ok(page);
@@ -116,7 +116,7 @@ async fn page(
         return Ok(page);
     }
     // These were invoked when the page was read, and are no longer.
-    read_again(pages, reader, page, changed).await
+    read_again(pages, reader, page, changed, value_bytes_max).await
 }
 
 /// Adds what the leader knows of instances of services.
@@ -179,6 +179,7 @@ async fn read_again(
     reader: PartitionReader,
     mut page: ScanPage,
     indices: Vec<usize>,
+    value_bytes_max: Option<u64>,
 ) -> Result<ScanPage, Response> {
     blocking(pages, move || {
         let mut gone = Vec::new();
@@ -189,6 +190,7 @@ async fn read_again(
                 ranges: vec![key..end],
                 rows_max: 1,
                 bytes_max: 1,
+                value_bytes_max,
                 ..ScanRequest::default()
             };
             match read_page(&reader, &request)?.rows.pop() {
@@ -212,7 +214,7 @@ fn read_page(reader: &PartitionReader, request: &ScanRequest) -> Result<ScanPage
     let mut page = ScanPage::default();
     let (mut bytes, mut examined) = (0, 0);
     let mut failure = None;
-    let mut whole = WholeRows::new(reader, request.omits_values);
+    let mut whole = WholeRows::new(reader, request.value_bytes_max);
     for range in &request.ranges {
         let mut next = None;
         let end = unpacked::scan(reader, range, CHANGED_ROWS_MAX, &mut |key, value| {
@@ -226,11 +228,15 @@ fn read_page(reader: &PartitionReader, request: &ScanRequest) -> Result<ScanPage
                 None => Ok(None),
             });
             match selected {
-                Ok(Some(value)) => {
+                Ok(Some(Shown {
+                    value,
+                    omitted_bytes,
+                })) => {
                     bytes += key.len() + value.len();
                     page.rows.push(ScanRow {
                         key: Bytes::copy_from_slice(key),
                         value,
+                        omitted_bytes,
                         attempt: None,
                         last_heartbeat_at: None,
                     });

@@ -1,9 +1,10 @@
 //! Shows rows that refer to shared values as if they contained them, or had empty ones. Start at [`WholeRows::of`].
 
 use abide_partition_store::{PartitionReader, View};
+use abide_service_protocol::RawEntry;
 use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{Invocation, JournalEntry, Promise, SharedValue};
-use abide_state_machine::{HasOutcome, StoreError, StoredEntry, read_state};
+use abide_state_machine::{HasOutcome, StateValue, StoreError, StoredEntry};
 use bytes::Bytes;
 use prost::Message;
 
@@ -14,79 +15,104 @@ struct SharedOutcome {
     value: Option<SharedValue>,
 }
 
+/// A row as a scan returns it.
+pub(super) struct Shown {
+    pub(super) value: Bytes,
+    /// See [`abide_partition_client::scan::ScanRow::omitted_bytes`].
+    pub(super) omitted_bytes: u64,
+}
+
+impl Shown {
+    fn new(value: impl Into<Bytes>) -> Self {
+        Self {
+            value: value.into(),
+            omitted_bytes: 0,
+        }
+    }
+}
+
 /// Reads the values for one page.
 pub(super) struct WholeRows<'a> {
     reader: &'a PartitionReader,
-    /// See [`abide_partition_client::scan::ScanRequest::omits_values`].
-    omits_values: bool,
+    /// Larger values are not read.
+    value_bytes_max: u64,
     /// Made for the first reference, because it can cost the partition a copy of its changes.
     view: Option<View<'a>>,
 }
 
 impl<'a> WholeRows<'a> {
-    pub(super) fn new(reader: &'a PartitionReader, omits_values: bool) -> Self {
+    pub(super) fn new(reader: &'a PartitionReader, value_bytes_max: Option<u64>) -> Self {
         Self {
             reader,
-            omits_values,
+            value_bytes_max: value_bytes_max.unwrap_or(u64::MAX),
             view: None,
         }
     }
 
     /// A row with its value. A reference is read again, together with its pieces, so the row can be newer or gone. A row that
     /// cannot be decoded is returned as it is, and the client reports it.
-    pub(super) fn of(&mut self, key: &[u8], row: Bytes) -> Result<Option<Bytes>, StoreError> {
+    pub(super) fn of(&mut self, key: &[u8], row: Bytes) -> Result<Option<Shown>, StoreError> {
         let is = |table: Table| key[0] == table as u8;
+        let bytes_max = self.value_bytes_max;
+        let is_wanted = |value: Option<&SharedValue>| value.is_some_and(|it| it.size <= bytes_max);
         if is(Table::Journal)
             && let Some(entry) = decode::<JournalEntry>(&row).filter(|it| it.shared.is_some())
         {
-            return self.entry(key, entry);
-        }
-        if is(Table::Invocation) && has_shared_failure(&row) {
-            return self.read_again::<Invocation>(key);
-        }
-        if self.omits_values {
-            return Ok(Some(row));
+            return match is_wanted(entry.shared.as_deref()) {
+                true => self.entry(key),
+                false => Ok(Some(outline(entry))),
+            };
         }
         if is(Table::State) && row.is_empty() {
-            return read_state(self.view()?, key);
+            return self.state(key);
+        }
+        // No table shows the value of a success.
+        if is(Table::Invocation)
+            && decode::<SharedOutcome>(&row).is_some_and(|it| is_wanted(it.value.as_ref()))
+            && has_failed(&row)
+        {
+            return self.read_again::<Invocation>(key);
         }
         if is(Table::Promise)
-            && decode::<Promise>(&row).is_some_and(|it| it.shared_outcome.is_some())
+            && decode::<Promise>(&row).is_some_and(|it| is_wanted(it.shared_outcome.as_deref()))
         {
             return self.read_again::<Promise>(key);
         }
-        Ok(Some(row))
+        Ok(Some(Shown::new(row)))
     }
 
-    fn entry(&mut self, key: &[u8], entry: JournalEntry) -> Result<Option<Bytes>, StoreError> {
-        let (at, entry) = if self.omits_values {
-            (entry.at, StoredEntry::from(entry).outline())
-        } else {
-            let view = self.view()?;
-            let Some(entry) = view.get(key)?.as_ref().and_then(decode::<JournalEntry>) else {
-                return Ok(None);
-            };
-            (entry.at, StoredEntry::from(entry).read(view)?)
+    fn entry(&mut self, key: &[u8]) -> Result<Option<Shown>, StoreError> {
+        let view = self.view()?;
+        let Some(entry) = view.get(key)?.as_ref().and_then(decode::<JournalEntry>) else {
+            return Ok(None);
         };
-        let row = JournalEntry {
-            ty: entry.ty.into(),
-            payload: entry.payload,
-            at,
-            ..JournalEntry::default()
-        };
-        Ok(Some(row.encode_to_vec().into()))
+        let at = entry.at;
+        Ok(Some(entry_row(StoredEntry::from(entry).read(view)?, at)))
+    }
+
+    fn state(&mut self, key: &[u8]) -> Result<Option<Shown>, StoreError> {
+        let bytes_max = self.value_bytes_max;
+        let view = self.view()?;
+        Ok(match StateValue::read(view, key)? {
+            Some(StateValue::Shared(value)) if bytes_max < value.size => Some(Shown {
+                value: Bytes::new(),
+                omitted_bytes: value.size,
+            }),
+            Some(value) => Some(Shown::new(value.into_bytes(view)?)),
+            None => None,
+        })
     }
 
     fn read_again<Row: Message + Default + HasOutcome>(
         &mut self,
         key: &[u8],
-    ) -> Result<Option<Bytes>, StoreError> {
+    ) -> Result<Option<Shown>, StoreError> {
         let view = self.view()?;
         let Some(mut row) = view.get(key)?.as_ref().and_then(decode::<Row>) else {
             return Ok(None);
         };
         row.read_outcome(view)?;
-        Ok(Some(row.encode_to_vec().into()))
+        Ok(Some(Shown::new(row.encode_to_vec())))
     }
 
     fn view(&mut self) -> Result<&View<'a>, StoreError> {
@@ -99,9 +125,28 @@ fn decode<Row: Message + Default>(row: &Bytes) -> Option<Row> {
     Row::decode(row.clone()).ok()
 }
 
-/// No table shows the value of a success.
-fn has_shared_failure(row: &Bytes) -> bool {
-    decode::<SharedOutcome>(row).is_some_and(|it| it.value.is_some())
-        && (decode::<Invocation>(row).and_then(|mut it| it.take_outcome()))
-            .is_some_and(|it| it.is_failure())
+fn has_failed(row: &Bytes) -> bool {
+    (decode::<Invocation>(row).and_then(|mut it| it.take_outcome()))
+        .is_some_and(|it| it.is_failure())
+}
+
+/// An entry with an empty value instead of its shared one.
+fn outline(entry: JournalEntry) -> Shown {
+    let whole_bytes = entry.payload.len() as u64 + entry.shared.as_ref().map_or(0, |it| it.size);
+    let at = entry.at;
+    let outline = StoredEntry::from(entry).outline();
+    Shown {
+        omitted_bytes: whole_bytes.saturating_sub(outline.payload.len() as u64),
+        ..entry_row(outline, at)
+    }
+}
+
+fn entry_row(entry: RawEntry, at: u64) -> Shown {
+    let row = JournalEntry {
+        ty: entry.ty.into(),
+        payload: entry.payload,
+        at,
+        ..JournalEntry::default()
+    };
+    Shown::new(row.encode_to_vec())
 }

@@ -1,5 +1,6 @@
 //! What clients with limited grants can learn.
 
+use abide_partition_client::api::HeldMemory;
 use abide_types::{AwakeableId, InvocationId, RunTag};
 
 use super::*;
@@ -56,6 +57,7 @@ fn with_workflow() -> FakePartitions {
         outcome: Outcome::Value(Bytes::new()),
         expires_at: None,
         target,
+        memory: HeldMemory::default(),
     };
     fake.insert_result(id, finished);
     fake

@@ -222,7 +222,7 @@ function attach(event: JournalEvent, commands: Step[]) {
 export async function calleeOf(id: string, step: Step): Promise<string | null> {
     if (step.callee || step.calleeIndex === null) return step.callee;
     const [row] = await rows<{ entry_json: string }>(
-        sql`select entry_json from sys_journal where id = ${id} and index = ${step.calleeIndex}`,
+        sql`select entry_json from sys_journal where id = ${id} and index = ${step.calleeIndex} and raw_length < 1000`,
     );
     return /"invocation_id":"(inv_\w+)"/.exec(row?.entry_json ?? "")?.[1] ?? null;
 }

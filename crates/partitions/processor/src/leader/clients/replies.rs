@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use abide_partition_client::Responder;
-use abide_partition_client::api::{Accepted, Finished, IngestOutcome, Outcome};
+use abide_partition_client::api::{Accepted, Finished, HeldMemory, IngestOutcome, Outcome};
 use abide_partition_client::protocol::Response;
 use abide_service_protocol::Failure;
 use abide_state_machine::{Invoked, Reply, StoreError};
@@ -104,6 +104,7 @@ fn answer_caller(
             outcome: Outcome::Failure(failure),
             expires_at: None,
             target,
+            memory: HeldMemory::default(),
         }));
     } else if let Some(finished) = invoked.finished {
         let answer = Answer {

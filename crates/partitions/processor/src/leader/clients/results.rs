@@ -3,14 +3,14 @@
 //! A large result is read beside the leader's task, when the node has [memory](crate::value_memory) for it.
 
 use abide_partition_client::Responder;
-use abide_partition_client::api::{Finished, Outcome};
+use abide_partition_client::api::{Finished, HeldMemory, Outcome};
 use abide_partition_client::protocol::{Response, WAIT_MAX};
 use abide_state_machine::{Lookup, StoreError, StoredOutcome, outcome_from_stored};
 use abide_types::{InvocationTarget, Timestamp, error_chain};
 use tokio::task::JoinSet;
 
 use crate::leader::partition::Partition;
-use crate::value_memory::{FREE_BYTES, Reservation};
+use crate::value_memory::FREE_BYTES;
 
 /// A result whose value is not read yet.
 pub(crate) struct Answer {
@@ -27,6 +27,7 @@ impl Answer {
             outcome: outcome_from_stored(self.outcome.read(rows)?),
             expires_at: self.expires_at,
             target: self.target,
+            memory: HeldMemory::default(),
         })
     }
 }
@@ -69,7 +70,7 @@ impl Results {
     }
 }
 
-fn send(mut finished: Finished, reservation: Reservation, responder: Responder) {
+fn send(mut finished: Finished, reservation: HeldMemory, responder: Responder) {
     match (responder, &mut finished.outcome) {
         (Responder::Remote(reply), _) => {
             reply.send(reservation.attach_to(Response::Finished(finished).encode()));
@@ -78,7 +79,10 @@ fn send(mut finished: Finished, reservation: Reservation, responder: Responder) 
             *value = reservation.attach_to(std::mem::take(value));
             local.answer(Response::Finished(finished));
         }
-        (local, Outcome::Failure(_)) => local.answer(Response::Finished(finished)),
+        (local, Outcome::Failure(_)) => {
+            finished.memory = reservation;
+            local.answer(Response::Finished(finished));
+        }
     }
 }
 
