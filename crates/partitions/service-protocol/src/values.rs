@@ -18,6 +18,8 @@ use crate::proto;
 /// The fields of a notification that have its value and its failure.
 const NOTIFICATION_VALUE: u32 = 5;
 const NOTIFICATION_FAILURE: u32 = 6;
+/// The field of an input that has its value.
+const INPUT_VALUE: u32 = 14;
 
 impl RawEntry {
     /// The position of the value in the payload. `None` if the entry has none.
@@ -33,6 +35,21 @@ impl RawEntry {
             }
         }
         None
+    }
+
+    /// The bytes of an input that precede a value of `size` bytes, which completes the entry.
+    pub fn input_head(headers: Vec<(String, String)>, size: u64) -> Self {
+        let headers = (headers.into_iter()).map(|(key, value)| proto::Header { key, value });
+        let message = proto::InputCommand {
+            headers: headers.collect(),
+            ..Default::default()
+        };
+        let mut head = message.encode_to_vec();
+        put_value_prefix(INPUT_VALUE, size, &mut head);
+        Self {
+            ty: MessageType::Input.code(),
+            payload: head.into(),
+        }
     }
 
     fn value_fields(&self) -> &'static [u32] {
@@ -75,6 +92,18 @@ fn outline(payload: &[u8], offset: usize, size: usize) -> Option<Vec<u8>> {
     Some([with_tag, &[0], after].concat())
 }
 
+/// Begins a field of `size` bytes.
+fn put_prefix(number: u32, size: u64, head: &mut Vec<u8>) {
+    encode_key(number, WireType::LengthDelimited, head);
+    encode_varint(size, head);
+}
+
+/// Begins a field with a `Value` whose content has `size` bytes.
+fn put_value_prefix(number: u32, size: u64, head: &mut Vec<u8>) {
+    put_prefix(number, 1 + encoded_len_varint(size) as u64 + size, head);
+    put_prefix(1, size, head);
+}
+
 impl Notification {
     /// The bytes that precede a result of `size` bytes, which completes the entry. The result is an encoded failure if this
     /// notification has a failure, and the content of a value otherwise.
@@ -85,18 +114,10 @@ impl Notification {
             result: None,
         };
         let mut head = message.encode_to_vec();
-        let mut put_prefix = |number, length| {
-            encode_key(number, WireType::LengthDelimited, &mut head);
-            encode_varint(length, &mut head);
-        };
         if is_failure {
-            put_prefix(NOTIFICATION_FAILURE, size);
+            put_prefix(NOTIFICATION_FAILURE, size, &mut head);
         } else {
-            put_prefix(
-                NOTIFICATION_VALUE,
-                1 + encoded_len_varint(size) as u64 + size,
-            );
-            put_prefix(1, size);
+            put_value_prefix(NOTIFICATION_VALUE, size, &mut head);
         }
         RawEntry {
             ty: self.ty.code(),
@@ -142,6 +163,18 @@ mod tests {
         assert_eq!(entry.value_range().unwrap().len(), 5000);
         let outline = proto::CallCommand::decode(outline_of(&entry).payload);
         assert_eq!(outline.unwrap(), call);
+    }
+
+    #[test]
+    fn a_head_and_its_value_are_the_whole_input() {
+        let headers = || vec![("name".to_owned(), "value".to_owned())];
+        for size in [1, 127, 128, 16_381, 16_384] {
+            let value = Bytes::from(vec![7; size]);
+            let head = RawEntry::input_head(headers(), size as u64);
+            let whole = RawEntry::input(headers(), value.clone());
+            assert_eq!([&head.payload[..], &value].concat(), whole.payload);
+            assert_eq!(head.outline(head.payload.len(), size), outline_of(&whole));
+        }
     }
 
     #[test]

@@ -19,6 +19,7 @@ use crate::action::{Action, Reply, Trouble};
 use crate::heads::Heads;
 use crate::indexed::Indexed;
 use crate::keys::{self, Table};
+use crate::outbox::LocalMessage;
 use crate::proto::{self, command::Kind};
 use crate::record::{RecordError, decode_record};
 use crate::store::{Counting, Reads, Store, StoreError};
@@ -285,7 +286,7 @@ pub(crate) struct Transaction<'a> {
     pub(crate) actions: Vec<Action>,
     /// Messages to this partition. They are delivered after the command that sent them, so that no
     /// command sees the partial effects of another.
-    pub(crate) local: VecDeque<proto::Message>,
+    pub(crate) local: VecDeque<LocalMessage>,
 }
 
 impl Transaction<'_> {

@@ -36,6 +36,13 @@ pub(crate) struct Object {
     pub(crate) key: String,
 }
 
+/// A command that was just added to a journal.
+struct Appended {
+    index: u32,
+    /// Its value, if that is large.
+    shared: Option<Box<proto::SharedValue>>,
+}
+
 impl Transaction<'_> {
     /// Applies the effects of one attempt, in order. Loads and saves the invocation once.
     pub(crate) fn attempt_effects(
@@ -132,11 +139,12 @@ impl Transaction<'_> {
         callee: Option<proto::Callee>,
     ) -> Result<(), StoreError> {
         let entry = raw_entry(entry);
-        let (index, _) = self.append(id, invocation, entry.clone())?;
+        let (index, stored) = self.append(id, invocation, entry.clone())?;
+        let shared = stored.shared;
         // The invoker decoded it before it was proposed. An entry that fails to decode is stored
         // without effect.
         if let Ok(command) = Command::decode(&entry) {
-            self.journal_command(id, invocation, index, command, callee)?;
+            self.journal_command(id, invocation, Appended { index, shared }, command, callee)?;
         }
         Ok(())
     }
@@ -181,7 +189,7 @@ impl Transaction<'_> {
         &mut self,
         id: &InvocationId,
         invocation: &mut Invocation,
-        index: u32,
+        entry: Appended,
         command: Command,
         callee: Option<proto::Callee>,
     ) -> Result<(), StoreError> {
@@ -238,11 +246,11 @@ impl Transaction<'_> {
                 Ok(())
             }
             Command::Call(call) => match callee {
-                Some(callee) => self.call(id, invocation, index, call.into(), callee),
+                Some(callee) => self.call(id, invocation, entry, call.into(), callee),
                 None => Ok(()),
             },
             Command::OneWayCall(call) => match callee {
-                Some(callee) => self.call(id, invocation, index, call.into(), callee),
+                Some(callee) => self.call(id, invocation, entry, call.into(), callee),
                 None => Ok(()),
             },
             Command::SendSignal {
@@ -301,7 +309,7 @@ impl Transaction<'_> {
         &mut self,
         id: &InvocationId,
         invocation: &mut Invocation,
-        index: u32,
+        entry: Appended,
         request: Request,
         callee: proto::Callee,
     ) -> Result<(), StoreError> {
@@ -309,7 +317,7 @@ impl Transaction<'_> {
         let callee_id = callee_id(
             id,
             invocation,
-            index,
+            entry.index,
             &callee,
             flow.as_deref(),
             request.idempotency_key.as_deref(),
@@ -329,10 +337,18 @@ impl Transaction<'_> {
         };
         let is_compensation = self.has(Feature::Compensations)
             && calls_compensation(invocation, callee.target.as_ref());
+        // The callee refers to the large parameter that the caller's journal has stored.
+        let shared = (entry.shared).filter(|it| it.size == request.parameter.len() as u64);
+        let input = match &shared {
+            Some(value) => RawEntry::input_head(request.headers, value.size).payload,
+            None => RawEntry::input(request.headers, request.parameter).payload,
+        };
+        let offset = input.len() as u32;
+        let shared = shared.map(|value| Box::new(proto::SharedValue { offset, ..*value }));
         let invoke = proto::Invoke {
             id: Bytes::from(callee_id),
             target: callee.target,
-            input: RawEntry::input(request.headers, request.parameter).payload,
+            input,
             idempotency_key: request.idempotency_key,
             execute_at,
             completion_retention_ms: callee.completion_retention_ms,
@@ -345,8 +361,7 @@ impl Transaction<'_> {
             is_compensation,
             ..Default::default()
         };
-        self.send(&callee_id, proto::message::Kind::Invoke(invoke));
-        Ok(())
+        self.send_call(&callee_id, invoke, shared)
     }
 
     fn send_signal(

@@ -10,6 +10,7 @@ use prost::Message as _;
 
 use crate::action::{Action, Finished, Invoked, Queue, Reply};
 use crate::apply::Transaction;
+use crate::journal_reads::StoredEntry;
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::outcomes::{HasOutcome as _, StoredOutcome};
 use crate::proto::{self, Interruption, Invocation, Status};
@@ -90,6 +91,15 @@ impl Transaction<'_> {
 
     /// Creates an invocation, or attaches to the existing one with the same id.
     pub(crate) fn invoke(&mut self, invoke: proto::Invoke) -> Result<Reply, StoreError> {
+        self.invoke_with(invoke, None)
+    }
+
+    /// Like [`Self::invoke`]. With `shared`, the input lacks that value, which is stored already.
+    pub(crate) fn invoke_with(
+        &mut self,
+        invoke: proto::Invoke,
+        shared: Option<Box<proto::SharedValue>>,
+    ) -> Result<Reply, StoreError> {
         let (Some(id), Some(target)) = (InvocationId::from_bytes(&invoke.id), &invoke.target)
         else {
             return Ok(Reply::None);
@@ -134,12 +144,18 @@ impl Transaction<'_> {
         };
         self.identify(&id, &mut invocation);
         self.index_creation(&id);
-        self.add_names(&id, &mut invocation, &invoke.input);
-        let input = RawEntry {
+        let rest = RawEntry {
             ty: MessageType::Input.code(),
             payload: invoke.input,
         };
-        self.append(&id, &mut invocation, input)?;
+        if shared.is_some() {
+            let input = StoredEntry { rest, shared };
+            self.add_names(&id, &mut invocation, &input.outline().payload);
+            self.append_shared(&id, &mut invocation, &input, &[])?;
+        } else {
+            self.add_names(&id, &mut invocation, &rest.payload);
+            self.append(&id, &mut invocation, rest)?;
+        }
         invocation.command_count = 1;
         self.trace_start(&id, &invocation);
         let mut execute_at = None;

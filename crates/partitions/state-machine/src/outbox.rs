@@ -1,7 +1,7 @@
 //! Messages between invocations. Those for another partition wait in the outbox until their receiver has acknowledged them.
 //!
-//! Start at [`Transaction::send`]. The row of a large message refers to a [shared value](crate::values): to the result of a
-//! response, or else to the whole message. The leader reads the value with [`whole_message`].
+//! Start at [`Transaction::send`]. The row of a large message refers to a [shared value](crate::values): to the input of a call,
+//! to the result of a response, or else to the whole message. The leader reads the value with [`whole_message`].
 
 use abide_types::{InvocationId, PartitionId, partition_of};
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use crate::action::Action;
 use crate::apply::Transaction;
 use crate::keys;
 use crate::outcomes::HasOutcome as _;
-use crate::pieces::read_value;
+use crate::pieces::{read_value, splice_value};
 use crate::position::OutboxPosition;
 use crate::proto::{self, message::Kind};
 use crate::store::{Lookup, StoreError};
@@ -22,10 +22,10 @@ const RESPONSE_TAG: u8 = 3 << 3 | 2;
 /// The first byte of a row that begins with a [`proto::LargeMessage`].
 const LARGE_TAG: u8 = 6 << 3 | 2;
 
-/// The value with the whole message of a row, if the row refers to one.
+/// The value of a row that begins with a [`proto::LargeMessage`].
 fn large_message(row: &Bytes) -> Option<proto::SharedValue> {
     let row = (row.first() == Some(&LARGE_TAG)).then(|| row.clone())?;
-    proto::LargeMessage::decode(row).ok()?.whole
+    proto::LargeMessage::decode(row).ok()?.value
 }
 
 /// The response in a row of the outbox, if it refers to a value.
@@ -49,26 +49,78 @@ pub fn value_of_message(row: &Bytes) -> Option<proto::SharedValue> {
 /// A piece of its value cannot be read.
 pub fn whole_message(rows: &(impl Lookup + ?Sized), row: &Bytes) -> Result<Bytes, StoreError> {
     if let Some(value) = large_message(row) {
-        return read_value(rows, &value);
+        let Some(Kind::Invoke(mut invoke)) =
+            proto::Message::decode(row.clone()).unwrap_or_default().kind
+        else {
+            return read_value(rows, &value);
+        };
+        invoke.input = splice_value(rows, &value, &invoke.input)?;
+        return Ok(encode(Kind::Invoke(invoke)).into());
     }
     let Some(mut response) = response_with_value(row) else {
         return Ok(row.clone());
     };
     response.read_outcome(rows)?;
-    let kind = Some(Kind::Response(response));
-    Ok(proto::Message { kind }.encode_to_vec().into())
+    Ok(encode(Kind::Response(response)).into())
+}
+
+fn encode(kind: Kind) -> Vec<u8> {
+    proto::Message { kind: Some(kind) }.encode_to_vec()
+}
+
+/// A message to an invocation of the same partition.
+pub(crate) struct LocalMessage {
+    kind: Kind,
+    /// The value that the input of a call lacks.
+    shared_input: Option<Box<proto::SharedValue>>,
 }
 
 impl Transaction<'_> {
     /// Sends `message` to the partition that owns `to`: directly if it is this one, otherwise
     /// through the outbox.
     pub(crate) fn send(&mut self, to: &InvocationId, message: Kind) {
-        let message = proto::Message {
-            kind: Some(message),
-        };
         let Some(partition) = self.other_partition(to) else {
-            return self.local.push_back(message);
+            return self.local.push_back(LocalMessage {
+                kind: message,
+                shared_input: None,
+            });
         };
+        // Calls and responses refer to their values already.
+        let can_be_large = !matches!(message, Kind::Invoke(_) | Kind::Response(_));
+        let mut row = encode(message);
+        if can_be_large && self.is_large(row.len()) {
+            let value = Some(self.store_value(&row));
+            row = proto::LargeMessage { value }.encode_to_vec();
+        }
+        self.add_to_outbox(partition, row.into());
+    }
+
+    /// Like [`Self::send`], for a call whose input can lack a stored value. The outbox keeps the value until the call is acknowledged.
+    pub(crate) fn send_call(
+        &mut self,
+        to: &InvocationId,
+        invoke: proto::Invoke,
+        shared_input: Option<Box<proto::SharedValue>>,
+    ) -> Result<(), StoreError> {
+        let kind = Kind::Invoke(invoke);
+        match (self.other_partition(to), shared_input) {
+            (None, shared_input) => self.local.push_back(LocalMessage { kind, shared_input }),
+            (Some(partition), None) => self.add_to_outbox(partition, encode(kind).into()),
+            (Some(partition), Some(value)) => {
+                self.retain(&value, &[])?;
+                let large = proto::LargeMessage {
+                    value: Some(*value),
+                };
+                self.add_to_outbox(
+                    partition,
+                    [large.encode_to_vec(), encode(kind)].concat().into(),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn add_to_outbox(&mut self, partition: PartitionId, message: Bytes) {
         let (lsn, index) = self.unique();
         let position = OutboxPosition {
             // Receivers ignore positions that are not above the last one. After a recovery of the
@@ -77,7 +129,6 @@ impl Transaction<'_> {
             lsn: lsn.0,
             index,
         };
-        let message = self.row_of_message(message);
         self.store
             .put(keys::outbox(partition, position), message.clone());
         self.actions.push(Action::Send {
@@ -85,22 +136,6 @@ impl Transaction<'_> {
             position,
             message,
         });
-    }
-
-    /// Moves a large message into a value, so that the leader needs no memory for it until it is sent.
-    fn row_of_message(&mut self, mut message: proto::Message) -> Bytes {
-        let encoded = message.encode_to_vec();
-        if !self.is_large(encoded.len()) || matches!(message.kind, Some(Kind::Response(_))) {
-            return encoded.into();
-        }
-        let whole = Some(self.store_value(&encoded));
-        let mut row = proto::LargeMessage { whole }.encode_to_vec();
-        // The search for calls that need a deployment reads their targets.
-        if let Some(Kind::Invoke(invoke)) = &mut message.kind {
-            invoke.input.clear();
-            row.extend(message.encode_to_vec());
-        }
-        row.into()
     }
 
     /// Like [`Self::send`]. A response in the outbox keeps its value until it is acknowledged.
@@ -121,8 +156,11 @@ impl Transaction<'_> {
     }
 
     pub(crate) fn deliver_local(&mut self) -> Result<(), StoreError> {
-        while let Some(message) = self.local.pop_front() {
-            self.message(message)?;
+        while let Some(LocalMessage { kind, shared_input }) = self.local.pop_front() {
+            match kind {
+                Kind::Invoke(invoke) => drop(self.invoke_with(invoke, shared_input)?),
+                kind => self.message(proto::Message { kind: Some(kind) })?,
+            }
         }
         Ok(())
     }

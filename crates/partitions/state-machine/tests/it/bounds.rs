@@ -194,6 +194,45 @@ fn a_large_promise_is_stored_once_for_all_its_readers() {
 }
 
 #[test]
+fn a_call_refers_to_the_parameter_that_its_caller_has_stored() {
+    let (mut world, parameter) = (World::new(2), Bytes::from(large('c')));
+    let mut partitions = BTreeSet::new();
+    for number in 0..6 {
+        let (caller, key) = (start(&mut world, "Svc", None, "go"), number.to_string());
+        let message = wire::CallCommand {
+            service_name: "Obj".to_owned(),
+            handler_name: "take".to_owned(),
+            key: key.clone(),
+            parameter: parameter.clone(),
+            invocation_id_notification_idx: 1,
+            result_completion_id: 2,
+            ..Default::default()
+        };
+        let effect = AttemptEffect {
+            callee: call("Obj", Some(&key), "take", 1).callee,
+            ..command(MessageType::Call, &message)
+        };
+        world.effects(&caller, vec![effect]);
+        let partition = world.partition(&caller);
+        let NotificationResult::InvocationId(callee) = received(&world, &caller) else {
+            panic!("the caller learns the id");
+        };
+        let callee: InvocationId = callee.parse().unwrap();
+        partitions.insert(world.partition(&callee) == partition);
+        let measured = replay(2, world.log.clone()).pop().unwrap();
+        assert!(LARGE < measured.bytes);
+        assert!(measured.costs.written_bytes <= measured.bytes + SLACK_BYTES);
+        world.deliver(1);
+        let input = abide_service_protocol::RawEntry::input(Vec::new(), parameter.clone());
+        assert!(world.entries(&callee) == [input]);
+        world.operate(&caller, Operation::Kill);
+        world.deliver(1);
+    }
+    assert_eq!(partitions.len(), 2, "calls within and between partitions");
+    assert_bounded(world);
+}
+
+#[test]
 fn operations_on_a_journal_read_none_of_its_values() {
     let mut world = World::new(1);
     let change = state::MutateEntry {
