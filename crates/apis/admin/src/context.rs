@@ -13,6 +13,7 @@ use tokio::sync::{Semaphore, watch};
 use crate::engine::Engine;
 use crate::ports::{MetricsText, Observer, Operator, Sql};
 use crate::stranded::StrandedCounts;
+use crate::value_reads::ValueReads;
 use crate::watches::Watches;
 
 /// The settings of the admin API.
@@ -65,6 +66,7 @@ pub(crate) struct Context {
     pub(crate) operator: Option<Arc<dyn Operator>>,
     pub(crate) watches: Watches,
     pub(crate) replays: ReplayLimits,
+    pub(crate) value_reads: ValueReads,
     pub(crate) stranded: StrandedCounts,
     /// One permit per concurrent request; `None` means no limit.
     pub(crate) request_permits: Option<Semaphore>,
@@ -116,6 +118,7 @@ impl Context {
             operator: None,
             watches: Watches::default(),
             replays: ReplayLimits::default(),
+            value_reads: ValueReads::default(),
             stranded: StrandedCounts::default(),
             request_permits,
             access: Arc::new(AccessControl::new(Mode::Off)),

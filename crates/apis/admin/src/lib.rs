@@ -20,6 +20,7 @@ mod request;
 mod routes;
 mod server;
 mod stranded;
+mod value_reads;
 mod watches;
 
 pub use self::routes::cluster_stats::ClusterStats;

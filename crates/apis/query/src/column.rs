@@ -70,8 +70,9 @@ pub(crate) struct Column<R: 'static> {
     pub(crate) nullable: bool,
     /// Whether it needs information that only the partition's leader has.
     pub(crate) live: bool,
-    /// Whether it needs the large values of journal entries, states or promises.
-    pub(crate) reads_values: bool,
+    /// The memory that a cell needs until it is sent, as a multiple of the size of its row's value. Zero if it shows no
+    /// large value, so that scans can leave these out.
+    pub(crate) value_copies: usize,
     pub(crate) cell: for<'a> fn(&'a R) -> Cell<'a>,
 }
 
@@ -86,7 +87,7 @@ impl<R> Column<R> {
             ty,
             nullable: true,
             live: false,
-            reads_values: false,
+            value_copies: 0,
             cell,
         }
     }
@@ -104,8 +105,20 @@ impl<R> Column<R> {
     }
 
     pub(crate) const fn reading_values(mut self) -> Self {
-        self.reads_values = true;
+        self.value_copies = match self.ty {
+            // JSON has two digits for each byte.
+            Ty::Bytes => 3,
+            _ => 1,
+        };
         self
+    }
+
+    /// Like [`Self::reading_values`], for a text that has a decimal number and a comma for each byte.
+    pub(crate) const fn listing_bytes(self) -> Self {
+        Self {
+            value_copies: 4,
+            ..self.reading_values()
+        }
     }
 
     pub(crate) const fn not_null(mut self) -> Self {

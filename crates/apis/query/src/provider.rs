@@ -130,7 +130,7 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         let projected = || projection.iter().map(|index| &columns[*index]);
         let needs = ScanRequest {
             attempts: projected().any(|column| column.live),
-            value_bytes_max: match projected().any(|column| column.reads_values) {
+            value_bytes_max: match projected().any(|column| 0 < column.value_copies) {
                 true => value_bytes_max(filters),
                 false => Some(0),
             },
@@ -261,6 +261,7 @@ impl<R> Reader<R> {
             if page.rows.is_empty() {
                 continue;
             }
+            self.reserve_for(&page)?;
             let rows = (self.definition.read)(page, &self.registry);
             let mut rows = rows.map_err(|error| DataFusionError::External(error.into()))?;
             let guard = &self.definition.guard;
@@ -273,6 +274,17 @@ impl<R> Reader<R> {
             return Ok(Some(batch));
         }
         Ok(None)
+    }
+
+    /// Fails if the largest row of a page would exceed the memory of queries, before its cells are made.
+    fn reserve_for(&mut self, page: &ScanPage) -> Result<()> {
+        let columns = self
+            .projection
+            .iter()
+            .map(|index| &self.definition.columns[*index]);
+        let copies: usize = columns.map(|column| column.value_copies).sum();
+        let largest = page.rows.iter().map(|row| row.value.len()).max();
+        self.memory.try_resize(copies * largest.unwrap_or(0))
     }
 }
 

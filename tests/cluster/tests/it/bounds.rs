@@ -176,6 +176,29 @@ impl World {
         assert_eq!(passed, json!([self.digest, "secret"]));
         self.call("Reader/k/set", json!(self.size)).await;
         assert_eq!(self.call("Reader/k/get", json!(4)).await, self.digest);
+        let download = async |_| {
+            let path = "/api/v1/state/Reader/k/value";
+            (self
+                .cluster
+                .ask(0, Method::GET, path, &Value::Null)
+                .await
+                .body)
+                .len()
+        };
+        assert_eq!(
+            join_all((0..READERS).map(download)).await,
+            [self.size; READERS]
+        );
+        // Whether these fit into the memory of queries depends on the size, but the node's memory must suffice in any case.
+        for query in ["select * from sys_journal", "select * from state"] {
+            let query = json!({"query": query});
+            let answer = self.cluster.ask(0, Method::POST, "/query", &query).await;
+            assert!(
+                answer.status.is_success() || answer.text().contains("Resources exhausted"),
+                "{}",
+                answer.text()
+            );
+        }
 
         let input = json!({"size": self.size, "count": READERS});
         let id = self.cluster.send(0, "Values/steps", &input).await;

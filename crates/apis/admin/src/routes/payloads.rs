@@ -63,7 +63,8 @@ async fn journal_payload(
         "output" => JournalPayload::Output,
         _ => return Err(AdminError::PayloadNotFound(payload)),
     };
-    let found = context.engine.journal_payload(id, index, which).await?;
+    let read = context.engine.journal_payload(id, index, which);
+    let found = context.value_reads.download(read).await?;
     let missing = || AdminError::PayloadNotFound(format!("{payload} of entry {index} of {id}"));
     Ok(download(found.ok_or_else(missing)?))
 }
@@ -85,6 +86,7 @@ async fn state(
     State(context): State<Arc<Context>>,
     Path((service, key)): Path<(String, String)>,
 ) -> Result<Response, AdminError> {
+    let _turn = context.value_reads.turn().await;
     let state = context.engine.state(&service, &key).await?;
     let entries = state.entries.into_iter();
     let body = StateSummary {

@@ -161,7 +161,7 @@ fn sys_journal() -> Vec<Column<Entry>> {
         Column::new("entry_json", Ty::Text, |row: &Entry| {
             json::entry(&row.entry, &row.schema, &row.callee).into()
         })
-        .reading_values(),
+        .listing_bytes(),
         Column::new("entry_lite_json", Ty::Text, |row| {
             json::lite(&row.entry, &row.schema, &row.callee).into()
         }),

@@ -181,7 +181,8 @@ impl Slots {
             .sum();
         let values: usize = attempt.large_values.values().map(|it| it.size).sum();
         // Large values are sent piece by piece, except in the event for a function.
-        self.claim_bytes(slot, journal + state + values.min(EVENT_BYTES_MAX))
+        // The start message is a second copy of the state.
+        self.claim_bytes(slot, journal + 2 * state + values.min(EVENT_BYTES_MAX))
     }
 
     fn claim_bytes(&self, slot: OwnedSemaphorePermit, bytes: usize) -> Claim {

@@ -100,6 +100,7 @@ pub(super) async fn page(
         limit: (query.limit).map_or(LIMIT_DEFAULT, |limit| limit.get().min(LIMIT_MAX)),
     };
     let partitions = context.engine.partitions();
+    let _turn = context.value_reads.turn().await;
     let page = partitions.state_page(&service, &key, range).await?;
     let bytes_max = query.value_bytes.unwrap_or(usize::MAX);
     let entries = (page.entries.iter()).map(|(name, value)| entry(name, value, bytes_max));
@@ -127,7 +128,8 @@ pub(super) async fn value(
     State(context): State<Arc<Context>>,
     Path((service, key, name)): Path<(String, String, String)>,
 ) -> Result<Response, AdminError> {
-    let found = context.engine.state_value(&service, &key, &name).await?;
+    let read = context.engine.state_value(&service, &key, &name);
+    let found = context.value_reads.download(read).await?;
     let missing = || AdminError::PayloadNotFound(format!("state '{name}' of {service}/{key}"));
     let value = found.ok_or_else(missing)?;
     let tag = format!("\"{}\"", entry_version(name.as_bytes(), Some(&value)));
