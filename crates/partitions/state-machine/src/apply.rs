@@ -19,7 +19,6 @@ use crate::action::{Action, Reply, Trouble};
 use crate::heads::Heads;
 use crate::indexed::Indexed;
 use crate::keys::{self, Table};
-use crate::outbox::LocalMessage;
 use crate::proto::{self, command::Kind};
 use crate::record::{RecordError, decode_record};
 use crate::store::{Counting, Reads, Store, StoreError};
@@ -252,6 +251,13 @@ impl StateMachine {
             local: VecDeque::new(),
         })
     }
+}
+
+/// A message to an invocation of the same partition.
+pub(crate) struct LocalMessage {
+    pub(crate) kind: proto::message::Kind,
+    /// The value that the input of a call lacks.
+    pub(crate) shared_input: Option<Box<proto::SharedValue>>,
 }
 
 /// The application of one record.

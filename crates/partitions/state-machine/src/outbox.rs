@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::action::Action;
-use crate::apply::Transaction;
+use crate::apply::{LocalMessage, Transaction};
 use crate::keys;
 use crate::outcomes::HasOutcome as _;
 use crate::pieces::{read_value, splice_value};
@@ -66,13 +66,6 @@ pub fn whole_message(rows: &(impl Lookup + ?Sized), row: &Bytes) -> Result<Bytes
 
 fn encode(kind: Kind) -> Vec<u8> {
     proto::Message { kind: Some(kind) }.encode_to_vec()
-}
-
-/// A message to an invocation of the same partition.
-pub(crate) struct LocalMessage {
-    kind: Kind,
-    /// The value that the input of a call lacks.
-    shared_input: Option<Box<proto::SharedValue>>,
 }
 
 impl Transaction<'_> {
