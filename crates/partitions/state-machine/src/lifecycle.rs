@@ -144,18 +144,7 @@ impl Transaction<'_> {
         };
         self.identify(&id, &mut invocation);
         self.index_creation(&id);
-        let rest = RawEntry {
-            ty: MessageType::Input.code(),
-            payload: invoke.input,
-        };
-        if shared.is_some() {
-            let input = StoredEntry { rest, shared };
-            self.add_names(&id, &mut invocation, &input.outline().payload);
-            self.append_shared(&id, &mut invocation, &input, &[])?;
-        } else {
-            self.add_names(&id, &mut invocation, &rest.payload);
-            self.append(&id, &mut invocation, rest)?;
-        }
+        self.append_input(&id, &mut invocation, invoke.input, shared)?;
         invocation.command_count = 1;
         self.trace_start(&id, &invocation);
         let mut execute_at = None;
@@ -172,6 +161,25 @@ impl Transaction<'_> {
             execute_at,
             finished: None,
         }))
+    }
+
+    /// Begins the journal, and indexes the labels in the headers of the input.
+    fn append_input(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        payload: Bytes,
+        shared: Option<Box<proto::SharedValue>>,
+    ) -> Result<(), StoreError> {
+        let ty = MessageType::Input.code();
+        let rest = RawEntry { ty, payload };
+        if shared.is_none() {
+            self.add_names(id, invocation, &rest.payload);
+            return self.append(id, invocation, rest).map(drop);
+        }
+        let input = StoredEntry { rest, shared };
+        self.add_names(id, invocation, &input.outline().payload);
+        self.append_shared(id, invocation, &input, &[]).map(drop)
     }
 
     /// The caller, if it is part of a compensation.
