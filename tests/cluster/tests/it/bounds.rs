@@ -70,10 +70,10 @@ impl World {
 
     fn check_memory(&self, when: &str) {
         for node in 0..self.cluster.len() {
-            let peak = memory_mib(self.cluster.id(node).unwrap(), "VmHWM:");
+            let peak = memory_mib(self.cluster.id(node).unwrap(), "VmHWM");
             println!("{when}: node {node} has needed {peak} MiB");
             assert!(
-                peak <= MEMORY_MIB,
+                (1..=MEMORY_MIB).contains(&peak),
                 "{when}: node {node} has needed {peak} MiB"
             );
         }
