@@ -20,6 +20,7 @@ use abide_state_machine::encode_record;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{InvocationId, InvocationTarget, Lsn, Timestamp};
 use prost::Message as _;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::attempts::running::Start;
 use crate::limits::ProcessorOptions;
@@ -53,7 +54,13 @@ pub(crate) enum Callback {
     /// Answer a query again, now that this leader is confirmed.
     Read(Box<Request>, Responder),
     /// The journal of this invocation contains the effects of an attempt of this start.
-    Effects(InvocationId, Start),
+    Effects(
+        InvocationId,
+        Start,
+        /// The invoker's memory for large effects, which the command still occupies on its way through the log.
+        #[expect(dead_code, reason = "only dropped")]
+        Option<OwnedSemaphorePermit>,
+    ),
 }
 
 impl Callback {

@@ -14,6 +14,7 @@ use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, journal_event};
 use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 use bytes::Bytes;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::counts;
 use super::failures::{shorten_failure, stored_failure};
@@ -93,7 +94,7 @@ pub(crate) fn on_effects(
             state_limits: running.state_limits,
             replayed,
         };
-        propose(partition, &id, start, command)?;
+        propose(partition, &id, start, command, effects.memory)?;
         attempts.scheduler.hold(&id);
     }
     if !reads.is_empty() {
@@ -119,10 +120,12 @@ fn propose(
     id: &InvocationId,
     start: Start,
     mut command: state::AttemptEffects,
+    memory: Option<OwnedSemaphorePermit>,
 ) -> Result<(), StoreError> {
     sharing::share(partition, id, start, &mut command.effects)?;
     let is_lazy = command.effects.iter().all(lazy::is_lazy);
-    let (command, callback) = (Kind::AttemptEffects(command), Callback::Effects(*id, start));
+    let command = Kind::AttemptEffects(command);
+    let callback = Callback::Effects(*id, start, memory);
     match is_lazy {
         true => partition.proposals.propose_lazily(command, callback),
         false => partition.proposals.propose(command, callback),
@@ -249,7 +252,7 @@ fn record_retry(
     let callback = match (delay, &failure) {
         (None, None) => return,
         (None, Some(_)) => Callback::None,
-        (Some(_), _) => Callback::Effects(id, running.start),
+        (Some(_), _) => Callback::Effects(id, running.start, None),
     };
     let record = state::RecordEvent {
         id: Bytes::from(id),

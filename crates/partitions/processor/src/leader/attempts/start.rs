@@ -244,7 +244,7 @@ fn expire_state_first(
         }],
         ..Default::default()
     };
-    let callback = Callback::Effects(*id, running.start);
+    let callback = Callback::Effects(*id, running.start, None);
     (partition.proposals).propose(Kind::AttemptEffects(effects), callback);
     attempts.scheduler.hold(id);
     attempts.back_off(id, Duration::ZERO, abide_clock::now());

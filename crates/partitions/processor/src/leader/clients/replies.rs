@@ -75,7 +75,7 @@ pub(crate) fn on_applied(
                 Leadership::Confirmed,
             )?;
         }
-        (Callback::Effects(id, start), _) => {
+        (Callback::Effects(id, start, _), _) => {
             if attempts.get(&id).is_some_and(|it| it.start == start) {
                 attempts.scheduler.release(&id);
             }

@@ -41,7 +41,7 @@ impl Attempts {
                 due: deferral.due.map_or(0, |due| time.plus(wait(due)).0),
                 attempts: running.past(now, time),
             };
-            let callback = Callback::Effects(deferral.id, running.start);
+            let callback = Callback::Effects(deferral.id, running.start, None);
             proposals.propose(Kind::Defer(Box::new(defer)), callback);
         }
     }
