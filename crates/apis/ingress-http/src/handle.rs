@@ -9,7 +9,9 @@ use std::time::Instant;
 use abide_access::{Action, Denied, Sender, Target};
 use abide_listener::{BodyError, ByteBudget, ClientInfo, Reservation, read_body};
 use abide_partition_client::PartitionClient;
-use abide_partition_client::api::{AttachOutcome, Finished, NewInvocation, Outcome, RouteError};
+use abide_partition_client::api::{
+    AttachOutcome, Finished, HeldMemory, NewInvocation, Outcome, RouteError,
+};
 use abide_partition_client::instance_directory::InstanceDirectory;
 use abide_schema::Schema;
 use abide_service_protocol::{Failure, invocation_code};
@@ -469,11 +471,16 @@ impl IngressService {
         let found = self.partitions.get(id).await;
         let found = found.map_err(routing(Attempted::Read))?;
         let info = found.filter(|info| !self.schema().is_private(&info.target));
-        let info = info.ok_or(IngressError::InvocationNotFound)?;
+        let mut info = info.ok_or(IngressError::InvocationNotFound)?;
         self.allow_reading(sender, id, &info.target)?;
-        Ok(HandledRequest::completed(response::invocation_status(
-            &info,
-        )))
+        let mut memory = HeldMemory::default();
+        if let Some(Outcome::Failure(failure)) = &mut info.outcome {
+            let whole = self.partitions.whole_failure(id).await;
+            let whole = whole.map_err(routing(Attempted::Read))?;
+            (*failure, memory) = whole.ok_or(IngressError::InvocationNotFound)?;
+        }
+        let status = response::invocation_status(&info);
+        Ok(HandledRequest::completed(response::holding(status, memory)))
     }
 
     async fn complete(

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use abide_partition_client::api::{Accepted, Finished, InvocationInfo, InvocationStatus, Outcome};
+use abide_partition_client::api::{
+    Accepted, Finished, HeldMemory, InvocationInfo, InvocationStatus, Outcome,
+};
 use abide_schema::Schema;
 use abide_service_protocol::Failure;
 use abide_types::{InvocationId, Timestamp};
@@ -97,6 +99,11 @@ fn with_id(mut response: Response, id: &InvocationId) -> Response {
     response
 }
 
+/// Keeps `memory` reserved until the client has read the body.
+pub(crate) fn holding(response: Response, memory: HeldMemory) -> Response {
+    response.map(|body| Full::new(memory.attach_to(body.into_inner().unwrap_or_default())))
+}
+
 /// The result of an invocation.
 pub(crate) fn finished(id: &InvocationId, finished: Finished, schema: &Schema) -> Response {
     let Finished {
@@ -124,8 +131,7 @@ pub(crate) fn finished(id: &InvocationId, finished: Finished, schema: &Schema) -
             }
             response
         }
-        Outcome::Failure(failure) => failed(&failure)
-            .map(|body| Full::new(memory.attach_to(body.into_inner().unwrap_or_default()))),
+        Outcome::Failure(failure) => holding(failed(&failure), memory),
     };
     if let Some(expires) = expires_at.and_then(expiry) {
         response.headers_mut().insert(EXPIRES, expires);

@@ -303,8 +303,18 @@ pub struct InvocationInfo {
     pub next_retry_at: Option<Timestamp>,
     /// The last failure of an attempt: code, message, documented code.
     pub last_failure: Option<(u16, String, Option<String>)>,
-    /// How it ended.
+    /// How it ended. A large failure has only the beginning of its message, and no metadata: see
+    /// [`PartitionClient::whole_failure`](crate::PartitionClient::whole_failure).
     pub outcome: Option<Outcome>,
+}
+
+impl InvocationInfo {
+    /// Whether the message of its failure can be the beginning of a longer one.
+    pub fn may_lack_failure_text(&self) -> bool {
+        let kept = abide_state_machine::MESSAGE_BYTES_KEPT;
+        let lengths = kept - (char::MAX_LEN_UTF8 - 1)..=kept;
+        matches!(&self.outcome, Some(Outcome::Failure(it)) if lengths.contains(&it.message.len()))
+    }
 }
 
 /// Which invocations to list. Empty fields do not filter.

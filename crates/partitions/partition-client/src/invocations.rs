@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use abide_service_protocol::Failure;
 use abide_state_machine::is_forgotten;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
@@ -15,7 +16,8 @@ use prost::Message as _;
 
 use crate::PartitionClient;
 use crate::api::{
-    InvocationFilter, InvocationInfo, InvocationStatus, MayRead, OperateOutcome, RouteError,
+    AttachOutcome, HeldMemory, InvocationFilter, InvocationInfo, InvocationStatus, MayRead,
+    OperateOutcome, Outcome, RouteError,
 };
 use crate::client::unexpected;
 use crate::codec::describe;
@@ -87,6 +89,21 @@ impl PartitionClient {
             }
         }
         known
+    }
+
+    /// The failure with which an invocation has ended, and the memory that is reserved for it. `None` if it has none, or if
+    /// its result has expired.
+    pub async fn whole_failure(
+        &self,
+        id: InvocationId,
+    ) -> Result<Option<(Failure, HeldMemory)>, RouteError> {
+        let AttachOutcome::Finished(finished) = self.output(id).await? else {
+            return Ok(None);
+        };
+        Ok(match finished.outcome {
+            Outcome::Failure(failure) => Some((failure, finished.memory)),
+            Outcome::Value(_) => None,
+        })
     }
 
     /// Pins an invocation to another deployment, unless it runs or its journal has changed.

@@ -172,7 +172,7 @@ pub fn page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
 pub fn described_page_of(ranges: Vec<Range<Bytes>>) -> ScanRequest {
     ScanRequest {
         attempts: true,
-        value_bytes_max: Some(abide_state_machine::DESCRIBED_FAILURE_BYTES_MAX),
+        value_bytes_max: Some(0),
         ..page_of(ranges)
     }
 }

@@ -117,7 +117,7 @@ pub use mutations::{StateVersion, entry_version, state_version};
 pub use names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name};
 pub use object_state::{has_expired_state, last_state_use};
 pub use outbox::{value_of_message, whole_message};
-pub use outcomes::{DESCRIBED_FAILURE_BYTES_MAX, HasOutcome, StoredOutcome};
+pub use outcomes::{HasOutcome, MESSAGE_BYTES_KEPT, StoredOutcome};
 pub use pieces::{LEAF_BYTES_MAX, ValueReader};
 pub use position::OutboxPosition;
 pub use record::{RecordError, batch_bytes, encode_record};

@@ -3,12 +3,9 @@
 use prost::Message as _;
 
 use crate::apply::Transaction;
-use crate::outcomes::{HasOutcome, StoredOutcome};
+use crate::outcomes::{HasOutcome, MESSAGE_BYTES_KEPT, StoredOutcome};
 use crate::proto::{Failure, Outcome, SharedValue, outcome};
 use crate::store::StoreError;
-
-/// The bytes of a large failure's message that stay in its row. Incidents and schedules show less.
-const MESSAGE_BYTES_KEPT: usize = 2048;
 
 impl Transaction<'_> {
     /// Replaces the result of a row that the caller saves, and returns it.

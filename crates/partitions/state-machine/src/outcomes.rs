@@ -9,8 +9,8 @@ use crate::pieces::read_value;
 use crate::proto::{Failure, Invocation, Outcome, Promise, Response, SharedValue, outcome};
 use crate::store::{Lookup, StoreError};
 
-/// Lists and statuses of invocations show only the beginning of a larger failure, because they reserve no memory.
-pub const DESCRIBED_FAILURE_BYTES_MAX: u64 = 256 << 10;
+/// The bytes of a large failure's message that stay in its row, up to the last whole character. Incidents and schedules show less.
+pub const MESSAGE_BYTES_KEPT: usize = 2048;
 
 /// A result as a row has it.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -96,27 +96,6 @@ pub trait HasOutcome {
             self.put_outcome(outcome.read(rows)?.into());
         }
         Ok(())
-    }
-
-    /// Like [`Self::read_outcome`], but only for a failure of at most `bytes_max` bytes. Descriptions of invocations show no
-    /// other result.
-    ///
-    /// # Errors
-    /// A piece of the failure cannot be read.
-    fn read_failure(
-        &mut self,
-        rows: &(impl Lookup + ?Sized),
-        bytes_max: u64,
-    ) -> Result<(), StoreError> {
-        let (Some(inline), Some(shared)) = self.outcome_fields() else {
-            return Ok(());
-        };
-        match inline.outcome {
-            Some(outcome::Outcome::Failure(_)) if shared.size <= bytes_max => {
-                self.read_outcome(rows)
-            }
-            _ => Ok(()),
-        }
     }
 }
 

@@ -15,6 +15,14 @@ const digest = (bytes) => createHash("sha256").update(bytes).digest("hex");
 const takesBytes = (handler) => restate.handlers.handler({ input: binary }, handler);
 const bytesOf = (ctx, id) => ctx.attach(restate.InvocationIdParser.fromString(id), binary);
 
+const waiting = [];
+/** Resolves when `count` handlers have arrived, and from then on at once. */
+const meet = (count) =>
+  new Promise((resolve) => {
+    if (count === 0) return resolve();
+    if (waiting.push(resolve) >= count) waiting.forEach((release) => release());
+  });
+
 const values = restate.service({
   name: "Values",
   handlers: {
@@ -33,7 +41,8 @@ const values = restate.service({
       await ctx.signal("continue");
       return digests[0];
     },
-    pass: async (ctx, size) => {
+    pass: async (ctx, { size, together }) => {
+      await meet(together);
       const headers = { authorization: "secret" };
       const call = { service: "Values", method: "take", parameter: value(size), headers, outputSerde: restate.serde.json };
       const taken = await ctx.genericCall(call);
@@ -66,6 +75,14 @@ const reader = restate.object({
   options: { enableLazyState: true, inactivityTimeout: 500 },
 });
 
+const eager = restate.object({
+  name: "Eager",
+  handlers: {
+    set: async (ctx, size) => ctx.set("value", value(size), binary),
+    get: async (ctx) => digest(await ctx.get("value", binary)),
+  },
+});
+
 const report = restate.workflow({
   name: "Report",
   handlers: {
@@ -83,6 +100,6 @@ const control = restate.service({
 
 const server = http2.createServer(
   { maxSessionMemory: 4096 },
-  restate.createEndpointHandler({ services: [values, reader, report, control] }),
+  restate.createEndpointHandler({ services: [values, reader, eager, report, control] }),
 );
 server.listen(0, "127.0.0.1", () => console.log(`listening on 127.0.0.1:${server.address().port}`));

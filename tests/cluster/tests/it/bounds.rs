@@ -14,6 +14,8 @@ use crate::abide::Abide;
 const MEMORY_MIB: u64 = 512;
 /// Together, their copies of a value of 30 MB would exceed the memory.
 const READERS: usize = 20;
+/// The same for a list, which has each failure as a value and as JSON.
+const FAILURES: usize = 8;
 
 struct World {
     cluster: Cluster,
@@ -149,16 +151,8 @@ impl World {
             join_all((0..READERS).map(attach)).await,
             [(422, true); READERS]
         );
-        let path = format!("/invocations/{id}");
-        let described = self
-            .cluster
-            .ask(0, Method::GET, &path, &Value::Null)
-            .await
-            .expect_success();
-        assert_eq!(
-            described["completion_failure"].as_str().unwrap().len(),
-            "[422] ".len() + 2048
-        );
+        self.replay("failures").await;
+        self.descriptions_of_failures(&id).await;
 
         self.call("Report/today/run", json!(self.size)).await;
         self.call_many(
@@ -171,8 +165,57 @@ impl World {
         self.replay("failures and promises").await;
     }
 
+    /// Each route that describes a failed invocation shows its whole failure.
+    async fn descriptions_of_failures(&self, id: &str) {
+        let read = async |path: &str| {
+            let answer = self.cluster.ask(0, Method::GET, path, &Value::Null);
+            answer.await.expect_success()
+        };
+        let length = |it: &Value| it["completion_failure"].as_str().map(str::len);
+        let whole = Some("[422] ".len() + self.size);
+        assert_eq!(length(&read(&format!("/invocations/{id}")).await), whole);
+        let url = format!("{}/restate/status/{id}", self.cluster.ingress(0));
+        let status = self.cluster.api().request(Method::GET, &url, &[], "");
+        let status = status.await.unwrap().expect_success();
+        assert_eq!(
+            status["error"]["message"].as_str().unwrap().len(),
+            self.size
+        );
+
+        for _ in 1..FAILURES {
+            let failed = self.cluster.call(0, "Values/fail", &json!(self.size)).await;
+            assert_eq!(failed.status, 422);
+        }
+        for (path, field) in [
+            ("/invocations?service=Values", "invocations"),
+            ("/api/v1/invocations?service=Values", "invocations"),
+            ("/api/v1/invocations/summary?service=Values", "latest"),
+        ] {
+            let list = read(path).await;
+            let items = list[field].as_array().unwrap().iter();
+            let found = items.filter(|it| length(it) == whole).count();
+            assert_eq!(
+                (found, &list["complete"]),
+                (FAILURES, &json!(true)),
+                "{path}"
+            );
+        }
+    }
+
+    async fn eager_state(&mut self) {
+        for key in 0..READERS {
+            self.call(&format!("Eager/{key}/set"), json!(self.size))
+                .await;
+        }
+        self.call_many(|key| format!("Eager/{key}/get"), Value::Null, &self.digest)
+            .await;
+        self.replay("eager state").await;
+    }
+
     async fn journals_with_values(&mut self) {
-        let passed = self.call("Values/pass", json!(self.size)).await;
+        let passed = self
+            .call("Values/pass", json!({"size": self.size, "together": 0}))
+            .await;
         assert_eq!(passed, json!([self.digest, "secret"]));
         self.call("Reader/k/set", json!(self.size)).await;
         assert_eq!(self.call("Reader/k/get", json!(4)).await, self.digest);
@@ -189,15 +232,13 @@ impl World {
             join_all((0..READERS).map(download)).await,
             [self.size; READERS]
         );
-        // Whether these fit into the memory of queries depends on the size, but the node's memory must suffice in any case.
+        // Queries have an eighth of the memory, which a value of 30 MB and its copies exceed.
         for query in ["select * from sys_journal", "select * from state"] {
-            let query = json!({"query": query});
-            let answer = self.cluster.ask(0, Method::POST, "/query", &query).await;
-            assert!(
-                answer.status.is_success() || answer.text().contains("Resources exhausted"),
-                "{}",
-                answer.text()
-            );
+            let body = json!({"query": query});
+            let answer = self.cluster.ask(0, Method::POST, "/query", &body).await;
+            let is_refused = !answer.status.is_success();
+            assert_eq!(is_refused, self.size == 30_000_000, "{query}");
+            assert!(!is_refused || answer.text().contains("Resources exhausted"));
         }
 
         let input = json!({"size": self.size, "count": READERS});
@@ -234,10 +275,11 @@ impl World {
         self.replay("journals with values").await;
     }
 
-    /// Most of the calls wait in the outboxes for other partitions.
+    /// The handlers make their calls at the same moment. Most of the calls wait in the outboxes for other partitions.
     async fn large_calls(&mut self) {
         let expected = json!([self.digest, "secret"]);
-        self.call_many(|_| "Values/pass".to_owned(), json!(self.size), &expected)
+        let input = json!({"size": self.size, "together": READERS});
+        self.call_many(|_| "Values/pass".to_owned(), input, &expected)
             .await;
         self.replay("large calls").await;
     }
@@ -275,6 +317,7 @@ async fn values_of_several_pieces_reach_their_readers_on_three_nodes() {
     world.failures_and_promises().await;
     world.journals_with_values().await;
     world.large_calls().await;
+    world.eager_state().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -288,6 +331,11 @@ async fn within_its_memory_a_node_handles_values_of_30_mb() {
 #[tokio::test(flavor = "multi_thread")]
 async fn within_its_memory_a_node_handles_many_calls_of_30_mb() {
     World::start(1, 30_000_000).await.large_calls().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn within_its_memory_a_node_handles_many_states_of_30_mb() {
+    World::start(1, 30_000_000).await.eager_state().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,13 +17,14 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, patch, post};
 use futures::StreamExt as _;
-use http::StatusCode;
+use http::{StatusCode, header};
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::cancel_order::callers_first;
 use super::invocation_bodies::InvocationBody;
+use super::large_failures::LargeFailures;
 use super::table::RouteTable;
 use crate::authorize::{Readable, allow_invocation};
 use crate::context::Context;
@@ -132,16 +133,15 @@ async fn list(
         limit: limit + 1,
     };
     let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
-    let found = context.engine.list(filter, &may_read).await?;
+    let mut found = context.engine.list(filter, &may_read).await?;
+    let complete = found.len() <= limit;
+    found.truncate(limit);
+    let large = LargeFailures::of(&found);
     let response = ListInvocationsResponse {
-        complete: found.len() <= limit,
-        invocations: found
-            .into_iter()
-            .take(limit)
-            .map(InvocationBody::from)
-            .collect(),
+        complete,
+        invocations: found.into_iter().map(InvocationBody::from).collect(),
     };
-    Ok(Json(response).into_response())
+    Ok(large.respond(context, response, "invocations"))
 }
 
 pub(super) fn parse_status(text: &str) -> Result<InvocationStatus, AdminError> {
@@ -173,8 +173,16 @@ async fn get_one(
 ) -> Result<Response, AdminError> {
     let id = parse_id(&id)?;
     let info = context.engine.get(id).await?;
-    let info = info.ok_or(AdminError::InvocationNotFound(id))?;
-    Ok(Json(InvocationBody::from(info)).into_response())
+    let mut info = info.ok_or(AdminError::InvocationNotFound(id))?;
+    if !info.may_lack_failure_text() {
+        return Ok(Json(InvocationBody::from(info)).into_response());
+    }
+    let whole = context.engine.partitions().whole_failure(id).await?;
+    let (failure, memory) = whole.ok_or(AdminError::InvocationNotFound(id))?;
+    info.outcome = Some(failure.into());
+    let body = serde_json::to_vec(&InvocationBody::from(info)).expect("the body is valid JSON");
+    let headers = [(header::CONTENT_TYPE, "application/json")];
+    Ok((headers, memory.attach_to(body.into())).into_response())
 }
 
 pub(super) fn parse_id(id: &str) -> Result<InvocationId, AdminError> {

@@ -16,6 +16,7 @@ mod invocation_bodies;
 pub(crate) mod invocation_events;
 pub(crate) mod invocations;
 pub(crate) mod kafka_clusters;
+mod large_failures;
 mod limit_bodies;
 pub(crate) mod limits;
 pub(crate) mod object_state;

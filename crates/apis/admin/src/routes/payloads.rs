@@ -86,7 +86,7 @@ async fn state(
     State(context): State<Arc<Context>>,
     Path((service, key)): Path<(String, String)>,
 ) -> Result<Response, AdminError> {
-    let _turn = context.value_reads.turn().await;
+    let _permit = context.value_reads.permit().await;
     let state = context.engine.state(&service, &key).await?;
     let entries = state.entries.into_iter();
     let body = StateSummary {

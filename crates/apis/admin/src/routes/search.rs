@@ -10,18 +10,20 @@ use abide_inspection::search::{Search, StatusFilter, search_newest, search_page}
 use abide_partition_client::Stored;
 use abide_partition_client::api::InvocationInfo;
 use axum::extract::State;
+use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::invocations::parse_status;
+use super::large_failures::LargeFailures;
 use super::summary::summarized;
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, ServerError};
-use crate::request::{Json, Query};
+use crate::request::Query;
 
 const LIMIT_DEFAULT: usize = 50;
 const LIMIT_MAX: usize = 1000;
@@ -86,7 +88,7 @@ async fn search(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
     Query(query): Query<SearchQuery>,
-) -> Result<Json<InvocationSearch>, AdminError> {
+) -> Result<Response, AdminError> {
     // An empty filter is not dropped: a script with an unset variable must not act on all invocations.
     let search = Search {
         name: query.q,
@@ -103,23 +105,24 @@ async fn search(
     );
     let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target);
     let partitions = context.engine.partitions();
-    if query.order == Order::Id || after.is_some() {
+    let (page, count, next) = if query.order == Order::Id || after.is_some() {
         let page = search_page(partitions, &search, &may_read, after, limit).await?;
-        return Ok(Json(InvocationSearch {
-            next: (page.last().filter(|_| page.len() == limit))
-                .map(|last| last.info.id.to_string()),
-            invocations: page.into_iter().map(found).collect(),
-            count: None,
-            complete: true,
-        }));
-    }
-    let newest = search_newest(partitions, &search, &may_read, limit).await?;
-    Ok(Json(InvocationSearch {
-        invocations: newest.found.into_values().rev().map(found).collect(),
-        count: Some(newest.count),
+        let last = page.last().filter(|_| page.len() == limit);
+        let next = last.map(|last| last.info.id.to_string());
+        (page, None, next)
+    } else {
+        let newest = search_newest(partitions, &search, &may_read, limit).await?;
+        let page = newest.found.into_values().rev().collect();
+        (page, Some(newest.count), None)
+    };
+    let large = LargeFailures::of(page.iter().map(|stored| &stored.info));
+    let body = InvocationSearch {
+        invocations: page.into_iter().map(found).collect(),
+        count,
         complete: true,
-        next: None,
-    }))
+        next,
+    };
+    Ok(large.respond(context, body, "invocations"))
 }
 
 fn status(text: &str) -> Result<StatusFilter, AdminError> {

@@ -9,14 +9,15 @@ use abide_admin_types::invocations::{
 use abide_partition_client::api::{InvocationInfo, Outcome};
 use abide_partition_client::summary::{Listed, Summary, SummaryFilter};
 use abide_types::{InvocationId, Timestamp};
-use axum::Json;
 use axum::extract::State;
+use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::bodies::time_of;
 use super::invocations::parse_status;
+use super::large_failures::LargeFailures;
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
@@ -82,7 +83,7 @@ async fn summary(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
     Query(query): Query<SummaryQuery>,
-) -> Result<Json<InvocationSummary>, AdminError> {
+) -> Result<Response, AdminError> {
     let filter = SummaryFilter {
         service: query.service.filter(|service| !service.is_empty()),
         status: (query.status.as_deref())
@@ -107,12 +108,14 @@ async fn summary(
         status: count.status.name().to_owned(),
         count: count.count,
     });
-    Ok(Json(InvocationSummary {
+    let large = LargeFailures::of(&summary.latest);
+    let body = InvocationSummary {
         counts: counts.collect(),
         latest: summary.latest.into_iter().map(summarized).collect(),
         complete: summary.complete,
         next: summary.next.map(show_position),
-    }))
+    };
+    Ok(large.respond(context, body, "latest"))
 }
 
 /// Summarizes only the services that the sender may read. Invocations are not counted by handler or scope.

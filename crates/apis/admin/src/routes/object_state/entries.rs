@@ -100,7 +100,7 @@ pub(super) async fn page(
         limit: (query.limit).map_or(LIMIT_DEFAULT, |limit| limit.get().min(LIMIT_MAX)),
     };
     let partitions = context.engine.partitions();
-    let _turn = context.value_reads.turn().await;
+    let _permit = context.value_reads.permit().await;
     let page = partitions.state_page(&service, &key, range).await?;
     let bytes_max = query.value_bytes.unwrap_or(usize::MAX);
     let entries = (page.entries.iter()).map(|(name, value)| entry(name, value, bytes_max));

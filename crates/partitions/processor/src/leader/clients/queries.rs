@@ -9,9 +9,7 @@ use abide_partition_client::describe_attempted;
 use abide_partition_client::protocol::{Request, Response};
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
-use abide_state_machine::{
-    DESCRIBED_FAILURE_BYTES_MAX, HasOutcome as _, StoreError, expires_at, is_forgotten,
-};
+use abide_state_machine::{HasOutcome as _, StoreError, expires_at, is_forgotten};
 use abide_types::{InvocationId, InvocationTarget};
 
 use super::results::Answer;
@@ -63,12 +61,9 @@ pub(crate) fn answer(
             }
         }
         Request::Get(id) => match read_invocation(partition.store, id)? {
-            Some(mut row) if !is_forgotten(&row, expiry) => {
-                row.read_failure(partition.store, DESCRIBED_FAILURE_BYTES_MAX)?;
-                Some(Response::Infos(vec![describe(
-                    partition, attempts, *id, &row,
-                )]))
-            }
+            Some(row) if !is_forgotten(&row, expiry) => Some(Response::Infos(vec![describe(
+                partition, attempts, *id, &row,
+            )])),
             _ => confirmed.then_some(Response::NotFound),
         },
         _ => Some(Response::NotLeader),
