@@ -21,6 +21,7 @@ use datafusion::execution::memory_pool::GreedyMemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::SessionConfig;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
@@ -28,12 +29,14 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use futures::StreamExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::bounds::BoundedValues;
 use crate::error::QueryError;
 use crate::functions;
 use crate::indexes;
+use crate::joins;
 use crate::output::{Answer, Encoder, Format};
 use crate::source::Sources;
 use crate::tables;
@@ -123,6 +126,7 @@ impl QueryEngine {
         check_size(&text)?;
         let threads = self.threads.responsive().await?;
         let (sender, mut pieces) = mpsc::channel(BATCHES_BUFFERED);
+        let ended = CancellationToken::new();
         let task = threads.spawn(
             QueryTask {
                 all_partitions: (visible.needs_everything().is_ok())
@@ -131,6 +135,7 @@ impl QueryEngine {
                 text,
                 format,
                 sender: sender.clone(),
+                ended: ended.clone(),
                 _permit: permit,
             }
             .run(),
@@ -138,6 +143,7 @@ impl QueryEngine {
         // Not on the threads of the queries: their timers are late while they compute.
         tokio::spawn(supervise(
             AbortOnDropHandle::new(task),
+            ended.drop_guard(),
             self.options.timeout,
             sender,
         ));
@@ -203,6 +209,8 @@ struct QueryTask {
     text: String,
     format: Format,
     sender: mpsc::Sender<Result<Bytes, QueryError>>,
+    /// Cancelled when the client has left, or the time is over.
+    ended: CancellationToken,
     /// Released when the query has stopped, which can be later than its timeout.
     _permit: OwnedSemaphorePermit,
 }
@@ -215,7 +223,9 @@ impl QueryTask {
             plan = indexes::narrow_to_ends(plan, partitions).await?;
         }
         let frame = context.execute_logical_plan(plan).await?;
-        let mut batches = frame.execute_stream().await?;
+        let task = Arc::new(frame.task_ctx());
+        let plan = joins::stoppable(frame.create_physical_plan().await?, &self.ended)?;
+        let mut batches = execute_stream(plan, task)?;
         let mut encoder = Encoder::new(self.format, &batches.schema()).map_err(cannot_encode)?;
         while let Some(batch) = batches.next().await {
             let piece = encoder.write(&batch?).map_err(cannot_encode)?;
@@ -233,6 +243,7 @@ impl QueryTask {
 /// Stops the query when it exceeds the timeout or the client disconnects, and reports its failure to the client.
 async fn supervise(
     task: AbortOnDropHandle<Result<(), QueryError>>,
+    _end: DropGuard,
     timeout: Duration,
     sender: mpsc::Sender<Result<Bytes, QueryError>>,
 ) {

@@ -16,6 +16,7 @@ mod error;
 mod functions;
 mod guard;
 mod indexes;
+mod joins;
 mod json;
 mod lookup;
 mod output;

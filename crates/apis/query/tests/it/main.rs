@@ -482,6 +482,34 @@ async fn no_operator_or_function_takes_long_for_one_batch() {
     assert_eq!(found.await, 5);
 }
 
+/// Each join would compute for minutes.
+#[tokio::test]
+async fn a_join_ends_with_its_client() {
+    let options = QueryOptions {
+        concurrent_max: 1,
+        ..QueryOptions::default()
+    };
+    let sql = sql_with(rows(), options);
+    for condition in [
+        "a.value + b.value = 0",
+        "a.value % 1 = b.value % 1 and a.value + b.value = 0",
+        "true",
+    ] {
+        let text = format!(
+            "select sum(a.value * b.value) from generate_series(1, 300000) a, generate_series(1, 300000) b where {condition}"
+        );
+        let answer = tokio::time::timeout(Duration::from_secs(1), sql.ask(&text)).await;
+        assert!(answer.is_err(), "{condition}: {answer:?}");
+        let next = async {
+            while let Err(QueryError::Overloaded(_)) = sql.ask("select 1").await {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let ended = tokio::time::timeout(Duration::from_secs(10), next).await;
+        assert!(ended.is_ok(), "{condition}");
+    }
+}
+
 #[tokio::test]
 async fn limits_on_time_concurrency_and_memory_are_enforced() {
     let slow = rows();
