@@ -5,7 +5,8 @@ use std::sync::Arc;
 use abide_access::AccessControl;
 use abide_invoker::Invoker;
 use abide_listener::{
-    BodyError, ByteBudget, ClientInfo, Closing, Connection, HttpServer, Limits, Listen, read_body,
+    BodyError, ByteBudget, ClientInfo, Closing, Connection, HttpServer, Limits, Listen, Parties,
+    read_body,
 };
 use abide_metadata::Metadata;
 use abide_partition_client::PartitionClient as Partitions;
@@ -259,12 +260,11 @@ async fn receive_body(
         true => context.options.state_value_bytes_max,
         false => BODY_BYTES_MAX,
     };
-    match read_body(body, bytes_max, &context.budget).await {
+    match read_body(body, bytes_max, &context.budget, || Parties::only("admin")).await {
         Ok((body, _memory)) => {
             let request = Request::from_parts(parts, Body::from(body));
             next.run(request).await
         }
-        Err(BodyError::NoMemory(_)) => AdminError::TooManyRequests.into_response(),
         Err(BodyError::TooLong) => AdminError::BodyTooLong(bytes_max).into_response(),
         Err(BodyError::Stalled) => AdminError::BodyStalled.into_response(),
         Err(error @ BodyError::Broken(_)) => AdminError::Body(error.to_string()).into_response(),

@@ -198,6 +198,14 @@ impl IngressError {
         }
     }
 
+    /// Whether a party of the request holds too much of the ingress.
+    pub(crate) fn is_lack_of_room(&self) -> bool {
+        matches!(
+            self,
+            Self::TooManyConnections | Self::Overloaded(Refusal::Room)
+        )
+    }
+
     /// The value of `retry-after` in seconds, if a retry can succeed.
     pub(crate) fn retry_after(&self) -> Option<u32> {
         match self {

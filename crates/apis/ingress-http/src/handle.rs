@@ -7,22 +7,25 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use abide_access::{Action, Denied, Sender, Target};
-use abide_listener::{BodyError, ByteBudget, ClientInfo, Reservation, read_body};
-use abide_partition_client::PartitionClient;
+use abide_listener::{
+    BodyError, ByteBudget, ClientInfo, Parties, Reservation, discard_body, read_body,
+};
 use abide_partition_client::api::{
     AttachOutcome, Finished, HeldMemory, NewInvocation, Outcome, RouteError,
 };
 use abide_partition_client::instance_directory::InstanceDirectory;
+use abide_partition_client::{PartitionClient, Refusal};
 use abide_schema::Schema;
 use abide_service_protocol::{Failure, invocation_code};
 use abide_types::{AwakeableId, Feature, InvocationId, InvocationTarget, Timestamp, with_mark};
 use bytes::Bytes;
 use http::request::Parts;
-use http::{Method, Request, header};
+use http::{HeaderValue, Method, Request, Version, header};
 use hyper::body::Incoming;
 use metrics::Gauge;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
+use crate::admission::{Admission, Kind, Place, parties_of, parties_of_id};
 use crate::demand::Demand;
 use crate::error::{Attempted, IngressError};
 use crate::grants::Grants;
@@ -50,6 +53,7 @@ pub(crate) struct IngressService {
     /// One permit per concurrent request; `None` means no limit.
     permits: Option<Semaphore>,
     rate: RateLimiter,
+    admission: Admission,
     pub(crate) budget: ByteBudget,
 }
 
@@ -96,6 +100,10 @@ impl IngressService {
             turns: Turns::new(partitions.leaders(), partitions.partition_count(), width),
             demand: Demand::new(partitions.fabric()),
             rate: RateLimiter::new(options.rate),
+            admission: Admission::new(
+                options.connections.connections.clone(),
+                options.waiting_streams_max,
+            ),
             options,
             metrics: Metrics::new(),
             instances: InstanceDirectory::new(partitions.clone()),
@@ -143,7 +151,13 @@ impl IngressService {
             Ok(HandledRequest { response, outcome }) => (response, outcome),
             Err(error) => {
                 tracing::debug!(path = parts.uri.path(), %error, "request rejected");
-                (response::error(&error), RequestOutcome::of_error(&error))
+                let mut response = response::error(&error);
+                if error.is_lack_of_room() && parts.version < Version::HTTP_2 {
+                    // An idle connection would take the place of another client's.
+                    let close = HeaderValue::from_static("close");
+                    response.headers_mut().insert(header::CONNECTION, close);
+                }
+                (response, RequestOutcome::of_error(&error))
             }
         };
         series.record(outcome, start);
@@ -249,13 +263,53 @@ impl IngressService {
         sender: &Sender,
         series: &mut Arc<Series>,
     ) -> Result<HandledRequest, IngressError> {
-        match self.execute(parts, &mut body, sender, series).await {
-            Err(IngressError::Resolve(_)) => {
-                self.status.refresh_schema().await;
-                Box::pin(self.execute(parts, &mut body, sender, series)).await
-            }
-            executed => executed,
+        let mut executed = self.execute(parts, &mut body, sender, series).await;
+        if let Err(IngressError::Resolve(_)) = executed {
+            self.status.refresh_schema().await;
+            executed = Box::pin(self.execute(parts, &mut body, sender, series)).await;
         }
+        if executed.as_ref().is_err_and(IngressError::is_lack_of_room) {
+            self.admission.note_refusal();
+            // After the response, so that a slow body does not keep its connection in use.
+            tokio::spawn(discard_body(body));
+        }
+        executed
+    }
+
+    /// Finds a place for a request that creates no invocation, or does not wait for it.
+    fn place(
+        &self,
+        parts: &Parts,
+        kind: Kind,
+        parties: impl FnOnce(Kind) -> Parties,
+    ) -> Result<Place<'_>, IngressError> {
+        let place = self.admission.enter(parts, kind, parties);
+        place.ok_or(IngressError::TooManyConnections)
+    }
+
+    /// Finds a place for a call or send.
+    async fn place_for(
+        &self,
+        parts: &Parts,
+        callee: &Callee<'_>,
+    ) -> Result<Place<'_>, IngressError> {
+        let parties = |kind| parties_of(callee, kind);
+        if callee.mode == Mode::Send {
+            return self.place(parts, Kind::Brief, parties);
+        }
+        if let Some(place) = self.admission.enter(parts, Kind::Call, parties) {
+            return Ok(place);
+        }
+        // The client of an accepted call must not hear that it was refused.
+        if let Some(id) = callee.chosen_id(self.partitions.service_keys()) {
+            let place = self.place(parts, Kind::Attach, parties)?;
+            let found = Box::pin(self.partitions.get(id)).await;
+            if found.map_err(routing(Attempted::Invoke))?.is_some() {
+                return Ok(place);
+            }
+        }
+        self.metrics.refused_for_room.increment(1);
+        Err(IngressError::Overloaded(Refusal::Room))
     }
 
     async fn execute(
@@ -277,7 +331,8 @@ impl IngressService {
                 grants.allow(&Target::Handler(callee.target()))?;
                 *series = self.metrics.of(&callee.handler.service, callee.mode);
                 let mode = callee.mode;
-                let (body, memory) = self.read(body).await?;
+                let _place = self.place_for(parts, &callee).await?;
+                let (body, memory) = self.read(body, || parties_of(&callee, Kind::Brief)).await?;
                 let invoking = {
                     let invocation = self.new_invocation(callee, parts, body, sender)?;
                     Box::pin(self.invoke(mode, invocation, memory))
@@ -293,22 +348,22 @@ impl IngressService {
                 named,
             } => {
                 drop(schema);
-                Box::pin(self.get(sender, read_mode, id, named)).await
+                Box::pin(self.get(parts, sender, read_mode, id, named)).await
             }
             Operation::GetByBody(read_mode) => {
                 drop(schema);
-                let (body, _memory) = self.read(body).await?;
+                let (body, _memory) = self.read_other(parts, body).await?;
                 let (id, named) = plan::invocation_in_body(&body, keys)?;
-                Box::pin(self.get(sender, read_mode, id, named)).await
+                Box::pin(self.get(parts, sender, read_mode, id, named)).await
             }
             Operation::LookUp => {
-                let (body, _memory) = self.read(body).await?;
+                let (body, _memory) = self.read_other(parts, body).await?;
                 let (id, _) = plan::invocation_in_body(&body, keys)?;
                 Ok(HandledRequest::completed(response::lookup_result(&id)))
             }
             Operation::Awakeable { id, resolve } => {
                 drop(schema);
-                let (body, _memory) = self.read(body).await?;
+                let (body, _memory) = self.read_other(parts, body).await?;
                 Box::pin(self.complete(sender, id, resolve, body)).await
             }
             Operation::Health => {
@@ -375,18 +430,31 @@ impl IngressService {
             }
             return registry.subscribe(parts, service);
         }
-        let (body, _memory) = self.read(body).await?;
+        let (body, _memory) = self.read_other(parts, body).await?;
         registry.serve(&parts.method, route, &body).await
     }
 
-    async fn read(&self, body: &mut Incoming) -> Result<(Bytes, Reservation), IngressError> {
+    /// Reads the body of a request that is no call or send. All of these are one party.
+    async fn read_other(
+        &self,
+        parts: &Parts,
+        body: &mut Incoming,
+    ) -> Result<(Bytes, Reservation), IngressError> {
+        let _place = self.place(parts, Kind::Brief, |_| Parties::only("other"))?;
+        self.read(body, || Parties::only("other")).await
+    }
+
+    async fn read(
+        &self,
+        body: &mut Incoming,
+        parties: impl Fn() -> Parties,
+    ) -> Result<(Bytes, Reservation), IngressError> {
         let bytes_max = self.options.request_bytes_max;
-        let read = read_body(body, bytes_max, &self.budget).await;
+        let read = read_body(body, bytes_max, &self.budget, parties).await;
         read.map_err(|error| match error {
             BodyError::TooLong => IngressError::BodyTooLong,
             BodyError::Stalled => IngressError::BodyStalled,
             BodyError::Broken(reason) => IngressError::BodyBroken(reason),
-            BodyError::NoMemory(_) => IngressError::TooManyRequests,
         })
     }
 
@@ -430,11 +498,17 @@ impl IngressService {
 
     async fn get(
         &self,
+        parts: &Parts,
         sender: &Sender,
         read_mode: ReadMode,
         id: InvocationId,
         named: Option<NamedHandler>,
     ) -> Result<HandledRequest, IngressError> {
+        let kind = match read_mode {
+            ReadMode::Attach => Kind::Attach,
+            ReadMode::Output | ReadMode::Status => Kind::Brief,
+        };
+        let _place = self.place(parts, kind, |kind| parties_of_id(id, kind))?;
         self.allow_selecting(sender, id, named).await?;
         let attached = match read_mode {
             ReadMode::Attach => self.partitions.attach(id).await,

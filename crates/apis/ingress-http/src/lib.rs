@@ -9,6 +9,7 @@
 //!
 //! [`PartitionClient`]: abide_partition_client::PartitionClient
 
+mod admission;
 mod cors;
 mod demand;
 mod error;

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
+use abide_partition_client::Refusal;
 use metrics::{Counter, Gauge, Histogram};
 
 use crate::error::IngressError;
@@ -92,6 +93,7 @@ pub(crate) struct Metrics {
     services: RwLock<HashMap<String, ServiceSeries>>,
     pub(crate) unknown: Arc<Series>,
     pub(crate) in_progress: Gauge,
+    pub(crate) refused_for_room: Counter,
     pub(crate) connections_created: Counter,
     pub(crate) connections_dropped: Counter,
     pub(crate) connections_broken: Counter,
@@ -103,6 +105,7 @@ impl Metrics {
             services: RwLock::default(),
             unknown: Arc::new(Series::new(UNKNOWN, UNKNOWN)),
             in_progress: metrics::gauge!("abide_ingress_requests_in_progress"),
+            refused_for_room: metrics::counter!("abide_calls_refused_total", "reason" => Refusal::Room.name()),
             connections_created: metrics::counter!(CONNECTIONS_CREATED, "status" => "success"),
             connections_dropped: metrics::counter!(CONNECTIONS_DROPPED, "status" => "success"),
             connections_broken: metrics::counter!(CONNECTIONS_DROPPED, "status" => "incomplete"),

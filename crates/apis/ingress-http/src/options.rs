@@ -24,6 +24,8 @@ pub struct IngressOptions {
     /// Maximum number of concurrent streams per HTTP/2 connection. `None` uses the default of the
     /// library.
     pub http2_streams_max: Option<NonZeroU32>,
+    /// Maximum number of calls and attachments that share their HTTP/2 connection with others.
+    pub waiting_streams_max: usize,
     /// The number of partitions of each node that receive calls without a key at the same time.
     pub turn_width: NonZeroUsize,
     /// Websites whose scripts can use the ingress. Empty means all.
@@ -49,6 +51,7 @@ impl Default for IngressOptions {
             concurrent_requests_max: None,
             rate: RateOptions::default(),
             http2_streams_max: None,
+            waiting_streams_max: 65_536,
             turn_width: NonZeroUsize::MIN,
             allowed_origins: Vec::new(),
             access: Arc::new(AccessControl::new(Mode::Off)),

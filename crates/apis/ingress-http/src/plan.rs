@@ -64,13 +64,21 @@ pub(crate) struct Callee<'a> {
     pub(crate) key: Option<String>,
     pub(crate) mode: Mode,
     idempotency_key: Option<String>,
-    scope: Option<String>,
+    pub(crate) scope: Option<String>,
 }
 
 impl Callee<'_> {
     /// Whether only the generated idempotency key determines the partition.
     pub(crate) fn has_any_partition(&self) -> bool {
         self.key.is_none() && self.idempotency_key.is_none() && self.scope.is_none()
+    }
+
+    /// The id of the invocation, if the client has chosen it with an idempotency key or a workflow key.
+    pub(crate) fn chosen_id(&self, keys: ServiceKeys) -> Option<InvocationId> {
+        let key = self.idempotency_key.as_deref();
+        let is_chosen = key.is_some() || self.handler.handler_kind == HandlerKind::Workflow;
+        let target = || self.handler.target(self.key.clone());
+        is_chosen.then(|| target().id(keys, self.scope.as_deref(), key, 0))
     }
 
     /// The target as grants name it.

@@ -1,125 +1,156 @@
-//! Limits the memory for request bodies. Start at [`ByteBudget`].
+//! Limits the memory for request bodies. A body that finds none waits, and is never refused. Start at [`ByteBudget`].
 
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+use crate::room::{Parties, Room, Share};
 
 /// The unit of reservations.
 const PAGE_BYTES: usize = 4 << 10;
 /// Bodies up to this size need no reservation. They are most bodies, and the limits of connections
 /// and streams are sufficient for them.
 const FREE_BYTES: usize = 64 << 10;
-/// How long a request waits for memory.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The memory for request bodies stayed in use.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("too many large requests at once")]
-pub struct BudgetError;
-
-/// Memory that all requests of a node share. Cheap to clone.
+/// Memory that all requests of a node share, as a [`Room`]. Cheap to clone.
 ///
-/// Requests reserve memory while their bodies arrive. Several of them could each hold a part and wait
+/// A body of unknown length reserves memory while it arrives. Several of them could each hold a part and wait
 /// for the rest forever. Therefore one request at a time may exceed the budget, so that it completes.
 #[derive(Debug, Clone)]
 pub struct ByteBudget {
     pages: Arc<Semaphore>,
-    /// The permit to exceed the budget.
+    room: Room,
+    freed: Arc<Notify>,
+    /// The permit to exceed the budget. Requests get it in the order in which they have begun to wait.
     excess: Arc<Semaphore>,
-    wait_timeout: Duration,
 }
 
 impl ByteBudget {
     /// Creates a budget of `bytes`.
     pub fn new(bytes: usize) -> Self {
-        Self::with_timeout(bytes, WAIT_TIMEOUT)
-    }
-
-    pub(crate) fn with_timeout(bytes: usize, wait_timeout: Duration) -> Self {
         let pages = (bytes / PAGE_BYTES).min(Semaphore::MAX_PERMITS);
         Self {
             pages: Arc::new(Semaphore::new(pages)),
+            room: Room::new(pages),
+            freed: Arc::default(),
             excess: Arc::new(Semaphore::new(1)),
-            wait_timeout,
         }
     }
-}
 
-impl ByteBudget {
     /// Reserves memory for `bytes`, or nothing if they are few.
-    pub(crate) async fn reserve(&self, bytes: usize) -> Result<Reservation, BudgetError> {
+    pub(crate) async fn reserve(&self, bytes: usize, parties: Parties) -> Reservation {
         let mut reservation = Reservation::default();
-        reservation.grow_to(self, bytes).await?;
-        Ok(reservation)
+        if FREE_BYTES < bytes {
+            reservation.grow_to(self, bytes, parties).await;
+        }
+        reservation
+    }
+
+    fn try_take(&self, pages: usize, parties: Parties) -> Option<(OwnedSemaphorePermit, Share)> {
+        let permit = Arc::clone(&self.pages).try_acquire_many_owned(pages.try_into().ok()?);
+        let (permit, free) = (permit.ok()?, self.pages.available_permits());
+        Some((permit, self.room.enter(pages, free, || parties)?))
     }
 }
 
 /// Reserved memory, freed when dropped.
 #[derive(Debug, Default)]
-pub struct Reservation {
-    pages: Option<OwnedSemaphorePermit>,
+pub struct Reservation(Option<Box<Reserved>>);
+
+#[derive(Debug)]
+struct Reserved {
+    parts: Vec<(OwnedSemaphorePermit, Share)>,
     excess: Option<OwnedSemaphorePermit>,
+    freed: Arc<Notify>,
 }
 
 impl Reservation {
     /// Whether no memory is reserved. Small bodies need none.
     pub fn is_empty(&self) -> bool {
-        self.pages.is_none() && self.excess.is_none()
+        self.0.is_none()
     }
 
-    /// Reserves memory for a body of `bytes`, in addition to what is reserved already.
-    pub(crate) async fn grow_to(
-        &mut self,
-        budget: &ByteBudget,
-        bytes: usize,
-    ) -> Result<(), BudgetError> {
-        let reserved = (self.pages.as_ref()).map_or(0, OwnedSemaphorePermit::num_permits);
-        if bytes <= FREE_BYTES || bytes <= reserved * PAGE_BYTES || self.excess.is_some() {
-            return Ok(());
-        }
-        let try_for = |bytes: usize| {
-            let pages = bytes.div_ceil(PAGE_BYTES) - reserved;
-            let pages = u32::try_from(pages).unwrap_or(u32::MAX);
-            Arc::clone(&budget.pages).try_acquire_many_owned(pages)
-        };
-        // More than needed now, so that a long body takes few steps.
-        match try_for(bytes + bytes / 2).or_else(|_| try_for(bytes)) {
-            Ok(permit) => match &mut self.pages {
-                Some(pages) => pages.merge(permit),
-                None => self.pages = Some(permit),
-            },
-            Err(_) => {
-                let excess = Arc::clone(&budget.excess).acquire_owned();
-                let excess = timeout(budget.wait_timeout, excess).await;
-                self.excess = excess.map_err(|_| BudgetError)?.ok();
+    /// Whether a body can grow to `bytes` without more memory.
+    pub(crate) fn covers(&self, bytes: usize) -> bool {
+        let suffices = |it: &Reserved| it.excess.is_some() || bytes <= it.pages() * PAGE_BYTES;
+        bytes <= FREE_BYTES || self.0.as_deref().is_some_and(suffices)
+    }
+
+    /// Waits for the memory that a body of `bytes` needs in addition to what is reserved.
+    pub(crate) async fn grow_to(&mut self, budget: &ByteBudget, bytes: usize, parties: Parties) {
+        let reserved = self.0.get_or_insert_with(|| {
+            Box::new(Reserved {
+                parts: Vec::new(),
+                excess: None,
+                freed: budget.freed.clone(),
+            })
+        });
+        let missing = bytes.div_ceil(PAGE_BYTES) - reserved.pages();
+        let mut excess = pin!(Arc::clone(&budget.excess).acquire_owned());
+        loop {
+            let freed = budget.freed.notified();
+            if let Some(part) = budget.try_take(missing, parties) {
+                return reserved.parts.push(part);
+            }
+            tokio::select! {
+                biased;
+                // The semaphore is never closed.
+                permit = &mut excess => return reserved.excess = permit.ok(),
+                () = freed => {}
             }
         }
-        Ok(())
+    }
+}
+
+impl Reserved {
+    fn pages(&self) -> usize {
+        self.parts.iter().map(|(it, _)| it.num_permits()).sum()
+    }
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        if self.parts.drain(..).count() != 0 {
+            self.freed.notify_waiters();
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "tests")]
+    use futures::FutureExt as _;
 
     use super::*;
 
     const MIB: usize = 1 << 20;
 
-    #[tokio::test]
-    async fn one_body_at_a_time_may_exceed_the_budget() {
-        let budget = ByteBudget::with_timeout(MIB, Duration::ZERO);
-        let mut first = Reservation::default();
-        let mut second = Reservation::default();
-        first.grow_to(&budget, FREE_BYTES).await.unwrap();
-        assert!(first.is_empty());
-        first.grow_to(&budget, MIB / 4).await.unwrap();
-        second.grow_to(&budget, MIB / 4).await.unwrap();
-        first.grow_to(&budget, 4 * MIB).await.unwrap();
-        assert_eq!(second.grow_to(&budget, 4 * MIB).await, Err(BudgetError));
+    #[test]
+    fn one_body_at_a_time_may_exceed_the_budget() {
+        let budget = ByteBudget::new(MIB);
+        let large = || budget.reserve(4 * MIB, Parties::only("a"));
+        let (first, mut second) = (large().now_or_never(), pin!(large()));
+        assert!(first.is_some() && second.as_mut().now_or_never().is_none());
+        let small = budget
+            .reserve(FREE_BYTES, Parties::only("a"))
+            .now_or_never();
+        assert!(small.is_some_and(|it| it.is_empty()));
         drop(first);
-        second.grow_to(&budget, 4 * MIB).await.unwrap();
+        assert!(second.now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_party_leaves_memory_for_others_and_continues_when_its_own_is_free() {
+        let budget = ByteBudget::new(10 * MIB);
+        let reserve = |party| budget.reserve(MIB, Parties::only(party));
+        let mut held = Vec::from_iter(std::iter::from_fn(|| reserve("a").now_or_never()));
+        // Four fifths, and the one that exceeds the budget.
+        assert_eq!(held.len(), 9);
+        let mut waiting = pin!(reserve("a"));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        assert!(reserve("b").now_or_never().is_some());
+        assert!(waiting.as_mut().now_or_never().is_none());
+        held.remove(0);
+        assert!(waiting.now_or_never().is_some());
     }
 }

@@ -55,6 +55,11 @@ impl ConnectionLimit {
         self.0.max
     }
 
+    /// The number of further connections that can have requests in progress.
+    pub fn free(&self) -> usize {
+        (self.max()).saturating_sub(self.0.busy.load(Ordering::Relaxed))
+    }
+
     /// The number of requests that were refused in the last ten seconds.
     pub fn refused_recently(&self) -> u64 {
         self.refused_before(Instant::now())
@@ -84,11 +89,6 @@ impl ConnectionLimit {
         self.0.open.load(Ordering::Relaxed)
     }
 
-    /// Whether another connection cannot begin a request.
-    pub(crate) fn is_reached(&self) -> bool {
-        self.max() <= self.0.busy.load(Ordering::Relaxed)
-    }
-
     pub(crate) fn on_open(&self) {
         self.0.open.fetch_add(1, Ordering::Relaxed);
     }
@@ -105,7 +105,8 @@ impl ConnectionLimit {
         self.0.busy.fetch_sub(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn on_refused(&self, now: Instant) {
+    /// Counts a request that was refused for lack of connections.
+    pub fn on_refused(&self, now: Instant) {
         let mut refused = self.0.refused.lock();
         if let Some((at, count)) = refused.back_mut()
             && now < *at + RESOLUTION
@@ -119,7 +120,7 @@ impl ConnectionLimit {
         drop(refused);
         if is_first {
             let max = self.max();
-            tracing::warn!(max, "rejecting requests because all connections are in use");
+            tracing::warn!(max, "rejecting requests for lack of connections");
         }
     }
 }

@@ -146,7 +146,7 @@ impl Connections {
 
     /// Whether requests on further connections are refused.
     pub(crate) fn is_full(&self) -> bool {
-        !self.limits.replace_busy && self.limit().is_reached()
+        !self.limits.replace_busy && self.limit().free() == 0
     }
 
     /// Closes connections if too many are open. Returns whether another one can be accepted now.

@@ -8,7 +8,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body::{Body, Frame};
 
-use crate::budget::{BudgetError, ByteBudget, Reservation};
+use crate::budget::{ByteBudget, Reservation};
+use crate::room::Parties;
 
 /// Number of bytes before each message: a flag and the length.
 const PREFIX_BYTES: usize = 5;
@@ -16,13 +17,13 @@ const PREFIX_BYTES: usize = 5;
 /// The body of a gRPC request.
 ///
 /// Before the data of a large message is received, its memory is reserved. The memory is freed when the
-/// next message begins.
+/// message is complete and the reader asks for more. All gRPC requests together are one party.
 pub struct GrpcBody<B> {
     body: B,
     budget: ByteBudget,
     messages: Messages,
     /// Waits for the memory of a message.
-    reserving: Option<BoxFuture<'static, Result<Reservation, BudgetError>>>,
+    reserving: Option<BoxFuture<'static, Reservation>>,
     reservation: Reservation,
 }
 
@@ -51,12 +52,11 @@ where
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         if let Some(reserving) = &mut self.reserving {
-            let reserved = ready!(reserving.as_mut().poll(cx));
+            self.reservation = ready!(reserving.as_mut().poll(cx));
             self.reserving = None;
-            self.reservation = match reserved {
-                Ok(reservation) => reservation,
-                Err(error) => return Poll::Ready(Some(Err(error.into()))),
-            };
+        }
+        if self.messages.missing == 0 {
+            self.reservation = Reservation::default();
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         let data = frame
@@ -66,7 +66,8 @@ where
             // Of the message before.
             self.reservation = Reservation::default();
             let budget = self.budget.clone();
-            self.reserving = Some(async move { budget.reserve(length).await }.boxed());
+            let reserving = async move { budget.reserve(length, Parties::only("gRPC")).await };
+            self.reserving = Some(reserving.boxed());
         }
         Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))
     }
@@ -115,8 +116,6 @@ impl Messages {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
 
-    use std::time::Duration;
-
     use http_body_util::{BodyExt as _, Full};
 
     use super::*;
@@ -143,15 +142,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_message_waits_for_memory() {
-        let budget = ByteBudget::with_timeout(1 << 20, Duration::ZERO);
+        let budget = ByteBudget::new(1 << 20);
         let start = || Full::new(Bytes::from(message(900 << 10)[..PREFIX_BYTES].to_vec()));
         let mut bodies = Vec::new();
         let mut read = async || {
             let mut body = GrpcBody::new(start(), budget.clone());
             assert!(body.frame().await.unwrap().is_ok());
-            let next = body.frame().await;
+            let next = body.frame().now_or_never();
             bodies.push(body);
-            next.is_none_or(|frame| frame.is_ok())
+            next.is_some()
         };
         // One message may exceed the budget.
         assert_eq!(

@@ -15,7 +15,6 @@ use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER, UPGRADE};
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body::Body;
-use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -25,6 +24,7 @@ use tower::Service as _;
 
 use crate::activity::Order;
 use crate::connection::{ClientInfo, Slot, UnreadProbe};
+use crate::request_body::discard_body;
 use crate::response_body::{InProgress, ResponseBody};
 
 /// The interval of HTTP/2 pings, which detect clients that disappeared.
@@ -37,8 +37,10 @@ const STREAM_WINDOW: u32 = 256 << 10;
 const CONNECTION_WINDOW: u32 = 4 << 20;
 /// The interval of checks for unread bytes.
 const UNREAD_INTERVAL: Duration = Duration::from_millis(1);
-/// How long the body of a refused request may take to arrive.
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The extension of an HTTP/2 request that has found its connection idle. Those that join it take no connection.
+#[derive(Debug, Clone, Copy)]
+pub struct TakesConnection;
 
 /// Handles the requests of a port. Requests for another protocol have the extension `Arc<Slot>`.
 pub trait Handler: Send + Sync + 'static {
@@ -116,6 +118,9 @@ impl HttpServer {
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let service = service_fn(|mut request: Request<Incoming>| {
             let is_surplus = slot.is_surplus();
+            if request.version() == Version::HTTP_2 && slot.activity.is_idle() {
+                request.extensions_mut().insert(TakesConnection);
+            }
             let refusal = is_surplus.then(|| handler.refusal(&request)).flatten();
             let in_progress = (refusal.is_none()).then(|| InProgress::new(Arc::clone(slot)));
             let (slot, handler) = (Arc::clone(slot), Arc::clone(handler));
@@ -129,7 +134,7 @@ impl HttpServer {
                     Some(refusal) => {
                         slot.connections.limit().on_refused(Instant::now());
                         if keeps_alive {
-                            discard(request.into_body()).await;
+                            discard_body(request.into_body()).await;
                         }
                         refusal
                     }
@@ -163,13 +168,6 @@ impl HttpServer {
             () = slot.activity.ordered(Order::Abort) => Ok(()),
         }
     }
-}
-
-/// Reads a body without keeping it. Closing a connection with unread bytes resets it, and the client could miss the
-/// response.
-async fn discard(mut body: Incoming) {
-    let read = async { while let Some(Ok(_)) = body.frame().await {} };
-    let _ = tokio::time::timeout(DISCARD_TIMEOUT, read).await;
 }
 
 /// Serves until all received bytes are read or the connection has ended. Closing a connection with

@@ -8,12 +8,15 @@ use http_body::Body;
 use http_body_util::BodyExt as _;
 use tokio::time::{Instant, timeout_at};
 
-use crate::budget::{BudgetError, ByteBudget, Reservation};
+use crate::budget::{ByteBudget, Reservation};
+use crate::room::Parties;
 
 /// Maximum time between two frames of a body.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 /// Slower clients are disconnected, because the received part of a body occupies memory.
 const BYTES_PER_SECOND_MIN: u64 = 16 << 10;
+/// How long the body of a refused request may take to arrive.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a body cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,25 +30,24 @@ pub enum BodyError {
     /// The connection or the stream broke.
     #[error("{0}")]
     Broken(String),
-    /// Other requests use all memory.
-    #[error(transparent)]
-    NoMemory(#[from] BudgetError),
 }
 
 /// Reads the whole body. Does not copy a body that consists of one frame, as most do. Keep the
-/// reservation as long as the body is in memory.
+/// reservation as long as the body is in memory. It counts for the `parties` of the request.
 ///
 /// # Errors
-/// The body exceeds `bytes_max` or a deadline, the client disconnected, or `budget` is exhausted.
+/// The body exceeds `bytes_max` or a deadline, or the client disconnected.
 pub async fn read_body<B>(
     mut body: B,
     bytes_max: usize,
     budget: &ByteBudget,
+    parties: impl Fn() -> Parties,
 ) -> Result<(Bytes, Reservation), BodyError>
 where
     B: Body<Data = Bytes, Error: Display> + Unpin,
 {
-    let start = Instant::now();
+    let mut start = Instant::now();
+    let announced = body.size_hint().exact();
     let mut reservation = Reservation::default();
     let mut first = Bytes::new();
     let mut rest = BytesMut::new();
@@ -68,8 +70,15 @@ where
         if bytes_max < length {
             return Err(BodyError::TooLong);
         }
-        // The client cannot send more than the window of the connection while this waits.
-        reservation.grow_to(budget, length).await?;
+        if !reservation.covers(length) {
+            // All at once if possible: bodies that hold a part of their memory can block each other.
+            let wanted = announced.and_then(|it| usize::try_from(it).ok());
+            let wanted = (wanted.unwrap_or(length + length / 2)).clamp(length, bytes_max);
+            let asked = Instant::now();
+            // The client cannot send more than the window of the connection while this waits.
+            Box::pin(reservation.grow_to(budget, wanted, parties())).await;
+            start += asked.elapsed();
+        }
         if first.is_empty() && rest.is_empty() {
             first = data;
         } else {
@@ -84,6 +93,13 @@ where
         false => rest.freeze(),
     };
     Ok((bytes, reservation))
+}
+
+/// Reads the body of a refused request without keeping it. Closing a connection with unread bytes resets it, and the client
+/// could miss the response.
+pub async fn discard_body(mut body: impl Body + Unpin) {
+    let read = async { while body.frame().await.is_some_and(|it| it.is_ok()) {} };
+    let _ = tokio::time::timeout(DISCARD_TIMEOUT, read).await;
 }
 
 /// When the next frame must have arrived.
@@ -112,15 +128,16 @@ mod tests {
 
     #[tokio::test]
     async fn large_bodies_share_the_memory() {
-        let budget = ByteBudget::with_timeout(1 << 20, Duration::ZERO);
+        let budget = ByteBudget::new(1 << 20);
         let body = || Full::new(Bytes::from(vec![0; 900 << 10]));
-        let read = async || read_body(body(), usize::MAX, &budget).await;
+        let read = async || read_body(body(), usize::MAX, &budget, || Parties::only(())).await;
         // One body may exceed the budget.
         let held = [read().await.unwrap().1, read().await.unwrap().1];
-        assert_eq!(read().await.err(), Some(BodyError::NoMemory(BudgetError)));
+        let mut waiting = std::pin::pin!(read());
+        assert!(futures::poll!(waiting.as_mut()).is_pending());
         drop(held);
-        assert!(read().await.is_ok());
-        let too_long = read_body(body(), 800 << 10, &budget).await;
+        assert!(waiting.await.is_ok());
+        let too_long = read_body(body(), 800 << 10, &budget, || Parties::only(())).await;
         assert_eq!(too_long.err(), Some(BodyError::TooLong));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use abide_access::jwt::{Issuer, IssuerOptions, KeySource};
 use abide_access::{AccessControl, ClaimGrants, Grant, TrustedIssuer};
 use abide_admin::AdminOptions;
-use abide_config::{AccessMode, Config, IssuerConfig, KafkaClusterConfig};
+use abide_config::{AccessMode, Config, IssuerConfig, KafkaClusterConfig, Sizing};
 use abide_controller::ControllerOptions;
 use abide_ingress_http::{IngressOptions, RateOptions};
 use abide_ingress_kafka::KafkaOptions;
@@ -117,8 +117,6 @@ fn scheduler(config: &Config) -> SchedulerLimits {
     if let Some(limit) = invoker.waiting_calls_limit {
         (limits.calls_min, limits.call_wait_max) = (limit.get() as usize, Duration::from_secs(1));
     }
-    // Most clients need a connection for each call, and those of other handlers have to find one.
-    limits.node_calls_max = files::budget(config).ingress.max();
     limits
 }
 
@@ -198,6 +196,9 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
             burst: ingress.rate_limit.burst,
         },
         http2_streams_max: ingress.http2_max_concurrent_streams,
+        // A low limit on connections, or on files, says nothing about memory.
+        waiting_streams_max: (Sizing::of(sizing(config).machine).files.clients)
+            .max(sizing(config).files.clients),
         turn_width: NonZeroUsize::new(sizing(config).turn_width).unwrap_or(NonZeroUsize::MIN),
         allowed_origins: (ingress.allowed_origins.iter())
             .map(|text| text.parse().expect("the configuration is valid"))

@@ -132,8 +132,9 @@ pub enum ToAttempt {
     /// The queue is full, and further messages are lost. The attempt ends its request, so that the handler finishes its step
     /// and suspends. The next attempt finds the notifications in the journal.
     Overflow,
-    /// The attempt has a place under a limit that its callees may need. It suspends whenever it only waits for them.
-    YieldToCallees,
+    /// The attempt has a place under a limit that others may need. It suspends whenever it only waits for a call, a promise, an
+    /// awakeable or a signal.
+    YieldPlace,
 }
 
 /// Controls a running attempt. Dropping it aborts the attempt and resets its stream.

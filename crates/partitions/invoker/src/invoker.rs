@@ -115,8 +115,8 @@ impl Invoker {
         self.shared.slots.try_acquire()
     }
 
-    /// Returns a free slot of those that are reserved for handlers with few running attempts.
-    pub fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit> {
+    /// Returns a free slot of those that are reserved for parties with few running attempts, and the part of them that was free.
+    pub fn try_reserved_slot(&self) -> Option<(OwnedSemaphorePermit, f64)> {
         self.shared.slots.try_acquire_reserved()
     }
 

@@ -4,6 +4,7 @@
 //! request carries an id that makes it idempotent, so that the client can retry after any failure.
 //! Start at [`PartitionClient::call`]; all requests go through `retries`.
 
+mod departures;
 mod retries;
 
 use std::sync::Arc;
@@ -44,6 +45,9 @@ pub trait LocalPartitions: Send + Sync + 'static {
     /// Passes a request to the partition's task. Answers [`Response::NotLeader`] if it does not run
     /// here. Never blocks.
     fn ask(&self, partition: PartitionId, request: Request, responder: Responder);
+
+    /// Tells the partition's task that a client no longer waits for an invocation. It may ignore that.
+    fn depart(&self, _partition: PartitionId, _id: InvocationId) {}
 }
 
 /// Sends requests to all partitions of the cluster. Cheap to clone. Dropping the future of a
@@ -141,25 +145,34 @@ impl PartitionClient {
             invoke: into_command(invocation),
             mode: Mode::Call,
         };
-        let mut response = self.ask(partition, request).await?;
+        match self.wait_for_result(id, request).await? {
+            Response::Finished(finished) => Ok(finished),
+            // It completed, and its result expired before the client attached again.
+            Response::NotFound => Ok(Finished {
+                outcome: Outcome::Failure(Failure::new(410, "the result is no longer retained")),
+                expires_at: None,
+                target,
+                memory: HeldMemory::default(),
+            }),
+            other => Err(unexpected(partition, &other)),
+        }
+    }
+
+    /// Sends a request that waits for a result, and attaches again as long as the invocation runs.
+    async fn wait_for_result(
+        &self,
+        id: InvocationId,
+        mut request: Request,
+    ) -> Result<Response, RouteError> {
+        let (partition, awaiting) = (self.partition_of(&id), self.awaiting(id));
         loop {
-            response = match response {
-                Response::Finished(finished) => return Ok(finished),
-                Response::Pending => self.ask(partition, Request::Attach(id)).await?,
-                // It completed, and its result expired before the client attached again.
-                Response::NotFound => {
-                    return Ok(Finished {
-                        outcome: Outcome::Failure(Failure::new(
-                            410,
-                            "the result is no longer retained",
-                        )),
-                        expires_at: None,
-                        target,
-                        memory: HeldMemory::default(),
-                    });
+            match self.ask(partition, request).await {
+                Ok(Response::Pending) => request = Request::Attach(id),
+                answer => {
+                    awaiting.end();
+                    return answer;
                 }
-                other => return Err(unexpected(partition, &other)),
-            };
+            }
         }
     }
 
@@ -273,14 +286,10 @@ impl PartitionClient {
 
     /// Waits for the end of an invocation.
     pub async fn attach(&self, id: InvocationId) -> Result<AttachOutcome, RouteError> {
-        let partition = self.partition_of(&id);
-        loop {
-            match self.ask(partition, Request::Attach(id)).await? {
-                Response::Finished(finished) => return Ok(AttachOutcome::Finished(finished)),
-                Response::NotFound => return Ok(AttachOutcome::NotFound),
-                Response::Pending => {}
-                other => return Err(unexpected(partition, &other)),
-            }
+        match self.wait_for_result(id, Request::Attach(id)).await? {
+            Response::Finished(finished) => Ok(AttachOutcome::Finished(finished)),
+            Response::NotFound => Ok(AttachOutcome::NotFound),
+            other => Err(unexpected(self.partition_of(&id), &other)),
         }
     }
 

@@ -14,6 +14,11 @@ pub enum Responder {
 }
 
 impl Responder {
+    /// Whether the client has left. Only that of this node shows it.
+    pub fn is_known_to_be_gone(&self) -> bool {
+        matches!(self, Self::Local(client) if client.is_closed())
+    }
+
     /// Sends the response.
     pub fn answer(self, response: Response) {
         match self {

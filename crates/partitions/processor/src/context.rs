@@ -24,6 +24,7 @@ use crate::catch_ups::CatchUps;
 use crate::inbox::Inbox;
 use crate::limits::ProcessorOptions;
 use crate::metrics::Metrics;
+use crate::slot_line::SlotLine;
 use crate::snapshots::SnapshotRepository;
 use crate::status::Statuses;
 use crate::value_memory::ValueMemory;
@@ -45,8 +46,8 @@ pub trait RunAttempts: Send + Sync {
     /// A free slot, if there is one. Every attempt needs one. The leader takes it before it reads the attempt's state.
     fn try_slot(&self) -> Option<OwnedSemaphorePermit>;
 
-    /// A free slot of those that are reserved for handlers with few running attempts.
-    fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit>;
+    /// A free slot of those that are reserved for parties with few running attempts, and the part of them that was free.
+    fn try_reserved_slot(&self) -> Option<(OwnedSemaphorePermit, f64)>;
 
     /// Waits for a free slot; `None` if the node stops.
     fn slot(&self) -> BoxFuture<'static, Option<OwnedSemaphorePermit>>;
@@ -65,7 +66,7 @@ impl RunAttempts for Invoker {
         Invoker::try_slot(self)
     }
 
-    fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit> {
+    fn try_reserved_slot(&self) -> Option<(OwnedSemaphorePermit, f64)> {
         Invoker::try_reserved_slot(self)
     }
 
@@ -97,6 +98,7 @@ pub(crate) struct Context {
     pub(crate) schema: watch::Receiver<Arc<Schema>>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) load: Arc<NodeLoad>,
+    pub(crate) slot_line: Arc<SlotLine>,
     pub(crate) options: ProcessorOptions,
     pub(crate) snapshots: Arc<SnapshotRepository>,
     pub(crate) disk_full: DiskFull,

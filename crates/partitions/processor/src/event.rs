@@ -43,6 +43,8 @@ pub(crate) enum Notice {
     AskForStarts(wire::AskForStarts),
     /// The keeper grants starts of attempts.
     GrantStarts(wire::GrantStarts),
+    /// A client no longer waits for this invocation.
+    Departure(InvocationId),
 }
 
 /// An invoked invocation that a scan has read.

@@ -13,7 +13,7 @@ use abide_partition_store::PartitionReader;
 use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition as wire;
 use abide_rpc::{Handler, Reply};
-use abide_types::{NodeId, PartitionId};
+use abide_types::{InvocationId, NodeId, PartitionId};
 use bytes::Bytes;
 use metrics::Counter;
 use parking_lot::RwLock;
@@ -136,6 +136,11 @@ impl Inbox {
             Some(Kind::Progress(it)) => self.post_notice(it.partition, Notice::Progress(from, it)),
             Some(Kind::AskForStarts(it)) => self.post_notice(0, Notice::AskForStarts(it)),
             Some(Kind::GrantStarts(it)) => self.post_notice(it.to, Notice::GrantStarts(it)),
+            Some(Kind::Departure(it)) => {
+                if let Some(id) = InvocationId::from_bytes(&it.invocation) {
+                    self.post_notice(it.to, Notice::Departure(id));
+                }
+            }
             None => {}
         }
     }
@@ -183,6 +188,10 @@ impl Inbox {
 impl LocalPartitions for Inbox {
     fn ask(&self, partition: PartitionId, request: Request, responder: Responder) {
         Self::ask(self, partition, request, responder);
+    }
+
+    fn depart(&self, partition: PartitionId, id: InvocationId) {
+        self.post_notice(partition.0.into(), Notice::Departure(id));
     }
 }
 

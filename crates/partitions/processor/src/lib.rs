@@ -27,6 +27,7 @@ mod metrics;
 mod readers;
 mod replica;
 mod salvage_requests;
+mod slot_line;
 mod snapshots;
 mod status;
 mod store_writes;
@@ -34,7 +35,7 @@ mod value_memory;
 
 pub use abide_log::SequencerLimits;
 pub use abide_partition_client::{PartitionClient as Router, api};
-pub use abide_scheduler::{Blocked, Limits as SchedulerLimits};
+pub use abide_scheduler::{Backlog, Blocked, Limits as SchedulerLimits};
 /// The version of the state machine that this program computes.
 pub use abide_state_machine::VERSION as STATE_MACHINE_VERSION;
 pub use chain_store::Chains;

@@ -103,6 +103,7 @@ impl PartitionManager {
                 schema: dependencies.schema,
                 inbox,
                 load: Arc::default(),
+                slot_line: Arc::default(),
                 catch_ups: CatchUps::new(threads(), &dependencies.options),
                 value_memory: ValueMemory::new(&dependencies.options),
                 options: dependencies.options,

@@ -1,10 +1,11 @@
 //! The state of each partition on this node, for operators and metrics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_scheduler::Blocked;
+use abide_scheduler::{Backlog, Blocked};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use parking_lot::Mutex;
 
@@ -43,6 +44,8 @@ pub struct PartitionStatus {
     pub learner: Option<LearnerTarget>,
     /// What waits in its queues.
     pub load: PartitionLoad,
+    /// The backlog of each service, if the replica leads. A few seconds old at most.
+    pub backlogs: Arc<BTreeMap<String, Backlog>>,
     /// On a leader: its recent work.
     pub throughput: Throughput,
     /// When it has learned of its epoch.
@@ -73,6 +76,7 @@ impl PartitionStatus {
             damage: None,
             learner: None,
             load: PartitionLoad::default(),
+            backlogs: Arc::default(),
             throughput: Throughput::default(),
             epoch_since: now,
             advanced_at: now,

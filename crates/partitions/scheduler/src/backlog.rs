@@ -12,7 +12,7 @@ use abide_types::{InvocationId, Timestamp};
 use bytes::Bytes;
 
 use crate::entry::{Entry, Stage};
-use crate::lane::{Lane, Unread};
+use crate::lane::{Clients, Lane, Unread};
 use crate::scheduler::Scheduler;
 
 /// Invocations that are older than the rows of their lane can use this many windows.
@@ -61,7 +61,7 @@ impl Scheduler {
 
     /// Whether an invocation that joins a lane has to go to the disk.
     pub(crate) fn overflows(&self, entry: &Entry, lane: &Lane) -> bool {
-        if !self.can_defer || lane.is_awaited {
+        if !self.can_defer || lane.clients != Clients::None {
             return false;
         }
         let in_memory = lane.head.len() + lane.backing_off;
@@ -93,7 +93,7 @@ impl Scheduler {
 
     /// A lane has rows that are not read.
     pub fn add_rows(&mut self, stored: state::StoredLane, new: Unread) -> LaneId {
-        let id = self.open(stored.lane.unwrap_or_default(), false);
+        let id = self.open(stored.lane.unwrap_or_default(), Clients::None);
         self.lanes.change(id, |Lane { rows, .. }| {
             rows.backing_off_max = self.limits.window;
             (rows.length, rows.deferred_at) = (stored.length, stored.deferred_at);

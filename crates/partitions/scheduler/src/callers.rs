@@ -8,13 +8,15 @@ use abide_clock::random::HashMap;
 use abide_types::InvocationId;
 
 use crate::handlers::{HandlerId, Handlers};
-use crate::shared::{NodeLoad, Part};
-use crate::turns::Tickets;
+use crate::overload::Overload;
+use crate::shared::Part;
 
 /// The queues of a call that is not refused.
 #[derive(Debug, Clone, Copy)]
 pub struct Admitted {
     pub(crate) key_queue: Option<u64>,
+    /// Whether it can start while others of its key run.
+    pub(crate) is_shared: bool,
     pub(crate) handler_queue: u64,
     /// Set if its handler's queue continues in the other partitions.
     pub(crate) spread: Option<HandlerId>,
@@ -26,10 +28,12 @@ pub(crate) struct Queue {
     /// When each has arrived, and how many had left by then. The oldest is first.
     pub(crate) waiting: BTreeMap<u64, (Instant, u64)>,
     left: u64,
+    /// The calls whose clients have left before their start.
+    pub(crate) departures: usize,
     /// Its part of the queue in all partitions of the node.
     on_node: Option<Part>,
-    /// Until when it counts as overloaded, unless it has a part.
-    pub(crate) overloaded_until: Option<Instant>,
+    /// Not used if it has a part.
+    pub(crate) overload: Overload,
 }
 
 impl Queue {
@@ -49,22 +53,42 @@ impl Queue {
     }
 }
 
-/// The accepted calls that have not started. One stays when its client leaves, because it is still ahead of the others.
+/// A call that has not started.
+#[derive(Debug, Clone, Copy)]
+struct Caller {
+    call: Admitted,
+    /// Its place in its queues.
+    number: u64,
+    is_in_handler_queue: bool,
+    has_client: bool,
+}
+
+impl Caller {
+    fn queues(&self) -> impl Iterator<Item = u64> + use<> {
+        let of_handler = (self.is_in_handler_queue).then_some(self.call.handler_queue);
+        self.call.key_queue.into_iter().chain(of_handler)
+    }
+}
+
+/// The accepted calls that have not started.
+///
+/// A call waits first for its key, and then for its handler. That of a shared handler waits for both at once, but only the first
+/// few of each key count for the handler. A flood on one key therefore never looks like an overloaded handler.
 #[derive(Debug)]
 pub(crate) struct Callers {
     pub(crate) queues: HashMap<u64, Queue>,
-    /// The queues of each call, and its number in the first of them.
-    calls: HashMap<InvocationId, (Admitted, u64)>,
-    pub(crate) on_node: Part,
+    calls: HashMap<InvocationId, Caller>,
+    /// A queue with fewer calls is never overloaded.
+    pub(crate) few: usize,
     arrivals: u64,
 }
 
 impl Callers {
-    pub(crate) fn new(node: &NodeLoad) -> Self {
+    pub(crate) fn new(few: usize) -> Self {
         Self {
             queues: HashMap::default(),
             calls: HashMap::default(),
-            on_node: node.calls.part(),
+            few,
             arrivals: 0,
         }
     }
@@ -81,50 +105,81 @@ impl Callers {
         now: Instant,
     ) {
         self.leave(&id);
-        let first = call.key_queue.unwrap_or(call.handler_queue);
-        let spread = call.spread.filter(|_| call.key_queue.is_none());
-        let queue = self.queues.entry(first).or_insert_with(|| Queue {
-            waiting: BTreeMap::new(),
-            left: 0,
-            on_node: spread.map(|handler| handlers[handler].load.calls.part()),
-            overloaded_until: None,
-        });
+        let has_few = |key| (self.queues.get(&key)).is_none_or(|it| it.waiting.len() < self.few);
         self.arrivals += 1;
-        queue.waiting.insert(self.arrivals, (now, queue.left));
-        (queue.on_node.iter_mut()).for_each(|part| part.set(queue.waiting.len()));
-        self.calls.insert(id, (call, self.arrivals));
-        self.on_node.set(self.calls.len());
+        let caller = Caller {
+            call,
+            number: self.arrivals,
+            is_in_handler_queue: (call.key_queue).is_none_or(|key| call.is_shared && has_few(key)),
+            has_client: true,
+        };
+        for name in caller.queues() {
+            let spread = call.spread.filter(|_| name == call.handler_queue);
+            let queue = self.queues.entry(name).or_insert_with(|| Queue {
+                waiting: BTreeMap::new(),
+                left: 0,
+                departures: 0,
+                on_node: spread.map(|handler| handlers[handler].load.calls.part()),
+                overload: Overload::default(),
+            });
+            queue.waiting.insert(caller.number, (now, queue.left));
+            (queue.on_node.iter_mut()).for_each(|part| part.set(queue.waiting.len()));
+        }
+        self.calls.insert(id, caller);
     }
 
-    /// An invocation no longer waits for a key. Returns whether it is a call.
+    /// An invocation no longer waits for a key. Returns its queues if it is a call whose client still waits.
     pub(crate) fn has_key(
         &mut self,
         id: &InvocationId,
-        tickets: &Tickets,
         handlers: &Handlers,
-    ) -> bool {
-        let Some((mut call, _)) = self.calls.get(id).copied() else {
-            return false;
-        };
-        if call.key_queue.take().is_some() {
-            self.enter(*id, call, handlers, tickets.now);
+        now: Instant,
+    ) -> Option<Admitted> {
+        let Caller {
+            mut call,
+            has_client,
+            ..
+        } = *self.calls.get(id)?;
+        if !has_client {
+            self.leave(id);
+            return None;
         }
-        true
+        if !call.is_shared && call.key_queue.take().is_some() {
+            self.enter(*id, call, handlers, now);
+        }
+        Some(call)
+    }
+
+    /// The client of a call has left. The call stays in the queue of a key that it needs, because it is still ahead of the others.
+    /// Returns its queues if it has left that of its handler.
+    pub(crate) fn depart(&mut self, id: &InvocationId) -> Option<Admitted> {
+        let caller = self.calls.get_mut(id)?;
+        if caller.call.key_queue.is_some() && !caller.call.is_shared {
+            caller.has_client = false;
+            return None;
+        }
+        let left = caller.is_in_handler_queue.then_some(caller.call);
+        self.remove(id, |queue| queue.departures += 1);
+        left
     }
 
     /// A call has started or ended, or waits for a rule.
     pub(crate) fn leave(&mut self, id: &InvocationId) {
-        let Some((call, number)) = self.calls.remove(id) else {
+        self.remove(id, |queue| queue.left += 1);
+    }
+
+    fn remove(&mut self, id: &InvocationId, count: impl Fn(&mut Queue)) {
+        let Some(caller) = self.calls.remove(id) else {
             return;
         };
-        self.on_node.set(self.calls.len());
-        let first = call.key_queue.unwrap_or(call.handler_queue);
-        let queue = self.queues.get_mut(&first).expect("a call has a queue");
-        queue.waiting.remove(&number);
-        queue.left += 1;
-        (queue.on_node.iter_mut()).for_each(|part| part.set(queue.waiting.len()));
-        if queue.waiting.is_empty() {
-            self.queues.remove(&first);
+        for name in caller.queues() {
+            let queue = self.queues.get_mut(&name).expect("a call has its queues");
+            queue.waiting.remove(&caller.number);
+            count(queue);
+            (queue.on_node.iter_mut()).for_each(|part| part.set(queue.waiting.len()));
+            if queue.waiting.is_empty() {
+                self.queues.remove(&name);
+            }
         }
     }
 }

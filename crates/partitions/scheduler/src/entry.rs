@@ -7,6 +7,7 @@ use abide_types::{ConcurrencyScope, InvocationId};
 use crate::handlers::HandlerId;
 use crate::lane::Age;
 use crate::pace::Period;
+use crate::turns::Party;
 
 /// An invocation that needs attempts.
 #[derive(Debug, Clone)]
@@ -38,6 +39,8 @@ pub(crate) struct Entry {
     pub(crate) subjects: Vec<String>,
     pub(crate) is_cancelled: bool,
     pub(crate) is_awaited: bool,
+    /// The key of a call to a shared handler.
+    pub(crate) shared_key: Option<Party>,
     pub(crate) has_run: bool,
     /// Whether its next or running attempt follows a failure, and has made no progress yet.
     pub(crate) is_retry: bool,
@@ -74,6 +77,7 @@ impl Entry {
             subjects: new.subjects,
             is_cancelled: new.is_cancelled,
             is_awaited: new.is_awaited,
+            shared_key: None,
             has_run: new.has_run,
             is_retry: false,
             holds: 0,

@@ -1,4 +1,5 @@
-//! The two gates of each handler: its service has to keep up, and its retries have a budget while many of them fail.
+//! The gates of each handler: its service has to keep up, its retries have a budget while many of them fail, and its sends
+//! yield to calls during an `overload`.
 //!
 //! Start at [`Handler::opens_at`].
 
@@ -11,6 +12,7 @@ use abide_clock::random::HashMap;
 use abide_pacing::{Bucket, Pace};
 use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
+use abide_types::DeploymentId;
 
 use crate::limits::Limits;
 use crate::pressure::{Policy, Pressure};
@@ -24,8 +26,8 @@ const ANSWERS: Policy = Policy {
     // At once: some SDKs answer only with the first action of a handler, which can take any time.
     adopt_steps: 1,
 };
-/// When to look again whether a service has answered. An answer wakes no leader, because its effects usually follow.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(20);
+/// When to look again at a gate that opens without waking the leader, as with the answer of a service.
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// A retry that makes progress pays for this many others. Above one, so that the rate grows exponentially after a recovery.
 const RETRIES_A_SUCCESS: u32 = 5;
 
@@ -40,6 +42,13 @@ pub(crate) enum Gate {
     Service,
     /// Retries of a failing handler pass it at a low rate.
     Retries,
+    /// Sends pass it rarely while the clients of an overloaded handler give up.
+    Sends,
+}
+
+impl Gate {
+    /// All variants, in the order in which a lane meets them.
+    pub(crate) const ALL: [Self; 3] = [Self::Retries, Self::Sends, Self::Service];
 }
 
 /// One handler in one partition.
@@ -49,7 +58,11 @@ pub(crate) struct Handler {
     pub(crate) name: String,
     /// The id of its lane without a scope or a rule, which nearly each invocation needs.
     pub(crate) plain_lane: LaneId,
-    pub(crate) running: usize,
+    /// Its parts of the counts in [`HandlerLoad`].
+    pub(crate) running_for_holders: Part,
+    pub(crate) running_alone: Part,
+    /// Where its attempts in this partition have run last.
+    deployment: Option<DeploymentId>,
     /// Its invocations in memory that are in lanes of retries, and those of them that are due.
     pub(crate) retrying: usize,
     pub(crate) due: usize,
@@ -61,9 +74,9 @@ pub(crate) struct Handler {
     pub(crate) budget_share: Part,
     /// The number of shares for which `budget` has its pace.
     shares: usize,
-    pub(crate) load: HandlerLoad,
+    pub(crate) load: Arc<HandlerLoad>,
     /// The lanes that wait at each gate.
-    pub(crate) parked: [Turns; 2],
+    pub(crate) parked: [Turns; Gate::ALL.len()],
 }
 
 impl Handler {
@@ -72,9 +85,16 @@ impl Handler {
         match gate {
             Gate::Service => {
                 self.answers.adjust(self.unanswered, now);
-                (self.answers.limit() <= self.unanswered).then(|| now + ANSWERED_WITHIN)
+                (self.answers.limit() <= self.unanswered).then(|| now + LOOK_AGAIN_AFTER)
             }
             Gate::Retries => Some(self.budget.opens_at()).filter(|at| now < *at),
+            Gate::Sends => (self.load.overload.holds_sends(now)).then(|| now + LOOK_AGAIN_AFTER),
+        }
+    }
+
+    pub(crate) fn runs_at(&mut self, deployment: Option<DeploymentId>) {
+        if std::mem::replace(&mut self.deployment, deployment) != deployment {
+            *self.load.deployment.lock() = deployment;
         }
     }
 
@@ -105,7 +125,7 @@ pub(crate) struct Handlers {
     ids: HashMap<String, HandlerId>,
     limits: Limits,
     partitions: usize,
-    node: Arc<NodeLoad>,
+    pub(crate) node: Arc<NodeLoad>,
     begun: Instant,
 }
 
@@ -144,7 +164,9 @@ impl Handlers {
             plain_lane: plain.id(),
             service: plain.service,
             name: plain.handler,
-            running: 0,
+            running_for_holders: load.running_for_holders.part(),
+            running_alone: load.running_alone.part(),
+            deployment: None,
             retrying: 0,
             due: 0,
             unanswered: 0,

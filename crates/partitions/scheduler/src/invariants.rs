@@ -6,7 +6,6 @@ use abide_state_machine::LaneId;
 use abide_types::InvocationId;
 
 use crate::entry::Stage;
-use crate::handlers::Gate;
 use crate::lane::{Lane, Position};
 use crate::scheduler::Scheduler;
 use crate::turns::Turns;
@@ -55,7 +54,9 @@ impl Scheduler {
             self.running,
             members.values().flatten().filter(is_running).count()
         );
-        assert_eq!(self.running, self.running_of.values().sum::<usize>());
+        let alone = self.handlers.iter().map(|(_, it)| it.running_alone.own());
+        let for_holders = self.running_of.values().copied();
+        assert_eq!(self.running, alone.chain(for_holders).sum::<usize>());
         for (id, lane) in self.lanes.iter() {
             let stages = members.remove(&id).unwrap_or_default();
             let ready = stages.iter().filter(|it| matches!(it, Stage::Ready(_)));
@@ -76,10 +77,9 @@ impl Scheduler {
             _ if lane.head.is_empty() => false,
             Position::InTurn(turn) => has(&self.turns, *turn),
             Position::AtGate(turn, gate) => {
-                let passes = |it: &Lane| *gate == Gate::Service || it.description.retries;
                 has(&self.handlers[lane.handler].parked[*gate as usize], *turn)
                     && (self.gates.contains_key(&(lane.handler, *gate))
-                        || in_turn().any(|it| it.handler == lane.handler && passes(it)))
+                        || in_turn().any(|it| it.handler == lane.handler && it.meets(*gate)))
             }
             Position::AtLevel(turn, level, _) => {
                 has(&self.rules.levels[level].blocked, *turn)

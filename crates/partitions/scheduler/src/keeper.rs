@@ -38,6 +38,7 @@ use abide_types::PartitionId;
 
 pub use self::leases::{LEASES, LeaseControl, Leases};
 pub use self::standing::Standing;
+use crate::line::{Claim, Line};
 
 /// The shortest and the longest time between two requests of a leader for the same subject.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
@@ -60,9 +61,9 @@ pub struct Grant {
 }
 
 /// A leader that waits for starts.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Place {
-    number: u64,
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Waiter {
+    wanted: u32,
     /// When it loses its place.
     until: Instant,
 }
@@ -76,6 +77,8 @@ pub struct Need {
     pub wanted: u32,
     /// The number of attempts that run.
     pub running: u32,
+    /// The party whose turn it is.
+    pub claim: Claim,
     /// What it expects to need within a lease.
     pub standing: Option<Standing>,
 }
@@ -88,7 +91,7 @@ struct Subject {
     bucket: Option<Bucket>,
     /// The number of attempts that run at most, by partition.
     running: BTreeMap<PartitionId, u32>,
-    line: BTreeMap<PartitionId, Place>,
+    line: Line<Waiter>,
     /// The leaders whose standing grants count as running attempts.
     standing: BTreeSet<PartitionId>,
 }
@@ -118,7 +121,6 @@ pub struct Keeper {
     /// The number of subjects at which to forget those that are not in use.
     subjects_max: usize,
     leaders: BTreeMap<PartitionId, Known>,
-    next_place: u64,
 }
 
 impl Keeper {
@@ -134,7 +136,6 @@ impl Keeper {
             subjects: BTreeMap::new(),
             subjects_max: SUBJECTS_MIN,
             leaders: BTreeMap::new(),
-            next_place: 0,
         }
     }
 
@@ -231,9 +232,8 @@ impl Keeper {
                 false => 0,
             }
         });
-        self.next_place += 1;
         let patience = PATIENCE + self.leases.start.saturating_sub(LEASES.start);
-        let mut grant = subject.grant(need, self.next_place, free, patience, now);
+        let mut grant = subject.grant(need, free, patience, now);
         let free = free.map(|free| free - grant.starts);
         grant.standing = subject.grant_standing(need, limits, free, self.leases, now);
         let ended = before.unwrap_or(0).saturating_sub(need.running);
@@ -289,26 +289,33 @@ impl Subject {
             _ => true,
         };
         let runs = self.running.values().any(|running| *running > 0);
-        is_full && !runs && self.line.values().all(|place| place.until <= now)
+        is_full && !runs && self.line.places.values().all(|it| it.note.until <= now)
     }
 
-    /// Grants what is left after the leaders that came earlier get one start each. `free` is the number of further attempts that
+    /// The starts that those before a leader in the line get first. Each party has one turn, however many leaders wait for it.
+    /// One whose priority keeps it in front gets all that it wants.
+    fn starts_before(&self, leader: PartitionId, now: Instant) -> u32 {
+        let (places, mut parties) = (&self.line.places, BTreeSet::new());
+        let own = &places[&leader];
+        let earlier = places.values().filter(|other| other.rank() < own.rank());
+        let starts = earlier.map(|other| match other.stays_before(own, now) {
+            true => other.note.wanted,
+            false => u32::from(other.party == own.party || parties.insert(other.party)),
+        });
+        starts.fold(0, u32::saturating_add)
+    }
+
+    /// Grants a share of what is left after those that are earlier in the line. `free` is the number of further attempts that
     /// can run, if there is a limit.
-    fn grant(
-        &mut self,
-        need: Need,
-        number: u64,
-        free: Option<u32>,
-        patience: Duration,
-        now: Instant,
-    ) -> Grant {
+    fn grant(&mut self, need: Need, free: Option<u32>, patience: Duration, now: Instant) -> Grant {
         let Need { from, wanted, .. } = need;
-        self.line.retain(|_, place| now < place.until);
-        let place = self.line.get(&from).map_or(number, |place| place.number);
-        let earlier = self.line.values().filter(|other| other.number < place);
-        let earlier = u32::try_from(earlier.count()).unwrap_or(u32::MAX);
-        let others = self.line.keys().filter(|other| **other != from).count();
-        let others = u32::try_from(others).unwrap_or(u32::MAX);
+        self.line.places.retain(|_, place| now < place.note.until);
+        let until = now;
+        (self.line).join(from, need.claim, Waiter { wanted, until }, now);
+        let (places, earlier) = (&self.line.places, self.starts_before(from, now));
+        let rivals = (places.iter())
+            .filter(|(leader, other)| **leader != from && !places[&from].stays_before(other, now));
+        let others = u32::try_from(rivals.count()).unwrap_or(u32::MAX);
         let allowed = (self.bucket.as_ref()).map_or(u32::MAX, |bucket| bucket.available(now));
         let available = allowed.min(free.unwrap_or(u32::MAX));
         if allowed < wanted {
@@ -323,11 +330,10 @@ impl Subject {
             (0..starts).for_each(|_| bucket.take(now));
         }
         *self.running.entry(from).or_default() += starts;
-        // After a start, the leader goes to the end of the line.
-        let (place, earlier) = match starts {
-            0 => (place, earlier),
-            _ => (number, others),
-        };
+        if 0 < starts {
+            self.line.served(from, now);
+        }
+        let earlier = self.starts_before(from, now);
         let turn = match &self.bucket {
             Some(bucket) => bucket.available_at(earlier.saturating_add(1)),
             None => now,
@@ -335,17 +341,14 @@ impl Subject {
         let ask_again = turn.saturating_duration_since(now);
         let ask_again = match free {
             // The leader is told when another attempt has ended, unless the message gets lost.
-            Some(free) if free <= earlier + starts => ask_again.max(TOLD_WITHIN),
+            Some(free) if free <= earlier.saturating_add(starts) => ask_again.max(TOLD_WITHIN),
             _ => ask_again,
         };
         let ask_again = ask_again.clamp(ASK_AGAIN.0, ASK_AGAIN.1);
-        let place = Place {
-            number: place,
-            until: now + ask_again + patience,
-        };
-        match starts < wanted {
-            true => drop(self.line.insert(from, place)),
-            false => drop(self.line.remove(&from)),
+        let (wanted, until) = (wanted - starts, now + ask_again + patience);
+        match wanted {
+            0 => self.line.leave(from),
+            _ => (self.line).join(from, need.claim, Waiter { wanted, until }, now),
         }
         Grant {
             starts,
@@ -364,7 +367,7 @@ impl Subject {
         leases: Leases,
         now: Instant,
     ) -> Option<Standing> {
-        let wanted = need.standing.filter(|_| self.line.is_empty())?;
+        let wanted = need.standing.filter(|_| self.line.places.is_empty())?;
         let mut granted = Standing {
             starts: u32::MAX,
             running: u32::MAX,
@@ -386,7 +389,7 @@ impl Subject {
 
     /// The leaders that have to return their standing grants, because another one waits. They count until then.
     fn recall(&mut self) -> Vec<PartitionId> {
-        match self.line.is_empty() {
+        match self.line.places.is_empty() {
             true => Vec::new(),
             false => std::mem::take(&mut self.standing).into_iter().collect(),
         }
@@ -394,9 +397,13 @@ impl Subject {
 
     /// The first `count` leaders that wait, without `from`.
     fn first_in_line(&self, from: PartitionId, count: u32) -> Vec<PartitionId> {
-        let others = self.line.iter().filter(|(leader, _)| **leader != from);
+        let others = self
+            .line
+            .places
+            .iter()
+            .filter(|(leader, _)| **leader != from);
         let mut others: Vec<_> = others
-            .map(|(leader, place)| (place.number, *leader))
+            .map(|(leader, place)| (place.rank(), *leader))
             .collect();
         others.sort_unstable();
         others.truncate(count as usize);
@@ -439,6 +446,7 @@ mod tests {
                 from,
                 wanted: wanted[leader],
                 running: 0,
+                claim: Claim::default(),
                 standing: None,
             };
             let (grant, _) = keeper.answer("service:S", &limits, need, false, now);
@@ -490,10 +498,41 @@ mod tests {
             from: PartitionId(3),
             wanted: 5,
             running: 0,
+            claim: Claim::default(),
             standing: None,
         };
         let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);
         assert_eq!(grant.starts, 0);
+    }
+
+    #[test]
+    fn a_party_with_a_priority_gets_all_that_is_free_in_any_partition() {
+        let now = abide_clock::now() + Duration::from_secs(60);
+        let mut keeper = Keeper::new(LEASES, now, now - Duration::from_secs(1));
+        let limits = Limits {
+            concurrency: NonZeroU32::new(4),
+            ..Limits::default()
+        };
+        let mut ask = |leader: u16| {
+            let head_start = Duration::from_secs(600 * u64::from(leader));
+            let claim = Claim {
+                party: leader.into(),
+                head_start,
+                waited: head_start,
+            };
+            let need = Need {
+                from: PartitionId(leader),
+                wanted: 100,
+                running: 0,
+                claim,
+                standing: None,
+            };
+            let (grant, _) = keeper.answer("service:S", &limits, need, true, now);
+            grant.starts
+        };
+        assert_eq!([ask(0), ask(1)], [4, 0]);
+        // With each request, all attempts of the leader have ended.
+        assert_eq!([ask(0), ask(1), ask(1), ask(0), ask(1)], [0, 4, 4, 0, 4]);
     }
 
     #[test]
@@ -514,6 +553,7 @@ mod tests {
                 from: PartitionId(3),
                 wanted: 1,
                 running: 0,
+                claim: Claim::default(),
                 standing: None,
             };
             let client = format!("client:{client}");
@@ -539,6 +579,7 @@ mod tests {
                 from: leaders[from],
                 wanted: 9,
                 running,
+                claim: Claim::default(),
                 standing: None,
             };
             let knows_all = keeper.reported(leaders.into_iter()) >= Some(5);
@@ -560,6 +601,7 @@ mod tests {
                 from: PartitionId(3),
                 wanted: 5,
                 running: 0,
+                claim: Claim::default(),
                 standing: None,
             };
             let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);

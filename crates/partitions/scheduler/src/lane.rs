@@ -31,6 +31,15 @@ pub(crate) enum Position {
     AtLevel(Turn, String, Instant),
 }
 
+/// Whether clients wait for the invocations of a lane. If so, it has no rows: each client needs more memory anyway.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Clients {
+    None,
+    Any,
+    /// They have called a shared handler of this key. Nothing else keeps a flood on one key from delaying the others.
+    OfKey(Party),
+}
+
 /// The rest of a lane.
 ///
 /// Invariant: the invocations of all rows before `from` are in memory.
@@ -61,16 +70,19 @@ pub(crate) struct Rows {
 #[derive(Debug)]
 pub(crate) struct Lane {
     pub(crate) description: state::Lane,
-    /// Whether clients wait for them. Such a lane has no rows: each client needs more memory anyway.
-    pub(crate) is_awaited: bool,
+    pub(crate) clients: Clients,
     pub(crate) handler: HandlerId,
     pub(crate) party: Party,
+    /// The scope or the key for which its attempts hold slots. Either has only this partition.
+    pub(crate) holder: Option<Party>,
     /// The queue of its scope and limit key, which operators can pause.
     pub(crate) queue: Option<QueueId>,
     /// The names of everything that counts its attempts: the subjects of rules, then [`levels_of`] its scope.
     pub(crate) levels: Vec<String>,
     /// Those that can start.
     pub(crate) head: BTreeMap<Age, InvocationId>,
+    /// Set by [`Scheduler::depart`](crate::Scheduler::depart).
+    pub(crate) newest_first_until: Option<Instant>,
     pub(crate) position: Position,
     /// The number of a ticket from its last turn.
     pub(crate) served: u64,
@@ -90,18 +102,28 @@ pub(crate) fn levels_of(flow: &ConcurrencyScope) -> impl Iterator<Item = String>
     [deepest, middle, Some(scope.clone())].into_iter().flatten()
 }
 
-/// The id of the lane for awaited invocations beside a stored one.
-pub(crate) fn lane_id(stored: LaneId, is_awaited: bool) -> LaneId {
-    LaneId(stored.0 ^ u128::from(is_awaited))
+/// The id of a stored lane, or of one for awaited invocations beside it.
+pub(crate) fn lane_id(stored: LaneId, clients: Clients) -> LaneId {
+    let variant = match clients {
+        Clients::None => 0,
+        Clients::Any => 1,
+        Clients::OfKey(key) => u128::from(key.0) << 2 | 2,
+    };
+    LaneId(stored.0 ^ variant)
 }
 
 impl Lane {
-    pub(crate) fn new(description: state::Lane, is_awaited: bool, handler: HandlerId) -> Self {
+    pub(crate) fn new(description: state::Lane, clients: Clients, handler: HandlerId) -> Self {
         let flow = description.flow.clone().map(ConcurrencyScope::from);
         let party = Party(match &flow {
             Some(flow) => identify(&flow.scope),
             None => identify((&description.service, &description.handler)),
         });
+        let holder = match clients {
+            _ if flow.is_some() => Some(party),
+            Clients::OfKey(key) => Some(key),
+            Clients::None | Clients::Any => None,
+        };
         // A retry meets the rules in its next lane.
         let flow = flow.filter(|_| !description.retries);
         let subjects = description.subjects.iter().cloned();
@@ -109,10 +131,12 @@ impl Lane {
             queue: flow.as_ref().map(|flow| flow.queue(&description.service)),
             levels: subjects.chain(flow.iter().flat_map(levels_of)).collect(),
             description,
-            is_awaited,
+            clients,
             handler,
             party,
+            holder,
             head: BTreeMap::new(),
+            newest_first_until: None,
             position: Position::Aside,
             served: 0,
             members: 0,
@@ -120,6 +144,29 @@ impl Lane {
             deferring: 0,
             rows: Rows::default(),
         }
+    }
+
+    /// The invocation that starts next.
+    pub(crate) fn first(&self, now: Instant) -> Option<InvocationId> {
+        match self.newest_first_until.is_some_and(|until| now < until) {
+            true => self.head.values().next_back().copied(),
+            false => self.head.values().next().copied(),
+        }
+    }
+
+    /// Whether its invocations have to pass a gate of their handler.
+    pub(crate) fn meets(&self, gate: Gate) -> bool {
+        match gate {
+            Gate::Service => true,
+            Gate::Retries => self.description.retries,
+            Gate::Sends => self.clients == Clients::None && self.is_of_handler(),
+        }
+    }
+
+    /// Whether it has first attempts without a scope, which an overload of the handler concerns.
+    pub(crate) fn is_of_handler(&self) -> bool {
+        let description = &self.description;
+        description.flow.is_none() && !description.retries && !description.cancelled
     }
 
     /// The number of invocations that are only on disk.
@@ -132,10 +179,10 @@ impl Lane {
         (self.head.len() + self.deferring) as u64 + self.on_disk()
     }
 
-    /// Those without a scope or a rule are few, and are kept.
+    /// Those without a scope, a key or a rule are few, and are kept.
     pub(crate) fn can_be_forgotten(&self) -> bool {
         let rows = self.rows.length + self.rows.in_memory;
-        self.members == 0 && rows == 0 && self.description.has_queue()
+        self.members == 0 && rows == 0 && (self.description.has_queue() || self.holder.is_some())
     }
 
     fn read_at(&self) -> Option<Instant> {

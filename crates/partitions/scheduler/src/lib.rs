@@ -5,14 +5,15 @@
 //!
 //! | question | start at | module |
 //! | --- | --- | --- |
-//! | Is a call refused? | [`Scheduler::admit`] | `refusals`, `callers` |
+//! | Is a call refused? | [`Scheduler::admit`] | `refusals`, `callers`, `overload` |
 //! | What starts next? | [`Scheduler::next`] | `next` |
 //! | Why does an invocation wait? | [`Scheduler::why`] | `why` |
 //! | What waits on disk? | [`Scheduler::next_read`] | `backlog` |
 //!
 //! Each invocation (`entry`) waits in a `lane`, the only kind of queue. Lanes take `turns`. A lane whose turn comes has to pass
 //! the `pace` of the partition, the gates of its handler (`handlers`), and the `rules` of operators, some of which the
-//! [`keeper`] counts. The pace and the handlers estimate their load with `pressure`.
+//! [`keeper`] counts. The pace and the handlers estimate their load with `pressure`. Leaders that wait for the keeper or for
+//! slots form a `line`.
 
 #![cfg_attr(
     test,
@@ -27,7 +28,9 @@ mod invariants;
 pub mod keeper;
 mod lane;
 mod limits;
+mod line;
 mod next;
+mod overload;
 mod pace;
 mod pressure;
 mod refusals;
@@ -45,7 +48,8 @@ pub use self::entry::NewEntry;
 pub use self::handlers::HandlerId;
 pub use self::lane::Unread;
 pub use self::limits::Limits;
+pub use self::line::{Claim, Line};
 pub use self::refusals::{Call, Refusal};
 pub use self::scheduler::Scheduler;
 pub use self::shared::NodeLoad;
-pub use self::why::{Blocked, Waiting};
+pub use self::why::{Backlog, Blocked, Waiting};

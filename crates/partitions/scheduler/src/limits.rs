@@ -16,8 +16,6 @@ pub struct Limits {
     pub calls_min: usize,
     /// Beyond that number, a call is refused if it would wait longer than this.
     pub call_wait_max: Duration,
-    /// Calls of all handlers that have memory and connections to wait on this node.
-    pub node_calls_max: usize,
     /// A handler counts as failing while this many of its invocations back off in the partition.
     pub failing_min: usize,
     /// Retries of a failing handler in a second, in all partitions of this node together.
@@ -34,7 +32,6 @@ impl Default for Limits {
             unanswered_min: 512,
             calls_min: 512,
             call_wait_max: Duration::from_secs(30),
-            node_calls_max: 50_000,
             failing_min: 16,
             failing_retries_rate: const { NonZeroU32::new(30).unwrap() },
             failing_retries_burst: const { NonZeroU32::new(64).unwrap() },

@@ -6,15 +6,20 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_clock::random::HashMap;
 use abide_probe::{self as probe, Probe};
-use abide_types::InvocationId;
+use abide_types::{DeploymentId, InvocationId};
 
 use crate::entry::Stage;
 use crate::handlers::{Gate, HandlerId};
-use crate::lane::{Lane, Position};
+use crate::lane::{Clients, Lane, Position};
+use crate::line::Claim;
 use crate::pace::COMMITS;
 use crate::scheduler::Scheduler;
 use crate::turns::Turn;
+
+/// How often a leader without slots looks for a reserved one. Those that other partitions free do not wake it.
+const RESERVE_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Scheduler {
     /// Whether [`Self::next`] is worth a slot.
@@ -29,11 +34,10 @@ impl Scheduler {
     /// The next invocation that may start. It counts as running from now on.
     pub fn next(&mut self, now: Instant) -> Option<InvocationId> {
         self.tickets.advance(now);
-        let largest = (self.lacks_slots).then(|| self.running_of.values().max().copied());
+        let running = (self.lacks_slots).then(|| self.handlers.node.running());
         while self.wants_slot() {
-            let has_slot = |turn: &Turn| match largest {
-                Some(largest) => self.is_modest(&self.lanes[turn.lane], largest.unwrap_or(0)),
-                None => true,
+            let has_slot = |turn: &Turn| {
+                (running.as_ref()).is_none_or(|it| self.may_use_reserve(&self.lanes[turn.lane], it))
             };
             let turn = self.turns.iter().find(has_slot)?;
             if let Some(position) = self.obstacle(turn) {
@@ -46,12 +50,27 @@ impl Scheduler {
         None
     }
 
-    /// Whether a lane may use a reserved slot: its party has at most a quarter of the running attempts. So has its handler,
-    /// apart from those that the `largest` party explains.
-    fn is_modest(&self, lane: &Lane, largest: usize) -> bool {
-        let of_party = self.running_of.get(&lane.party).copied().unwrap_or(0);
-        let of_handler = self.handlers[lane.handler].running.saturating_sub(largest);
-        of_party.max(of_handler) <= self.running / 4
+    /// For whom this leader waits for a slot.
+    pub fn claim(&self, now: Instant) -> Claim {
+        self.turns.claim(now)
+    }
+
+    /// Whether a lane may use a reserved slot, while the node's deployments have these `running` attempts.
+    ///
+    /// A party with more than a quarter of them gets none. Its handler then leaves two thirds of the reserve to the others, and
+    /// its deployment one third. Whichever of the three hangs, all that are not part of it thus find a slot.
+    fn may_use_reserve(&self, lane: &Lane, running: &HashMap<Option<DeploymentId>, usize>) -> bool {
+        let handler = &self.handlers[lane.handler].load;
+        let of_party = match lane.holder {
+            Some(holder) => self.running_of.get(&holder).copied().unwrap_or(0),
+            None => handler.running_alone.get(),
+        };
+        let of_deployment = running.get(&*handler.deployment.lock()).copied();
+        let counts = [of_party, handler.running(), of_deployment.unwrap_or(0)];
+        let quarter = running.values().sum::<usize>() / 4;
+        let left_thirds = [3.0, 2.0, 1.0].into_iter().zip(counts);
+        let mut left_thirds = left_thirds.filter(|(_, count)| quarter < *count);
+        (left_thirds.next()).is_none_or(|(thirds, _)| thirds / 3.0 < self.free_reserve)
     }
 
     /// Makes a lane wait for the first thing that keeps its head from starting, and returns that.
@@ -64,8 +83,7 @@ impl Scheduler {
             return Some(Position::AtLevel(turn, level, now));
         }
         let handler = &mut self.handlers[lane.handler];
-        let gates = [Gate::Retries, Gate::Service].into_iter();
-        let mut gates = gates.filter(|gate| lane.description.retries || *gate == Gate::Service);
+        let mut gates = Gate::ALL.into_iter().filter(|gate| lane.meets(*gate));
         let gate = gates.find(|gate| handler.opens_at(*gate, now).is_some())?;
         if gate == Gate::Retries {
             probe::reached(Probe::RetriesLimited);
@@ -77,11 +95,7 @@ impl Scheduler {
     /// Gives a lane its turn. Returns the invocation that starts. A retry only moves to the lane in which it meets the rules.
     fn serve(&mut self, turn: Turn) -> Option<InvocationId> {
         let (lane, now) = (&self.lanes[turn.lane], self.tickets.now);
-        let id = *lane
-            .head
-            .values()
-            .next()
-            .expect("a lane in turn has a head");
+        let id = lane.first(now).expect("a lane in turn has a head");
         debug_assert!(
             self.lacks_slots || !self.turns.has_earlier(turn, lane.served),
             "a lane delays each other party by one turn"
@@ -90,6 +104,10 @@ impl Scheduler {
         match is_retry {
             true => self.handlers[lane.handler].take_retry(&self.limits, now),
             false => self.rules.enter(&lane.levels, now),
+        }
+        if lane.is_of_handler() {
+            let overload = &self.handlers[lane.handler].load.overload;
+            overload.on_start(lane.clients != Clients::None);
         }
         let served = self.tickets.number();
         self.lanes.change(turn.lane, |lane| lane.served = served);
@@ -118,11 +136,16 @@ impl Scheduler {
         false
     }
 
-    /// The attempt of an invocation was sent. [`Self::answered`] follows with the returned handler.
-    pub fn began(&mut self, id: &InvocationId) -> Option<HandlerId> {
+    /// The attempt of an invocation was sent to a deployment. [`Self::answered`] follows with the returned handler.
+    pub fn began(
+        &mut self,
+        id: &InvocationId,
+        deployment: Option<DeploymentId>,
+    ) -> Option<HandlerId> {
         let handler = self.lanes[self.lane_of(id)?].handler;
         self.change(id, |entry| entry.has_run = true);
         self.callers.leave(id);
+        self.handlers[handler].runs_at(deployment);
         self.handlers[handler].unanswered += 1;
         Some(handler)
     }
@@ -135,7 +158,7 @@ impl Scheduler {
     }
 
     /// Whether a running attempt counts toward a limit on concurrency. It then has to give up its place while it only waits for
-    /// its callees, which may need that place.
+    /// others, which may need that place.
     pub fn has_limited_place(&self, id: &InvocationId) -> bool {
         (self.lane_of(id))
             .is_some_and(|lane| self.rules.limits_concurrency(&self.lanes[lane].levels))
@@ -156,6 +179,7 @@ impl Scheduler {
             self.rules.next_wake(),
             self.lanes.next_to_read().map(|(at, _)| at),
             is_paced.then(|| self.tickets.now + COMMITS.step),
+            (self.lacks_slots && self.wants_slot()).then(|| self.tickets.now + RESERVE_INTERVAL),
         ];
         wakes.into_iter().flatten().min()
     }

@@ -1,4 +1,4 @@
-//! Decides which calls are refused. Sends never are: they wait on disk.
+//! Decides which calls are refused because they would wait too long. Sends never are: they wait on disk.
 //!
 //! Official clients do not retry, so a refusal is the last resort. A call is judged only by the queues that it would join: that
 //! of its key, and that of its handler in its scope. Start at [`Scheduler::admit`].
@@ -8,22 +8,21 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_types::InvocationId;
 
-use crate::callers::Admitted;
+use crate::callers::{Admitted, Queue};
 use crate::handlers::HandlerId;
+use crate::lane::Clients;
+use crate::overload::Overload;
 use crate::scheduler::Scheduler;
 use crate::turns::identify;
 
-/// The longest wait in a queue that has no room to grow. Also the shortest time that shows its speed.
-const SHORT_WAIT: Duration = Duration::from_secs(1);
+/// The shortest time that shows the speed of a queue.
+const EVIDENCE_MIN: Duration = Duration::from_secs(1);
 /// The longest wait in a queue that is overloaded. It is known to be too slow, so that a long wait helps no caller.
 const OVERLOADED_WAIT: Duration = Duration::from_millis(250);
-/// A queue stays overloaded for this long after a refusal.
-const OVERLOAD_LASTS: Duration = Duration::from_secs(2);
 /// An overloaded queue keeps this part of `Limits::calls_min`.
-const OVERLOADED_DIVISOR: usize = 8;
-/// A queue can grow to this many times the free room, so that the longest ones stop first and leave room for the others
-/// (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches").
-const FREE_FACTOR: usize = 4;
+pub(crate) const OVERLOADED_DIVISOR: usize = 8;
+/// A lane starts its newest calls first for this long after a departure that shows an overload.
+const NEWEST_FIRST_FOR: Duration = Duration::from_secs(1);
 
 /// Why a call was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +33,7 @@ pub enum Refusal {
     /// Its handler has too long a queue, in the scope of the call.
     #[error("calls of this handler arrive faster than they can start")]
     Handler,
-    /// Its queue would take the last memory or connections of the node.
+    /// One of its parties holds too much of the ingress, which decides that. So do the leaders of earlier releases.
     #[error("the node has no room for more waiting calls")]
     Room,
 }
@@ -60,8 +59,10 @@ pub struct Call<'a> {
     pub handler: HandlerId,
     /// Its scope.
     pub scope: Option<&'a str>,
-    /// The key that it needs exclusively.
+    /// The key of its object or workflow.
     pub key: Option<&'a str>,
+    /// Whether its handler can run beside others of the key.
+    pub is_shared: bool,
 }
 
 impl Scheduler {
@@ -73,7 +74,10 @@ impl Scheduler {
         self.tickets.advance(now);
         let service = &self.handlers[call.handler].service;
         let admitted = Admitted {
-            key_queue: call.key.map(|key| identify((service, call.scope, key))),
+            key_queue: call
+                .key
+                .map(|key| identify((service, call.scope, key, call.is_shared))),
+            is_shared: call.is_shared,
             handler_queue: identify((call.handler, call.scope)),
             spread: call.scope.is_none().then_some(call.handler),
         };
@@ -91,41 +95,62 @@ impl Scheduler {
 
     /// `spread` is the handler whose calls in the other partitions belong to the same queue.
     fn judge(
-        &mut self,
+        &self,
         queue: u64,
         spread: Option<HandlerId>,
         refusal: Refusal,
         now: Instant,
     ) -> Result<(), Refusal> {
-        let (limits, callers) = (&self.limits, &mut self.callers);
-        let Some(queue) = callers.queues.get_mut(&queue) else {
+        let Some((queue, length, overload)) = self.queue(queue, spread) else {
             return Ok(());
         };
-        let load = spread.map(|handler| &self.handlers[handler].load);
-        let length = load.map_or(queue.waiting.len(), |load| load.calls.get());
-        let free = (limits.node_calls_max).saturating_sub(callers.on_node.total.get());
-        let lacks_room = FREE_FACTOR * free <= length;
-        if length < limits.calls_min.div_ceil(OVERLOADED_DIVISOR) && !lacks_room {
+        if length < self.callers.few {
             return Ok(());
         }
-        let mut shared = load.map(|load| load.overloaded_until.lock());
-        let known = shared.as_deref().copied().unwrap_or(queue.overloaded_until);
-        let is_overloaded = known.is_some_and(|until| now < until);
+        let limits = &self.limits;
         // A service that is still starting says little about its speed.
-        let evidence = SHORT_WAIT.max(limits.call_wait_max / 3);
-        let refusal = if is_overloaded
-            && queue.is_longer_than(OVERLOADED_WAIT, OVERLOADED_WAIT, now)
+        let evidence = EVIDENCE_MIN.max(limits.call_wait_max / 3);
+        if overload.lasts(now) && queue.is_longer_than(OVERLOADED_WAIT, OVERLOADED_WAIT, now)
             || limits.calls_min <= length
                 && queue.is_longer_than(limits.call_wait_max, evidence, now)
         {
-            refusal
-        } else if lacks_room && queue.is_longer_than(SHORT_WAIT, SHORT_WAIT, now) {
-            Refusal::Room
-        } else {
-            return Ok(());
+            overload.prolong(now);
+            return Err(refusal);
+        }
+        Ok(())
+    }
+
+    /// A queue that is not empty, with its length and state in all partitions that it spans.
+    fn queue(&self, name: u64, spread: Option<HandlerId>) -> Option<(&Queue, usize, &Overload)> {
+        let queue = self.callers.queues.get(&name)?;
+        Some(match spread.map(|handler| &self.handlers[handler].load) {
+            Some(load) => (queue, load.calls.get(), &load.overload),
+            None => (queue, queue.waiting.len(), &queue.overload),
+        })
+    }
+
+    /// The last client of an invocation has left. [`Self::set_awaited`] follows.
+    ///
+    /// If many leave a long queue, it is too slow for its clients, whatever its speed. Its oldest calls would start just before
+    /// their clients leave too, so the newest go first.
+    pub fn depart(&mut self, id: &InvocationId, now: Instant) {
+        let left = self.callers.depart(id);
+        let Some((queue, length, overload)) =
+            left.and_then(|call| self.queue(call.handler_queue, call.spread))
+        else {
+            return;
         };
-        *shared.as_deref_mut().unwrap_or(&mut queue.overloaded_until) = Some(now + OVERLOAD_LASTS);
-        Err(refusal)
+        if self.callers.few <= queue.departures && self.limits.calls_min <= length {
+            overload.desert(now);
+            // The calls of a key keep their order.
+            let lane = self
+                .lane_of(id)
+                .filter(|it| self.lanes[*it].clients == Clients::Any);
+            if let Some(lane) = lane {
+                let until = Some(now + NEWEST_FIRST_FOR);
+                self.lanes.change(lane, |it| it.newest_first_until = until);
+            }
+        }
     }
 
     /// An admitted call has created an invocation. It counts until that starts or is [removed](Self::remove).

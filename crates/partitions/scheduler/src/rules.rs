@@ -140,6 +140,15 @@ impl Rules {
             && self.next_wake().is_none_or(|at| now < at)
     }
 
+    /// Whether a pause or a limit of this partition would keep a lane from starting, which finds that out only with a slot.
+    pub(crate) fn would_block(&self, levels: &[String], turn: Turn, now: Instant) -> bool {
+        levels.iter().any(|name| {
+            let new = || Level::new(name, &self.context).room(turn, now);
+            let room = (self.levels.get(name)).map_or_else(new, |level| level.room(turn, now));
+            matches!(room, Room::Full | Room::At(_))
+        })
+    }
+
     /// Makes a lane wait at the first of its levels without room, and returns that.
     pub(crate) fn block(&mut self, levels: &[String], turn: Turn, now: Instant) -> Option<String> {
         let mut levels = levels.iter();
@@ -224,6 +233,7 @@ impl Rules {
                 from,
                 wanted,
                 running: level.running,
+                claim: level.blocked.claim(now),
                 standing: level.ask(number, wanted, now, lost_at),
             };
             self.alarms.insert((lost_at, name.clone()));

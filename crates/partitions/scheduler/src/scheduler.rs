@@ -15,9 +15,10 @@ use abide_types::InvocationId;
 use crate::callers::Callers;
 use crate::entry::{Entry, NewEntry, Stage};
 use crate::handlers::{Gate, HandlerId, Handlers};
-use crate::lane::{Lane, Lanes, Position, lane_id};
+use crate::lane::{Clients, Lane, Lanes, Position, lane_id};
 use crate::limits::Limits;
 use crate::pace::Pace;
+use crate::refusals::OVERLOADED_DIVISOR;
 use crate::rules::Rules;
 use crate::shared::NodeLoad;
 use crate::turns::{Party, Precedence, Tickets, Turn, Turns};
@@ -44,7 +45,7 @@ pub struct Scheduler {
     pub(crate) rules: Rules,
     pub(crate) pace: Pace,
     pub(crate) callers: Callers,
-    /// The number of running attempts, in all and for each party that has any.
+    /// The number of running attempts, in all and for each [holder](Lane::holder) that has any.
     pub(crate) running: usize,
     pub(crate) running_of: HashMap<Party, usize>,
     /// Whether the state machine has a backlog. Otherwise all invocations stay in memory.
@@ -53,6 +54,8 @@ pub struct Scheduler {
     pub is_paused: bool,
     /// Whether the node has only reserved slots left.
     pub lacks_slots: bool,
+    /// The part of the reserved slots that is free, from 0 to 1.
+    pub free_reserve: f64,
 }
 
 impl Scheduler {
@@ -70,12 +73,13 @@ impl Scheduler {
             gates: BTreeMap::new(),
             rules: Rules::new(now),
             pace: Pace::new(limits.recent_min.div_ceil(partitions.into()), now),
-            callers: Callers::new(node),
+            callers: Callers::new(limits.calls_min.div_ceil(OVERLOADED_DIVISOR)),
             running: 0,
             running_of: HashMap::default(),
             can_defer: false,
             is_paused: false,
             lacks_slots: false,
+            free_reserve: 1.0,
         }
     }
 
@@ -91,10 +95,12 @@ impl Scheduler {
     }
 
     /// Adds an invocation that is not in memory. [`Self::enqueue`], [`Self::resume_retry`] or [`Self::recall`] follows.
-    pub fn add(&mut self, mut new: NewEntry) {
-        let id = new.id;
-        new.is_awaited |= self.callers.has_key(&id, &self.tickets, &self.handlers);
-        let former = (self.entries).insert(id, Entry::new(new, self.tickets.number()));
+    pub fn add(&mut self, new: NewEntry) {
+        let (id, mut entry) = (new.id, Entry::new(new, self.tickets.number()));
+        if let Some(call) = self.callers.has_key(&id, &self.handlers, self.tickets.now) {
+            (entry.is_awaited, entry.shared_key) = (true, call.key_queue.map(Party));
+        }
+        let former = self.entries.insert(id, entry);
         debug_assert!(former.is_none(), "{id} is added once");
     }
 
@@ -237,8 +243,13 @@ impl Scheduler {
     /// Opens the lane in which an invocation waits for its turn, or for its retry.
     pub(crate) fn lane_for(&mut self, id: &InvocationId, retries: bool) -> Option<LaneId> {
         let entry = self.entries.get(id)?;
-        let (handler, mut is_awaited) = (&self.handlers[entry.handler], entry.is_awaited);
-        let plain = lane_id(handler.plain_lane, is_awaited);
+        let handler = &self.handlers[entry.handler];
+        let mut clients = match entry.shared_key.filter(|_| !retries) {
+            _ if !entry.is_awaited => Clients::None,
+            Some(key) => Clients::OfKey(key),
+            None => Clients::Any,
+        };
+        let plain = lane_id(handler.plain_lane, clients);
         let is_plain = entry.flow.is_none() && entry.subjects.is_empty() && !entry.is_cancelled;
         if is_plain && !retries && self.lanes.get(plain).is_some() {
             return Some(plain);
@@ -251,29 +262,29 @@ impl Scheduler {
             ..Default::default()
         };
         if retries {
-            let own = || self.lanes.get(lane_id(description.id(), is_awaited));
+            let own = || self.lanes.get(lane_id(description.id(), clients));
             if LANES_MAX <= self.lanes.len() && own().is_none() {
                 description.flow = None;
             }
-            return Some(self.open(description, is_awaited));
+            return Some(self.open(description, clients));
         }
         description.subjects.clone_from(&entry.subjects);
         description.cancelled = entry.is_cancelled;
         // Applications rely on the order of a limited scope, whichever handlers they call and however they wait.
         let flow = entry.flow.as_deref();
         if flow.is_some_and(|flow| self.rules.restricts_scope(&description.service, flow)) {
-            (description.handler, is_awaited) = (String::new(), false);
+            (description.handler, clients) = (String::new(), Clients::None);
         }
-        Some(self.open(description, is_awaited))
+        Some(self.open(description, clients))
     }
 
     /// Adds a lane unless it exists.
-    pub(crate) fn open(&mut self, description: state::Lane, is_awaited: bool) -> LaneId {
-        let id = lane_id(description.id(), is_awaited);
+    pub(crate) fn open(&mut self, description: state::Lane, clients: Clients) -> LaneId {
+        let id = lane_id(description.id(), clients);
         if self.lanes.get(id).is_none() {
             let name = [&*description.service, &*description.handler].join("/");
             let handler = self.handlers.id(&name);
-            (self.lanes).insert(id, Lane::new(description, is_awaited, handler));
+            (self.lanes).insert(id, Lane::new(description, clients, handler));
         }
         id
     }
@@ -324,15 +335,22 @@ impl Scheduler {
             Stage::BackingOff(at) => _ = self.backing_off.remove(&(at, id)),
             Stage::Deferring(_) if enters => self.deferring.push(id),
             Stage::Running(period) => {
-                let of_party = self.running_of.entry(lane.party).or_default();
-                [&mut self.running, &mut handler.running, of_party]
-                    .into_iter()
-                    .for_each(count);
+                count(&mut self.running);
+                let part = match lane.holder {
+                    Some(_) => &mut handler.running_for_holders,
+                    None => &mut handler.running_alone,
+                };
+                let mut of_handler = part.own();
+                count(&mut of_handler);
+                part.set(of_handler);
+                if let Some(holder) = lane.holder {
+                    count(self.running_of.entry(holder).or_default());
+                    if self.running_of[&holder] == 0 {
+                        self.running_of.remove(&holder);
+                    }
+                }
                 if enters {
                     return self.pace.on_start();
-                }
-                if self.running_of[&lane.party] == 0 {
-                    self.running_of.remove(&lane.party);
                 }
                 self.pace.on_end(period);
                 self.rules.leave(&lane.levels, &mut self.tickets);
@@ -390,8 +408,9 @@ impl Scheduler {
         self.rules.pass_on(&lane.levels, &mut self.tickets);
         let handler = lane.handler;
         self.take_freed();
-        self.try_gate(handler, Gate::Service);
-        self.try_gate(handler, Gate::Retries);
+        for gate in Gate::ALL {
+            self.try_gate(handler, gate);
+        }
     }
 
     /// Lets the lanes take turns that the rules have let through.

@@ -3,34 +3,54 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use abide_clock::Instant;
 use abide_clock::random::HashMap;
+use abide_types::DeploymentId;
 use parking_lot::Mutex;
+
+use crate::overload::Overload;
 
 /// What the schedulers of one node count together.
 #[derive(Debug, Default)]
 pub struct NodeLoad {
-    /// The calls that wait for their start.
-    pub(crate) calls: Total,
     /// By `service/handler`.
-    handlers: Mutex<HashMap<String, HandlerLoad>>,
+    handlers: Mutex<HashMap<String, Arc<HandlerLoad>>>,
 }
 
 /// What they count for one handler.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct HandlerLoad {
     /// The calls without a scope that wait for their start, and not for a key.
     pub(crate) calls: Total,
-    /// Until when they count as an overload. It moves between partitions, because these take turns with calls without a key.
-    pub(crate) overloaded_until: Arc<Mutex<Option<Instant>>>,
+    /// Of these calls. It moves between partitions, because these take turns with calls without a key.
+    pub(crate) overload: Overload,
     /// The leaders with due retries, which share the handler's budget.
     pub(crate) retrying: Total,
+    /// The running attempts that count for a scope or a key as well, and the others.
+    pub(crate) running_for_holders: Total,
+    pub(crate) running_alone: Total,
+    /// Where its attempts have run last.
+    pub(crate) deployment: Mutex<Option<DeploymentId>>,
+}
+
+impl HandlerLoad {
+    pub(crate) fn running(&self) -> usize {
+        self.running_for_holders.get() + self.running_alone.get()
+    }
 }
 
 impl NodeLoad {
-    pub(crate) fn of(&self, handler: &str) -> HandlerLoad {
+    pub(crate) fn of(&self, handler: &str) -> Arc<HandlerLoad> {
         let mut handlers = self.handlers.lock();
         handlers.entry(handler.to_owned()).or_default().clone()
+    }
+
+    /// The running attempts of each deployment that has any.
+    pub(crate) fn running(&self) -> HashMap<Option<DeploymentId>, usize> {
+        let mut running = HashMap::default();
+        for load in self.handlers.lock().values().filter(|it| 0 < it.running()) {
+            *running.entry(*load.deployment.lock()).or_default() += load.running();
+        }
+        running
     }
 }
 
@@ -57,6 +77,10 @@ pub(crate) struct Part {
 }
 
 impl Part {
+    pub(crate) fn own(&self) -> usize {
+        self.own
+    }
+
     pub(crate) fn set(&mut self, own: usize) {
         let change = own.wrapping_sub(std::mem::replace(&mut self.own, own));
         if change != 0 {

@@ -12,6 +12,11 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_state_machine::LaneId;
 
+use crate::line::Claim;
+
+/// The head start of cancelled lanes in a line of leaders, which has no precedence.
+const CANCELLED_HEAD_START: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
 /// A scope, or a handler for invocations without a scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Party(pub(crate) u64);
@@ -98,6 +103,22 @@ impl Turns {
     pub(crate) fn iter(&self) -> impl Iterator<Item = Turn> + Clone {
         let lanes = self.order.iter().map(|(_, party)| &self.parties[party].1);
         lanes.flatten().copied()
+    }
+
+    /// The party whose turn it is.
+    pub(crate) fn claim(&self, now: Instant) -> Claim {
+        let Some((place, party)) = self.order.first() else {
+            return Claim::default();
+        };
+        let bonus = match place.precedence {
+            Precedence::Cancelled => CANCELLED_HEAD_START,
+            Precedence::Normal => Duration::ZERO,
+        };
+        Claim {
+            party: party.0,
+            head_start: place.head_start + bonus,
+            waited: now.saturating_duration_since(place.since) + bonus,
+        }
     }
 
     /// Whether a party with the same rank as `turn` has been waiting since before the ticket with this number.

@@ -1,5 +1,7 @@
 //! Says why an invocation waits. `why`, SQL and the metrics all report this answer. Start at [`Scheduler::why`].
 
+use std::collections::BTreeMap;
+
 use abide_clock::Instant;
 use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
@@ -25,7 +27,7 @@ pub enum Blocked {
     RetryBudget,
     /// Its service is slow to begin the attempts that it has.
     Service,
-    /// Commits are slow, because the node is at its capacity.
+    /// Commits are slow because the node is at its capacity, or the calls of its overloaded handler come first.
     Capacity,
     /// The node runs as many attempts as it may, or has no memory for their journals.
     Slots,
@@ -61,6 +63,17 @@ impl Blocked {
             Self::Commit => "commit",
         }
     }
+}
+
+/// The invocations of a service that need one of its instances.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// Those that could start now: no key, delay, pause or rule holds them.
+    pub ready: u64,
+    /// Those that wait for a retry, for example because the service has no instance.
+    pub retrying: u64,
+    /// Those with a running attempt.
+    pub running: u64,
 }
 
 /// An invocation that waits for an attempt.
@@ -115,6 +128,7 @@ impl Scheduler {
             Position::AtLevel(..) => Blocked::Rule,
             Position::AtGate(_, Gate::Retries) => Blocked::RetryBudget,
             Position::AtGate(_, Gate::Service) => Blocked::Service,
+            Position::AtGate(_, Gate::Sends) => Blocked::Capacity,
             Position::InTurn(_) if !self.pace.has_room() => Blocked::Capacity,
             Position::InTurn(_) if self.lacks_slots => Blocked::Slots,
             Position::InTurn(_) | Position::Aside => Blocked::Commit,
@@ -146,5 +160,29 @@ impl Scheduler {
             counts[Blocked::BackOff as usize] += lane.backing_off as u64;
         }
         counts
+    }
+
+    /// The backlog of each service that has one.
+    pub fn backlogs(&self) -> BTreeMap<String, Backlog> {
+        let mut backlogs = BTreeMap::<&str, Backlog>::new();
+        for (_, lane) in self.lanes.iter() {
+            let backlog = backlogs.entry(&lane.description.service).or_default();
+            let is_held = matches!(lane.position, Position::InTurn(turn)
+                if self.rules.would_block(&lane.levels, turn, self.tickets.now));
+            match self.blocked(lane) {
+                Blocked::ClusterPaused | Blocked::QueuePaused | Blocked::Rule => {}
+                _ if is_held => {}
+                _ if lane.description.retries => {
+                    backlog.retrying += lane.waiting() + lane.backing_off as u64;
+                }
+                _ => backlog.ready += lane.waiting(),
+            }
+        }
+        for (_, handler) in self.handlers.iter() {
+            let running = handler.running_alone.own() + handler.running_for_holders.own();
+            backlogs.entry(&handler.service).or_default().running += running as u64;
+        }
+        backlogs.retain(|_, backlog| *backlog != Backlog::default());
+        (backlogs.into_iter().map(|(name, it)| (name.to_owned(), it))).collect()
     }
 }

@@ -120,12 +120,14 @@ async fn clients_above_a_low_hard_limit_are_rejected_and_storage_continues() {
         assert!(text.contains("retry-after: 1\r\n"), "{text}");
     }
     assert_probes_succeed(&cluster).await;
+    // The clients of one invocation leave a fifth of the 417 connections to others.
+    (cluster.call(0, "TsBasics/echo", &json!("x")).await).expect_success();
     // Several flushes.
     sleep(Duration::from_secs(3)).await;
     cluster.operate(0, &id, "cancel").await;
     let texts: Vec<String> = responses.collect().await;
     let served = texts.iter().filter(|text| text.starts_with("HTTP/1.1 409"));
-    assert!(400 < served.count());
+    assert!((320..=340).contains(&served.count()));
     call_all_partitions(&cluster, 20).await;
     assert!(!cluster.output(0).contains("Too many open files"));
     cluster.assert_running();

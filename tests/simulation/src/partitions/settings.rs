@@ -313,7 +313,6 @@ fn processor(random: &Random) -> ProcessorOptions {
             calls_min: size([1, 2], default.scheduler.calls_min),
             unanswered_min: size([1, 2], default.scheduler.unanswered_min),
             call_wait_max: millis(1000),
-            node_calls_max: size([2, 8], default.scheduler.node_calls_max),
             failing_min: size([1, 2], default.scheduler.failing_min),
             failing_retries_burst: random
                 .one_of([NonZeroU32::MIN, default.scheduler.failing_retries_burst]),

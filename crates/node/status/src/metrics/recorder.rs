@@ -10,8 +10,8 @@ use metrics_exporter_prometheus::formatting::sanitize_label_value;
 use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
 use tokio_util::sync::CancellationToken;
 
-use super::catalogue;
 use super::gauges::Gauges;
+use super::{backlogs, catalogue};
 use crate::problems::report::Severity;
 use crate::state::NodeState;
 
@@ -49,15 +49,17 @@ pub fn text(state: &Arc<NodeState>, prometheus: &PrometheusHandle) -> MetricsTex
             return prometheus.render();
         };
         gauges.update(&state);
-        prometheus.render() + &of_handlers(&state).unwrap_or_default()
+        prometheus.render() + &of_services(&state).unwrap_or_default()
     })
 }
 
-fn of_handlers(state: &NodeState) -> Option<String> {
-    let figures = state.member.get()?.processors.get()?.figures();
+fn of_services(state: &NodeState) -> Option<String> {
+    let processors = state.member.get()?.processors.get()?;
     let [cluster, node] = [&state.config.cluster_name, &state.config.node_name]
         .map(|name| sanitize_label_value(name));
-    Some(figures.to_prometheus(&format!("cluster_name=\"{cluster}\",node_name=\"{node}\"")))
+    let labels = format!("cluster_name=\"{cluster}\",node_name=\"{node}\"");
+    let backlogs = backlogs::write(processors.statuses().values(), &labels);
+    Some(processors.figures().to_prometheus(&labels) + &backlogs)
 }
 
 /// Condenses samples at regular intervals. Without it they would pile up while no client reads the metrics.

@@ -223,14 +223,14 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Whether the handler waits for callees that may need its place, or sleeps beyond its inactivity timeout on a crowded node.
+    /// Whether the handler waits for others that may need its place, or sleeps beyond its inactivity timeout on a crowded node.
     fn suspends_early(&self) -> bool {
         let now = || abide_types::Timestamp::from_system(time_of_day());
         let is_long =
             |until: abide_types::Timestamp| self.plan.inactivity_timeout < until.since(now());
         let sleeps =
             || self.session.sleeps_until().is_some_and(is_long) && self.shared.slots.is_crowded();
-        self.plan.preemptable && (self.session.blocks_callees() || sleeps())
+        self.plan.preemptable && (self.session.blocks_others() || sleeps())
     }
 
     /// Makes as much progress as possible without waiting. Drains every source, so that frames that

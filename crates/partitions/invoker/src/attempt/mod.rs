@@ -18,6 +18,7 @@ pub(crate) mod slots;
 mod trace;
 pub(crate) mod unavailable;
 pub(crate) mod unfinished;
+mod waits;
 
 pub(crate) use replay::replay;
 pub(crate) use run::run;

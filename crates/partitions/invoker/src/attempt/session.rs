@@ -19,15 +19,9 @@ use crate::api::{
     Effect, LargeValue, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt,
 };
 use crate::attempt::plan::Plan;
+use crate::attempt::waits::Waits;
 use crate::failure::{AttemptError, Details};
 use crate::transport::outgoing::Outgoing;
-
-/// The commands that wait for another invocation, and their results.
-const CALLS: [MessageType; 2] = [MessageType::Call, MessageType::AttachInvocation];
-const CALL_RESULTS: [MessageType; 2] = [
-    MessageType::CallCompletion,
-    MessageType::AttachInvocationCompletion,
-];
 
 /// The protocol state of one attempt.
 pub(crate) struct Session {
@@ -55,9 +49,9 @@ pub(crate) struct Session {
     has_awaited: bool,
     /// Whether the journal has a command that can take long, other than a run.
     has_waits: bool,
-    /// Calls and attachments without a result.
-    open_calls: usize,
-    yields_to_callees: bool,
+    waits: Waits,
+    /// Whether it has to suspend while it waits for others; see [`ToAttempt::YieldPlace`].
+    yields_place: bool,
     /// The end of the sleep, if that is the last entry of the journal.
     wakes_up_at: Option<Timestamp>,
 }
@@ -125,9 +119,8 @@ impl Session {
             open_runs,
             has_awaited: false,
             has_waits: (journal.iter()).any(|entry| entry.message_type().is_some_and(is_wait)),
-            open_calls: (CALLS.map(count).iter().sum::<usize>())
-                .saturating_sub(CALL_RESULTS.map(count).iter().sum()),
-            yields_to_callees: false,
+            waits: Waits::of(journal),
+            yields_place: false,
             wakes_up_at: (journal.last())
                 .filter(|entry| entry.ty == MessageType::Sleep.code())
                 .and_then(|entry| wakes_up_at(&Command::decode(entry).ok()?)),
@@ -146,12 +139,17 @@ impl Session {
 
     /// The end of the handler's sleep, if it waits for no step and no call besides.
     pub(crate) fn sleeps_until(&self) -> Option<Timestamp> {
-        (self.wakes_up_at).filter(|_| self.open_runs == 0 && self.open_calls == 0)
+        (self.wakes_up_at).filter(|_| self.open_runs == 0 && self.waits.calls == 0)
     }
 
-    /// Whether the handler only waits for invocations that may need its place.
-    pub(crate) fn blocks_callees(&self) -> bool {
-        self.yields_to_callees && self.open_runs == 0 && 0 < self.open_calls
+    /// Whether the handler only waits for something that an invocation may need its place to do.
+    pub(crate) fn blocks_others(&self) -> bool {
+        // An older endpoint does not say what it waits for, and an awakeable leaves no trace in the journal.
+        let may_await_signal =
+            || !self.version.has_await_trees() && self.may_wait() && self.waits.sleeps == 0;
+        self.yields_place
+            && self.open_runs == 0
+            && (self.waits.are_for_others() || may_await_signal())
     }
 
     /// Validates a frame and appends its effects to `effects`. An error or a terminal effect ends
@@ -199,12 +197,11 @@ impl Session {
         match message {
             ToAttempt::Notification { index, .. } if index < self.replayed => {}
             ToAttempt::Overflow => {}
-            ToAttempt::YieldToCallees => self.yields_to_callees = true,
+            ToAttempt::YieldPlace => self.yields_place = true,
             ToAttempt::Notification {
                 entry, large_value, ..
             } => {
-                let ends_call = CALL_RESULTS.iter().any(|ty| entry.ty == ty.code());
-                self.open_calls = self.open_calls.saturating_sub(ends_call.into());
+                self.waits.add(entry.ty);
                 self.wakes_up_at = None;
                 if let Some(completion_id) = self.ack_of(&entry, large_value.as_deref()) {
                     out.put_message(
@@ -274,7 +271,8 @@ impl Session {
         }
         self.commands += 1;
         self.wakes_up_at = wakes_up_at;
-        self.open_calls += usize::from(CALLS.contains(&ty));
+        self.waits.add(ty.code());
+        self.waits.has_signal = false;
         self.has_waits |= is_wait(ty);
         self.has_output |= ty == MessageType::Output;
         self.open_runs += usize::from(ty == MessageType::Run);
@@ -462,7 +460,8 @@ impl Session {
         let is_signal = |id: &NotificationId| {
             !matches!(id, NotificationId::Completion(_)) && *id != NotificationId::CANCEL
         };
-        let is_needed = self.has_waits || tree.leaves().any(is_signal);
+        self.waits.has_signal = tree.leaves().any(is_signal);
+        let is_needed = self.has_waits || self.waits.has_signal;
         Ok(is_needed.then_some(Effect::Awaiting(tree)))
     }
 

@@ -134,9 +134,11 @@ impl Slots {
         self.common.try_acquire()
     }
 
-    /// Like [`Self::try_acquire`], for a reserved slot.
-    pub(crate) fn try_acquire_reserved(&self) -> Option<OwnedSemaphorePermit> {
-        self.reserved.try_acquire()
+    /// Like [`Self::try_acquire`], for a reserved slot. Also returns the part of them that was free.
+    pub(crate) fn try_acquire_reserved(&self) -> Option<(OwnedSemaphorePermit, f64)> {
+        let free = self.reserved.slots.available_permits();
+        let part = free as f64 / (self.slots_max / RESERVED_ONE_OF) as f64;
+        Some((self.reserved.try_acquire()?, part))
     }
 
     /// Waits for a slot, and asks handlers that only wait to suspend. `None` if the invoker has stopped.
@@ -337,7 +339,7 @@ mod tests {
         let slots = Slots::new(RESERVED_FROM, 1 << 20);
         let _stuck = slots.claim_bytes(slots.try_acquire().expect("a slot"), 2 << 20);
         assert!(slots.try_acquire().is_none());
-        let other = slots.claim_bytes(slots.try_acquire_reserved().expect("a slot"), 2 << 20);
+        let other = slots.claim_bytes(slots.try_acquire_reserved().expect("a slot").0, 2 << 20);
         let _held = other
             .memory
             .expect("a large start")

@@ -3,6 +3,7 @@
 //! Each pass applies the committed records, runs the parts whose [`Deadline`] is due, appends the new commands to the log, and
 //! waits for the next event or deadline. Start at [`Leader::run`].
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,12 +16,10 @@ use abide_scheduler::Blocked;
 use abide_state_machine::StateMachine;
 use abide_state_machine::proto::command::Kind;
 use abide_types::{Epoch, Lsn};
-use futures::future::OptionFuture;
 use tokio::sync::mpsc;
 
 use super::actions;
-use super::attempts::start::{self, Slots};
-use super::attempts::{effects, grants};
+use super::attempts::{effects, grants, start};
 use super::clients::status_index::Known;
 use super::clients::{replies, requests};
 use super::deadlines::Deadline;
@@ -188,8 +187,7 @@ impl<'a> Leader<'a> {
                     // It can be the hold of a backup.
                     self.partition.deadlines.touch(Deadline::Backup);
                 }
-                Some(permit) = OptionFuture::from(self.parts.slots.awaited.as_mut()) => {
-                    self.parts.slots = Slots { awaited: None, received: permit };
+                () = poll_fn(|cx| self.parts.slots.poll(cx)) => {
                     self.partition.deadlines.touch(Deadline::Attempts);
                 }
                 Some(outcome) = self.maintenance.next_outcome() => {
@@ -273,7 +271,10 @@ impl<'a> Leader<'a> {
     /// Handles a notice and those that wait behind it now.
     fn on_notices(&mut self, first: Notice) {
         let Parts {
-            grants, attempts, ..
+            grants,
+            attempts,
+            waiters,
+            ..
         } = &mut self.parts;
         let notices = &mut self.incoming.notices;
         let waiting = (0..notices.len()).map_while(|_| notices.try_recv().ok());
@@ -282,6 +283,12 @@ impl<'a> Leader<'a> {
                 Notice::Progress(node, progress) => self.maintenance.on_progress(node, &progress),
                 Notice::AskForStarts(ask) => {
                     grants.answer(&mut self.partition, attempts.scheduler.book(), ask)
+                }
+                Notice::Departure(id) => {
+                    if waiters.depart(&id) {
+                        attempts.scheduler.depart(&id, abide_clock::now());
+                        attempts.note_awaited(id, &mut self.partition.deadlines);
+                    }
                 }
                 Notice::GrantStarts(answer) => {
                     grants.accept(&mut attempts.scheduler, &answer);
@@ -553,7 +560,9 @@ impl<'a> Leader<'a> {
         let throughput = self.parts.hot_spots.finish(now);
         let (partition, parts) = (&self.partition, &self.parts);
         let scheduler = &parts.attempts.scheduler;
+        let mut backlogs = None;
         if self.blocked.0 <= now {
+            backlogs = Some(Arc::new(scheduler.backlogs()));
             self.blocked = (now + RECOUNT_AFTER, scheduler.waiting());
         }
         let (proposals, proposals_bytes, records) = partition.proposals.counts();
@@ -577,6 +586,9 @@ impl<'a> Leader<'a> {
         let snapshots = self.maintenance.snapshot_health(now, partition.context);
         partition.context.statuses.report(partition.id, |status| {
             status.load = load;
+            if let Some(backlogs) = backlogs {
+                status.backlogs = backlogs;
+            }
             if let Some(throughput) = throughput {
                 status.throughput = throughput;
             }

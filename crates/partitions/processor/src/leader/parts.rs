@@ -2,7 +2,6 @@
 
 use super::attempts::grants::Grants;
 use super::attempts::invoked::Attempts;
-use super::attempts::start::Slots;
 use super::clients::status_index::StatusIndex;
 use super::clients::waiters::Waiters;
 use super::hot_spots::HotSpots;
@@ -13,6 +12,7 @@ use super::registry::instances::Registry;
 use super::registry::leases::Leases;
 use super::time::timers::Timers;
 use crate::error::PartitionError;
+use crate::slot_line::Slots;
 
 /// What a leader has in memory. It is loaded from the store when the leader begins.
 pub(crate) struct Parts<'a> {
@@ -30,11 +30,15 @@ pub(crate) struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     /// The parts of a leader that has not applied anything yet.
-    pub(crate) fn new(&Partition { context, epoch, .. }: &Partition<'a>) -> Self {
+    pub(crate) fn new(
+        &Partition {
+            context, id, epoch, ..
+        }: &Partition<'a>,
+    ) -> Self {
         let (options, now) = (&context.options, abide_clock::now());
         Self {
             attempts: Attempts::new(options, context.partitions, &context.load, now),
-            slots: Slots::default(),
+            slots: Slots::new(id, context.slot_line.clone(), context.invoker.clone()),
             grants: Grants::new(epoch),
             timers: Timers::default(),
             outbox: Outbox::new(options),

@@ -187,7 +187,15 @@ impl<'a> Proposals<'a> {
         !self.lacks_space && self.has_room_to_delete()
     }
 
-    /// The same for commands that delete, which are also accepted while the disks are full.
+    /// The number of small commands that may still be queued.
+    pub(crate) fn room(&self) -> usize {
+        match self.has_room() {
+            true => self.options.proposals_max - self.waiting.len(),
+            false => 0,
+        }
+    }
+
+    /// Like [`Self::has_room`], for commands that delete, which are also accepted while the disks are full.
     pub(crate) fn has_room_to_delete(&self) -> bool {
         self.waiting.len() < self.options.proposals_max
             && self.waiting_bytes < self.options.proposals_bytes_max

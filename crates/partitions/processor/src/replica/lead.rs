@@ -3,6 +3,7 @@
 //! Start at [`lead`]; what a leader does then is in [`crate::leader`].
 
 use std::num::NonZeroU16;
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
@@ -148,6 +149,7 @@ pub(super) fn end_term(context: &Context, partition: PartitionId) {
         status.snapshot_lsn = Lsn::ZERO;
         status.snapshots = None;
         status.load = PartitionLoad::default();
+        status.backlogs = Arc::default();
     });
     (context.metrics).snapshot_age(partition, Duration::ZERO);
     (context.metrics).snapshot_overdue(partition, Duration::ZERO);

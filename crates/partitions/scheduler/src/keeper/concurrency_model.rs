@@ -14,6 +14,7 @@
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::*;
+use crate::line::{Claim, Line};
 
 const STEP: Duration = Duration::from_millis(100);
 const CONCURRENCY: u32 = 1;
@@ -140,6 +141,7 @@ impl Space {
                 from,
                 wanted: 1,
                 running: message.running,
+                claim: Claim::default(),
                 standing: None,
             };
             let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
@@ -149,8 +151,7 @@ impl Space {
         keeper
             .subjects
             .values_mut()
-            .for_each(|subject| subject.line.clear());
-        keeper.next_place = 0;
+            .for_each(|subject| subject.line = Line::default());
         // The next request confirms it again.
         keeper.confirmed = self.begin;
         message.keeper == 1 && keeper.former_starts(now).is_zero()

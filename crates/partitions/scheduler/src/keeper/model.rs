@@ -14,6 +14,7 @@
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::*;
+use crate::line::{Claim, Line};
 
 /// One interval of the rate.
 const STEP: Duration = Duration::from_millis(100);
@@ -118,16 +119,16 @@ impl Space {
             from: PartitionId(0),
             wanted: BURST,
             running: 0,
+            claim: Claim::default(),
             standing: None,
         };
         let (grant, _) = (candidate.keeper).answer("service:S", &limits, need, false, now);
         candidate.granted |= grant.starts > 0;
         for subject in candidate.keeper.subjects.values_mut() {
             // They do not matter for rates, except that the line is fair.
-            subject.line.clear();
+            subject.line = Line::default();
             subject.running.clear();
         }
-        candidate.keeper.next_place = 0;
         // The next request confirms it again.
         candidate.keeper.confirmed = self.begin;
         asking.answer = Some(grant.starts);

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_scheduler::{Blocked, Limits, NewEntry, NodeLoad, Scheduler, Unread};
+use abide_scheduler::{
+    Admitted, Blocked, Call, Limits, NewEntry, NodeLoad, Refusal, Scheduler, Unread,
+};
 use abide_schema::{Precondition, RuleBook, RuleChange};
 use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
-use abide_types::{ConcurrencyScope, InvocationId, PartitionKey, Timestamp};
+use abide_types::{ConcurrencyScope, DeploymentId, InvocationId, PartitionKey, Timestamp};
 use bytes::Bytes;
 
 pub fn id(number: u64) -> InvocationId {
@@ -111,6 +113,28 @@ impl Leader {
 
     /// Accepts an invocation of `S/h`, `S/h in SCOPE/KEY` or `S/h for SUBJECT`.
     pub fn send(&mut self, target: &str) -> u64 {
+        self.accept(target, None)
+    }
+
+    /// Like [`Self::send`], for a call of `S/h`. With a key, the handler is shared.
+    pub fn call(&mut self, key: Option<&str>) -> Result<u64, Refusal> {
+        let call = Call {
+            handler: self.scheduler.handler("S/h"),
+            scope: None,
+            key,
+            is_shared: true,
+        };
+        let admitted = self.scheduler.admit(call, self.now)?;
+        Ok(self.accept("S/h", Some(admitted)))
+    }
+
+    /// The client of a call leaves.
+    pub fn depart(&mut self, number: u64) {
+        self.scheduler.depart(&id(number), self.now);
+        self.set_awaited(number, false);
+    }
+
+    fn accept(&mut self, target: &str, call: Option<Admitted>) -> u64 {
         let (number, words) = (self.accepted, target.split(' ').collect::<Vec<_>>());
         let after = |word| (words.get(1) == Some(&word)).then(|| words[2]);
         let entry = NewEntry {
@@ -124,6 +148,9 @@ impl Leader {
             has_run: false,
         };
         self.accepted += 1;
+        if let Some(call) = call {
+            self.scheduler.accept(id(number), call);
+        }
         self.open.insert(number, entry);
         self.load(number);
         self.scheduler.enqueue(&id(number));
@@ -200,8 +227,14 @@ impl Leader {
         }
     }
 
-    fn begin(&mut self, id: InvocationId) -> u64 {
-        let (number, handler) = (id.partition_key().0, self.scheduler.began(&id).unwrap());
+    /// Each service has its own deployment.
+    pub fn begin(&mut self, id: InvocationId) -> u64 {
+        let (service, _) = (self.scheduler).names(self.open[&id.partition_key().0].handler);
+        let deployment = Some(DeploymentId(service.as_bytes()[0].into()));
+        let (number, handler) = (
+            id.partition_key().0,
+            self.scheduler.began(&id, deployment).unwrap(),
+        );
         if self.answers {
             self.scheduler.answered(handler, Duration::ZERO);
         }

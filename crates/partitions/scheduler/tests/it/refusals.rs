@@ -1,13 +1,13 @@
 //! Which calls are refused.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use abide_clock::Instant;
 use abide_scheduler::{Call, Limits, NewEntry, NodeLoad, Refusal, Scheduler};
 use proptest::prelude::*;
 
-use crate::leader::{at_most, first_instant, flow, id, limits, ms};
+use crate::leader::{Leader, at_most, first_instant, flow, id, limits, ms};
 
 /// Calls of one handler in steps of 100 ms.
 struct Callers {
@@ -37,6 +37,7 @@ impl Callers {
                 handler,
                 scope,
                 key,
+                is_shared: false,
             },
             self.now,
         )?;
@@ -98,9 +99,8 @@ proptest! {
         stuck in prop::sample::select(vec![KEY, SCOPE]),
         other in prop::sample::select(vec![(None, Some("other")), (Some("other"), None), HANDLER]),
         flood in 10..60usize,
-        node_calls_max in prop::sample::select(vec![3000, 50_000]),
     ) {
-        let mut callers = Callers::new(Limits { node_calls_max, ..limits() });
+        let mut callers = Callers::new(limits());
         prop_assert!(!callers.run(stuck, &[flood; 120], 0).0.is_empty());
         prop_assert_eq!(callers.run(other, &[15; 30], 5).0, []);
     }
@@ -151,18 +151,70 @@ fn a_configured_limit_refuses_after_a_second() {
 }
 
 #[test]
-fn a_queue_takes_at_most_four_fifths_of_the_room() {
-    let limits = Limits {
-        node_calls_max: 3000,
-        ..limits()
-    };
-    let (refusals, waiting) = Callers::new(limits).run(HANDLER, &[100; 25], 0);
-    assert_eq!((refusals[0], waiting), ((24, Refusal::Room), 2400));
+fn a_flood_of_shared_calls_neither_refuses_nor_delays_other_keys() {
+    let mut leader = Leader::new(limits());
+    leader.slots = 0;
+    let flood = [(); 600].map(|()| leader.call(Some("hot")).unwrap());
+    leader.after(ms(11_000));
+    assert_eq!(leader.call(Some("hot")), Err(Refusal::Key));
+    let other = leader.call(Some("other")).unwrap();
+    leader.slots = 1;
+    let order = leader.drain();
+    assert_eq!(order[..2], [flood[0], other]);
+    assert_eq!(order[2..], flood[1..]);
+    leader.check();
+}
+
+#[test]
+fn a_flood_of_shared_calls_on_many_keys_overloads_their_handler() {
+    let mut leader = Leader::new(limits());
+    leader.slots = 0;
+    (0..600).for_each(|key| _ = leader.call(Some(&key.to_string())).unwrap());
+    leader.after(ms(11_000));
+    assert_eq!(leader.call(Some("other")), Err(Refusal::Handler));
+}
+
+#[test]
+fn a_call_whose_client_has_left_runs_as_a_send() {
+    let mut leader = Leader::new(limits());
+    leader.slots = 0;
+    let calls = [(); 4].map(|()| leader.call(None).unwrap());
+    calls[..3].iter().for_each(|it| leader.depart(*it));
+    assert!(leader.scheduler.waiting_calls().eq([&id(3)]));
+    leader.slots = 1;
+    assert_eq!(leader.drain(), [3, 0, 1, 2]);
+}
+
+/// In steps of 100 ms, 60 calls arrive and 20 start. A call needs two steps, and its client waits for a hundred.
+#[test]
+fn most_starts_of_a_lasting_overload_are_for_clients_that_still_wait() {
+    let (mut leader, mut clients) = (Leader::new(limits()), BTreeMap::new());
+    leader.slots = 20;
+    let mut successes = [0; 6];
+    for step in 0..600 {
+        for _ in 0..60 {
+            clients.extend(leader.call(None).ok().map(|number| (number, step + 100)));
+        }
+        for (number, _) in clients.extract_if(.., |_, leaves| *leaves <= step) {
+            leader.depart(number);
+        }
+        for number in leader.after(ms(100)) {
+            let is_in_time = clients.remove(&number).is_some_and(|it| step + 2 < it);
+            successes[step / 100] += usize::from(is_in_time);
+            leader.end(number);
+        }
+    }
+    assert!(successes.iter().all(|it| 1600 <= *it), "{successes:?}");
+    // The others still run.
+    leader.after(ms(2000));
+    leader.drain();
+    assert!(leader.open.is_empty());
+    leader.check();
 }
 
 #[test]
 fn calls_that_wait_for_a_rule_are_not_an_overload() {
-    let mut leader = crate::leader::Leader::new(limits());
+    let mut leader = Leader::new(limits());
     leader.set_rules(&[("s/*", at_most(1))]);
     let handler = leader.scheduler.handler("S/h");
     for (number, reference, counts) in [(1, "s/a/x", false), (2, "other/a", true)] {
@@ -171,6 +223,7 @@ fn calls_that_wait_for_a_rule_are_not_an_overload() {
             handler,
             scope: Some(&flow.scope),
             key: None,
+            is_shared: false,
         };
         let admitted = leader.scheduler.admit(call, leader.now).unwrap();
         leader.scheduler.accept(id(number), admitted);

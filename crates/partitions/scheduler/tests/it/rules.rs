@@ -208,18 +208,48 @@ fn only_an_attempt_under_a_limit_on_concurrency_has_to_yield_to_its_callees() {
 }
 
 #[test]
-fn reserved_slots_are_for_those_with_few_attempts() {
-    // One scope has the attempts, or a handler has them in many scopes.
-    for (scopes, passes) in [(1, vec![1, 2]), (40, vec![2])] {
+fn whatever_hangs_leaves_reserved_slots_to_all_that_are_not_part_of_it() {
+    const RESERVE: usize = 30;
+    const OTHERS: [&str; 3] = ["S/hang0 in quiet", "S/other", "Other/h"];
+    type Flood = fn(usize) -> String;
+    // The reserved slots that a flood takes, and those that each of the others then gets.
+    let floods: [(Flood, _); 4] = [
+        (|_| "S/hang0 in noisy".to_owned(), [0, 10, 10, 10]),
+        (|_| "S/hang0".to_owned(), [0, 10, 10, 10]),
+        (|it| format!("S/hang0 in s{it}"), [10, 0, 10, 10]),
+        // The deployment of a handler is known only from its first attempt on.
+        (|it| format!("S/hang{}", it % 5), [20, 0, 1, 9]),
+    ];
+    for (flood, expected) in floods {
         let mut leader = leader(&[]);
-        (0..40).for_each(|number| _ = leader.send(&format!("S/hang in s{}", number % scopes)));
-        leader.start();
-        let sent = ["S/hang in s0", "S/hang in new", "S/other"].map(|it| leader.send(it));
+        (0..450).for_each(|number| _ = leader.send(&flood(number)));
+        assert_eq!(leader.start().len(), 450);
         leader.scheduler.lacks_slots = true;
-        let started = std::iter::from_fn(|| leader.scheduler.next(leader.now));
-        let expected: Vec<_> = passes.iter().map(|it| id(sent[*it])).collect();
-        assert_eq!(started.collect::<Vec<_>>(), expected, "{scopes} scopes");
-        assert_eq!(leader.why(sent[0]), Some(Blocked::Slots));
+        let mut free = RESERVE;
+        let taken = [0, 1, 2, 3].map(|step: usize| {
+            let before = free;
+            for number in 0..RESERVE {
+                match step.checked_sub(1) {
+                    None => leader.send(&flood(number)),
+                    Some(other) => leader.send(OTHERS[other]),
+                };
+            }
+            while 0 < free {
+                leader.scheduler.free_reserve = free as f64 / RESERVE as f64;
+                let Some(id) = leader.scheduler.next(leader.now) else {
+                    break;
+                };
+                leader.begin(id);
+                free -= 1;
+            }
+            let waiting = leader.open.keys().filter(|it| !leader.running.contains(it));
+            for number in waiting.copied().collect::<Vec<_>>() {
+                assert_eq!(leader.why(number), Some(Blocked::Slots));
+                leader.end(number);
+            }
+            before - free
+        });
+        assert_eq!(taken, expected, "{}", flood(1));
     }
 }
 

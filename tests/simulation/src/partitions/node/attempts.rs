@@ -181,7 +181,7 @@ impl RunAttempts for Watched {
         self.invoker.try_slot()
     }
 
-    fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit> {
+    fn try_reserved_slot(&self) -> Option<(OwnedSemaphorePermit, f64)> {
         self.invoker.try_reserved_slot()
     }
 

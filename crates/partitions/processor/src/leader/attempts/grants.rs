@@ -8,8 +8,8 @@ use abide_clock::Instant;
 use abide_metadata::View;
 use abide_partition_client::millis;
 use abide_rpc::proto::partition as wire;
-use abide_scheduler::Scheduler;
 use abide_scheduler::keeper::{Grant, Keeper, LEASES, LeaseControl, Leases, Need, Standing};
+use abide_scheduler::{Claim, Scheduler};
 use abide_schema::RuleBook;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{Epoch, Feature, PartitionId};
@@ -118,6 +118,9 @@ impl Grants {
             wanted: need.wanted,
             running: need.running,
             standing: need.standing.map(standing_to_wire),
+            party: need.claim.party,
+            head_start_ms: millis(need.claim.head_start),
+            waited_ms: millis(need.claim.waited),
         });
         let ask = wire::AskForStarts {
             from: partition.id.0.into(),
@@ -189,6 +192,7 @@ impl Grants {
                 from,
                 wanted: asked.wanted,
                 running: asked.running,
+                claim: claim_of(&asked),
                 standing: standing.map(standing_from_wire),
             };
             let knows_all = reported.is_some_and(|version| rule.version <= version);
@@ -291,6 +295,14 @@ fn granted(subject: String, grant: Grant) -> wire::GrantedStarts {
         starts: grant.starts,
         ask_again_ms: millis(grant.ask_again),
         standing: grant.standing.map(standing_to_wire),
+    }
+}
+
+fn claim_of(asked: &wire::WantedStarts) -> Claim {
+    Claim {
+        party: asked.party,
+        head_start: Duration::from_millis(asked.head_start_ms),
+        waited: Duration::from_millis(asked.waited_ms),
     }
 }
 

@@ -237,10 +237,10 @@ impl Attempts {
         self.offer_place(id);
     }
 
-    /// Asks an attempt to give up its place under a rule whenever it only waits for its callees.
+    /// Asks an attempt to give up its place under a rule whenever it only waits for others.
     pub(crate) fn offer_place(&mut self, id: &InvocationId) {
         if self.scheduler.has_limited_place(id) {
-            self.notify(id, ToAttempt::YieldToCallees);
+            self.notify(id, ToAttempt::YieldPlace);
         }
     }
 

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
-use abide_log::BoxFuture;
 use abide_partition_client::deployment_of;
 use abide_partition_store::is_corruption;
-use abide_probe::{self as probe, Probe};
 use abide_schema::{RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
 use abide_state_machine::{
@@ -24,18 +22,10 @@ use crate::leader::clients::waiters::Waiters;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
+use crate::slot_line::Slots;
 
 /// The pause before the damaged rows of an invocation are read again.
 const READ_DAMAGED_AFTER: Duration = Duration::from_secs(60);
-
-/// The wait of a leader for a slot of the invoker.
-#[derive(Default)]
-pub(crate) struct Slots {
-    /// Set while attempts wait for one.
-    pub(crate) awaited: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
-    /// The one that they have received, until they start in the same pass.
-    pub(crate) received: Option<OwnedSemaphorePermit>,
-}
 
 /// Makes the invocations ready whose time has come, starts as many as possible, and defers those that have no room.
 pub(crate) fn run(
@@ -61,38 +51,35 @@ pub(crate) fn run(
 }
 
 /// Starts ready invocations while slots are free. If the slots run out, the leader waits for the next one.
-///
-/// It does not wait again after it had a slot and could start nothing. Two leaders would otherwise pass the last slot back and
-/// forth in a busy loop.
 fn start_ready(
     partition: &mut Partition<'_>,
     attempts: &mut Attempts,
     slots: &mut Slots,
     effects: &mpsc::Sender<Effects>,
 ) -> Result<(), StoreError> {
-    let mut awaited = slots.received.take();
-    let invoker = &partition.context.invoker;
     loop {
         let scheduler = &mut attempts.scheduler;
         attempts.answers.report(scheduler);
-        scheduler.lacks_slots = slots.awaited.is_some();
         if !scheduler.wants_slot() {
+            scheduler.lacks_slots = false;
+            slots.leave();
             return Ok(());
         }
-        let permit = match scheduler.lacks_slots {
-            false => awaited.take().or_else(|| invoker.try_slot()),
-            true => invoker.try_reserved_slot(),
+        let common = slots.take(|now| scheduler.claim(now));
+        scheduler.lacks_slots = common.is_none();
+        let reserved = || {
+            let slot;
+            (slot, scheduler.free_reserve) = partition.context.invoker.try_reserved_slot()?;
+            Some(slot)
         };
-        match permit {
-            Some(permit) => match scheduler.next(abide_clock::now()) {
-                Some(id) => start(partition, attempts, effects, permit, id)?,
-                None => return Ok(()),
-            },
-            None if scheduler.lacks_slots => return Ok(()),
-            None => {
-                probe::reached(Probe::WaitedForSlot);
-                slots.awaited = Some(invoker.slot());
-            }
+        let Some(slot) = common.or_else(reserved) else {
+            return Ok(());
+        };
+        match scheduler.next(abide_clock::now()) {
+            Some(id) => start(partition, attempts, effects, slot, id)?,
+            // None of those that wait may use a reserved slot.
+            None if scheduler.wants_slot() => return Ok(()),
+            None => {}
         }
     }
 }
@@ -134,7 +121,7 @@ fn start(
     let state_limits = state_limits(&partition.context.schema.borrow(), &target.service);
     let number = attempts.next_attempt();
     let now = abide_clock::now();
-    let handler = attempts.scheduler.began(&id);
+    let handler = attempts.scheduler.began(&id, deployment);
     let unanswered = handler.map(|handler| attempts.answers.expect(handler, now));
     let trace = (row.trace.as_deref()).and_then(|trace| spans::of_attempt(&id, trace));
     let Some(running) = attempts.get_mut(&id) else {

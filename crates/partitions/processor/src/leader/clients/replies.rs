@@ -37,6 +37,8 @@ pub(crate) fn on_applied(
             Reply::Invoked(invoked),
         ) => {
             match call.filter(|_| invoked.is_created) {
+                // Its departure has arrived too early, so it counts as a send.
+                _ if responder.is_known_to_be_gone() => return Ok(()),
                 Some(call) => attempts.scheduler.accept(id, call),
                 None if wait => attempts.note_awaited(id, &mut partition.deadlines),
                 None => {}

@@ -129,11 +129,13 @@ fn admit(
     if mode == Mode::Send || invoke.execute_at != 0 || !Feature::Backlog.is_in(version) {
         return None;
     }
-    let is_exclusive = target.handler_kind() == state::HandlerKind::Exclusive;
+    let kind = target.handler_kind();
     let call = Call {
         handler: scheduler.handler(&target.name()),
         scope: invoke.flow.as_deref().map(|flow| flow.scope.as_str()),
-        key: target.key.as_deref().filter(|_| is_exclusive),
+        // A workflow runs once, so its key has no queue.
+        key: (target.key.as_deref()).filter(|_| kind != state::HandlerKind::Run),
+        is_shared: kind != state::HandlerKind::Exclusive,
     };
     Some(scheduler.admit(call, abide_clock::now()))
 }

@@ -58,7 +58,7 @@ impl Results {
         while self.0.try_join_next().is_some() {}
         self.0.spawn(async move {
             match abide_clock::timeout(WAIT_MAX, pool.reserve(size)).await {
-                Ok(_) if matches!(&responder, Responder::Local(client) if client.is_closed()) => {}
+                Ok(_) if responder.is_known_to_be_gone() => {}
                 Ok(reservation) => match answer.read(&reader) {
                     Ok(finished) => send(finished, reservation, responder),
                     Err(error) => responder.answer(unreadable(error)),

@@ -63,6 +63,22 @@ impl Waiters {
         taken.into_iter().map(|(_, responder)| responder)
     }
 
+    /// A client of an invocation has left. Returns whether it was the last one.
+    ///
+    /// The message does not name the client. If only one waits, it is therefore told to ask again in case it is another one.
+    pub(crate) fn depart(&mut self, id: &InvocationId) -> bool {
+        let Some(waiting) = self.waiting.get_mut(id) else {
+            return false;
+        };
+        let is_alone = waiting.len() == 1;
+        let may_be_gone = |(_, it): &mut (u64, Responder)| is_alone || it.is_known_to_be_gone();
+        for (number, responder) in waiting.extract_if(.., may_be_gone) {
+            self.by_age.remove(&number);
+            responder.answer(Response::Pending);
+        }
+        waiting.is_empty() && self.waiting.remove(id).is_some()
+    }
+
     /// When the oldest client has waited for [`WAIT_MAX`].
     pub(crate) fn next_expiry(&self) -> Option<Instant> {
         let (_, (since, _)) = self.by_age.first_key_value()?;

@@ -109,8 +109,8 @@ impl RunAttempts for Handlers {
         self.slots.clone().try_acquire_owned().ok()
     }
 
-    fn try_reserved_slot(&self) -> Option<OwnedSemaphorePermit> {
-        self.reserved.clone().try_acquire_owned().ok()
+    fn try_reserved_slot(&self) -> Option<(OwnedSemaphorePermit, f64)> {
+        Some((self.reserved.clone().try_acquire_owned().ok()?, 1.0))
     }
 
     fn slot(&self) -> BoxFuture<'static, Option<OwnedSemaphorePermit>> {
@@ -224,6 +224,7 @@ impl World {
             schema: watch::channel(Arc::new(schema())).1,
             inbox,
             load: Arc::default(),
+            slot_line: Arc::default(),
             options,
             snapshots: snapshots.expect("no destination"),
             disk_full: Arc::new(|| false),

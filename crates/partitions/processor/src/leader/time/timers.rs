@@ -1,7 +1,7 @@
 //! The timers that are due next, in memory.
 //!
 //! These are the first rows of the timer table. Later rows stay in the store until these have fired: see
-//! [`Timers::pop_due`].
+//! [`Timers::pop_due`]. If more are due than can fire, they wait as [`Overdue`] ones.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -15,6 +15,7 @@ use abide_state_machine::{Store, StoreError};
 use abide_types::Timestamp;
 use bytes::Bytes;
 
+use super::overdue::{EXAMINED_MAX, Overdue};
 use super::schedules;
 use crate::context::Context;
 use crate::leader::proposals::{Callback, Proposals};
@@ -23,10 +24,13 @@ use crate::leader::proposals::{Callback, Proposals};
 #[derive(Default)]
 pub(crate) struct Timers {
     near: BTreeSet<Bytes>,
-    /// Rows from this key on are only in the store. Earlier timers are in `near`, or were taken and have not fired yet.
+    /// Rows from this key on are only in the store. Earlier timers are in `near`, are overdue, or are about to fire.
     horizon: Option<Bytes>,
     /// How many timers are loaded at a time.
     in_memory_max: usize,
+    overdue: Overdue,
+    /// The time of day at which the overdue timers were due.
+    overdue_at: Timestamp,
 }
 
 impl Timers {
@@ -34,6 +38,7 @@ impl Timers {
     pub(crate) fn load(store: &dyn Store, in_memory_max: usize) -> Result<Self, StoreError> {
         let mut timers = Self {
             in_memory_max,
+            overdue: Overdue::new(in_memory_max),
             ..Self::default()
         };
         timers.read_from(keys::table_start(Table::Timer), store)?;
@@ -67,7 +72,7 @@ impl Timers {
 
     /// Number of timers in memory.
     pub(crate) fn len(&self) -> usize {
-        self.near.len()
+        self.near.len() + self.overdue.in_memory()
     }
 
     pub(crate) fn disarm(&mut self, key: &Bytes) {
@@ -77,6 +82,9 @@ impl Timers {
     /// When the next timer is due on the monotonic clock, or when to load more of them. The time of day can jump, so the result
     /// is valid only for the moment.
     pub(crate) fn deadline(&self, context: &Context, now: Instant) -> Option<Instant> {
+        if !self.overdue.is_empty() {
+            return Some(now);
+        }
         let wait = self.next_due()?.since(context.now());
         if wait.is_zero() {
             return Some(now);
@@ -97,14 +105,7 @@ impl Timers {
         proposals: &mut Proposals<'_>,
         count: usize,
     ) -> Result<(), StoreError> {
-        let now = context.now();
-        for _ in 0..count {
-            if !proposals.has_room() {
-                break;
-            }
-            let Some(key) = self.pop_due(now, store)? else {
-                break;
-            };
+        for key in self.take_due(count.min(proposals.room()), context.now(), store)? {
             context.metrics.timer_fired();
             let command = match keys::parse_timer(&key) {
                 Some(timer) if timer.kind == TimerKind::Schedule => {
@@ -117,6 +118,42 @@ impl Timers {
             }
         }
         Ok(())
+    }
+
+    /// Removes up to `count` timers that are due at `now`: by their times if no others are left, and otherwise by party.
+    fn take_due(
+        &mut self,
+        count: usize,
+        now: Timestamp,
+        store: &dyn Store,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        if now < self.overdue_at && !self.overdue.is_empty() {
+            // The clock was set back, so some of them are no longer due.
+            *self = Self::load(store, self.in_memory_max)?;
+        }
+        let mut taken = Vec::new();
+        while taken.len() < count
+            && self.overdue.is_empty()
+            && let Some(key) = self.pop_due(now, store)?
+        {
+            taken.push(key);
+        }
+        let mut examined = 0;
+        while examined < EXAMINED_MAX
+            && self.overdue.has_room()
+            && let Some(key) = self.pop_due(now, store)?
+        {
+            self.overdue.add(key, store);
+            (self.overdue_at, examined) = (now, examined + 1);
+        }
+        // A flood waits while the timers behind it are sorted, so that it does not pass them meanwhile.
+        let is_sorted = examined < EXAMINED_MAX;
+        while taken.len() < count
+            && let Some(key) = self.overdue.pop(is_sorted, store)?
+        {
+            taken.push(key);
+        }
+        Ok(taken)
     }
 
     /// Removes a timer that is due at `now`. Its row stays in the store until its firing is applied.
@@ -166,7 +203,7 @@ impl Timers {
             let steps =
                 timer.is_some_and(|timer| stepping.contains(&timer.invocation.to_bytes()[..]));
             assert!(
-                firing.contains(key) || steps,
+                firing.contains(key) || steps || self.overdue.has(key),
                 "{timer:?} is in memory or fires"
             );
         }
@@ -190,7 +227,9 @@ fn due(key: &Bytes) -> Option<Timestamp> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use abide_state_machine::keys::{TimerKey, TimerKind};
-    use abide_types::InvocationId;
+    use abide_state_machine::proto::{Invocation, Target};
+    use abide_types::{InvocationId, PartitionKey};
+    use prost::Message as _;
 
     use super::*;
     use crate::leader::tests::MemoryRows;
@@ -217,6 +256,57 @@ mod tests {
         }
         assert_eq!(timers.pop_due(Timestamp(9), &rows).unwrap(), None);
         assert_eq!(timers.next_due(), None);
+    }
+
+    #[test]
+    fn a_flood_is_not_before_the_timers_of_other_parties_and_each_keeps_its_order() {
+        let mut rows = MemoryRows::default();
+        let mut add = |due: u64, handler: &str| {
+            let invocation = InvocationId::new(PartitionKey(due), [0; 16]);
+            let target = Some(Target {
+                handler: handler.to_owned(),
+                ..Target::default()
+            });
+            let row = Invocation {
+                target,
+                ..Invocation::default()
+            };
+            rows.put(keys::invocation(&invocation), row.encode_to_vec().into());
+            let timer = TimerKey {
+                due: Timestamp(due),
+                kind: TimerKind::Start,
+                invocation,
+                completion_id: 0,
+            };
+            rows.put(keys::timer(&timer), Bytes::new());
+        };
+        // Two floods are mixed, and far larger than the memory.
+        (0..20_000).for_each(|due| add(due, ["even", "odd"][due as usize % 2]));
+        add(20_000, "quiet");
+        add(30_000, "later");
+        let (mut timers, mut order) = (Timers::load(&rows, 1000).unwrap(), Vec::new());
+        while !timers.overdue.is_empty() || timers.next_due() < Some(Timestamp(30_000)) {
+            let taken = timers.take_due(10, Timestamp(25_000), &rows).unwrap();
+            order.extend(taken.iter().map(|key| due(key).unwrap().0));
+            assert!(timers.len() <= 2000);
+        }
+        assert!(order.iter().position(|due| *due == 20_000).unwrap() <= 12);
+        assert_eq!(order.len(), 20_001);
+        for party in [0, 1] {
+            let own = order.iter().filter(|it| **it < 20_000 && *it % 2 == party);
+            assert!(own.copied().eq((party..20_000).step_by(2)));
+        }
+    }
+
+    #[test]
+    fn overdue_timers_wait_again_when_the_clock_is_set_back() {
+        let mut rows = MemoryRows::default();
+        (1..=5).for_each(|due| rows.put(key(due), Bytes::new()));
+        let mut timers = Timers::load(&rows, 100).unwrap();
+        assert_eq!(timers.take_due(1, Timestamp(9), &rows).unwrap(), [key(1)]);
+        rows.delete(key(1));
+        assert_eq!(timers.take_due(9, Timestamp(2), &rows).unwrap(), [key(2)]);
+        assert_eq!(timers.next_due(), Some(Timestamp(3)));
     }
 
     #[test]

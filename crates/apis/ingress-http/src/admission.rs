@@ -1,0 +1,98 @@
+//! The only place that refuses a party because it holds too many of the node's connections or waiting requests.
+//!
+//! A request counts from its arrival to its answer, whatever its invocation does meanwhile. One whose client has left counts
+//! no longer. [`Room`] has the rule. Start at [`Admission::enter`].
+
+use std::time::Instant;
+
+use abide_listener::{ConnectionLimit, Parties, Room, Share, TakesConnection};
+use abide_types::InvocationId;
+use http::Version;
+use http::request::Parts;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::plan::Callee;
+
+/// How a request uses the room. Each kind has parties of its own, so that a tenant whose calls are refused can still send, and
+/// can still get the results of accepted calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Kind {
+    /// It waits for the result of a new invocation.
+    Call,
+    /// It waits for the result of an accepted one.
+    Attach,
+    /// It waits only for its body and a commit, as a send does.
+    Brief,
+}
+
+/// The scope or the key of a call or send, its handler, and its deployment.
+pub(crate) fn parties_of(callee: &Callee<'_>, kind: Kind) -> Parties {
+    let (service, name) = (&callee.handler.service, &callee.handler.handler);
+    let narrow = match (&callee.scope, &callee.key) {
+        (Some(scope), _) => ("scope", "", scope),
+        (None, Some(key)) => ("key", service.as_str(), key),
+        (None, None) => ("handler", service.as_str(), name),
+    };
+    let deployment = callee.handler.deployment;
+    Parties::new((kind, narrow), (kind, service, name), (kind, deployment))
+}
+
+/// The parties of a request that names only an id. The invocations of a scope or a key have the same partition key.
+pub(crate) fn parties_of_id(id: InvocationId, kind: Kind) -> Parties {
+    Parties::new((kind, id.partition_key()), kind, kind)
+}
+
+/// The connections of the ingress, and the memory for requests that wait on a shared one.
+pub(crate) struct Admission {
+    limit: ConnectionLimit,
+    connections: Room,
+    free_streams: Semaphore,
+    streams: Room,
+}
+
+/// The place of a request, until it is dropped.
+#[derive(Default)]
+pub(crate) struct Place<'a> {
+    _share: Share,
+    _stream: Option<SemaphorePermit<'a>>,
+}
+
+impl Admission {
+    pub(crate) fn new(limit: ConnectionLimit, streams_max: usize) -> Self {
+        Self {
+            connections: Room::new(limit.max()),
+            limit,
+            free_streams: Semaphore::new(streams_max),
+            streams: Room::new(streams_max),
+        }
+    }
+
+    /// `None` if one of the parties of the request holds too much.
+    pub(crate) fn enter(
+        &self,
+        request: &Parts,
+        kind: Kind,
+        parties: impl FnOnce(Kind) -> Parties,
+    ) -> Option<Place<'_>> {
+        let shares_connection = request.version == Version::HTTP_2
+            && request.extensions.get::<TakesConnection>().is_none();
+        let (room, stream, free) = match (shares_connection, kind) {
+            (false, _) => (&self.connections, None, self.limit.free()),
+            (true, Kind::Brief) => return Some(Place::default()),
+            (true, Kind::Call | Kind::Attach) => {
+                let stream = self.free_streams.try_acquire().ok()?;
+                let free = self.free_streams.available_permits();
+                (&self.streams, Some(stream), free)
+            }
+        };
+        Some(Place {
+            _share: room.enter(1, free, || parties(kind))?,
+            _stream: stream,
+        })
+    }
+
+    /// Lets the status of the node report a refusal.
+    pub(crate) fn note_refusal(&self) {
+        self.limit.on_refused(Instant::now());
+    }
+}

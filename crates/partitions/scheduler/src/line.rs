@@ -1,0 +1,142 @@
+//! The order of leaders that wait for something that they share: the slots of a node, or the starts that the keeper grants.
+//!
+//! It is the order of `turns` within a partition. Each leader waits with the party whose turn it is there, so a party gains
+//! nothing by having work in many partitions, and a priority works in all of them. Start at [`Line::join`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_types::PartitionId;
+
+/// For whom a leader waits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Claim {
+    /// Identifies a scope or a handler, in all partitions alike.
+    pub party: u64,
+    /// Its priority.
+    pub head_start: Duration,
+    /// For how long it has waited in the partition, including the head start.
+    pub waited: Duration,
+}
+
+/// A leader in a line.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Place<T> {
+    since: Instant,
+    /// Distinguishes places with the same time.
+    number: u64,
+    pub(crate) party: u64,
+    head_start: Duration,
+    pub(crate) note: T,
+}
+
+impl<T> Place<T> {
+    /// Lower for those that come first.
+    pub(crate) fn rank(&self) -> (Instant, u64) {
+        (self.since, self.number)
+    }
+
+    /// Whether its priority keeps it before `other` even after it has had its turn.
+    pub(crate) fn stays_before(&self, other: &Self, now: Instant) -> bool {
+        before(now, self.head_start) < other.since
+    }
+}
+
+fn before(now: Instant, time: Duration) -> Instant {
+    now.checked_sub(time).unwrap_or(now)
+}
+
+/// Leaders that wait, each with a note of the line's owner.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Line<T> {
+    pub(crate) places: BTreeMap<PartitionId, Place<T>>,
+    numbers: u64,
+}
+
+impl<T> Default for Line<T> {
+    fn default() -> Self {
+        Self {
+            places: BTreeMap::new(),
+            numbers: 0,
+        }
+    }
+}
+
+impl<T> Line<T> {
+    /// Lets a leader wait. It keeps its place as long as it waits for the same party with the same priority.
+    pub fn join(&mut self, leader: PartitionId, claim: Claim, note: T, now: Instant) {
+        let is_same = |it: &&Place<T>| (it.party, it.head_start) == (claim.party, claim.head_start);
+        let known = self.places.get(&leader).filter(is_same).map(Place::rank);
+        self.numbers += 1;
+        let (since, number) = known.unwrap_or((before(now, claim.waited), self.numbers));
+        let place = Place {
+            since,
+            number,
+            party: claim.party,
+            head_start: claim.head_start,
+            note,
+        };
+        self.places.insert(leader, place);
+    }
+
+    /// A leader has had its turn. Its party goes to the end, and the leader behind the others of that party.
+    pub fn served(&mut self, leader: PartitionId, now: Instant) {
+        let Some(place) = self.places.get_mut(&leader) else {
+            return;
+        };
+        self.numbers += 1;
+        place.number = self.numbers;
+        let party = place.party;
+        for place in self.places.values_mut().filter(|it| it.party == party) {
+            place.since = before(now, place.head_start);
+        }
+    }
+
+    /// A leader waits no longer.
+    pub fn leave(&mut self, leader: PartitionId) {
+        self.places.remove(&leader);
+    }
+
+    /// The leader whose turn it is.
+    pub fn first(&self) -> Option<PartitionId> {
+        let first = self.places.iter().min_by_key(|(_, place)| place.rank());
+        first.map(|(leader, _)| *leader)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first leaders in a line with these parties and head starts, if one is served each second.
+    fn order(claims: &[(u64, u64)], count: u32) -> Vec<u16> {
+        let (mut line, begun) = (Line::default(), abide_clock::now());
+        for (leader, &(party, seconds)) in (0..).zip(claims) {
+            let head_start = Duration::from_secs(seconds);
+            let claim = Claim {
+                party,
+                head_start,
+                waited: head_start,
+            };
+            line.join(PartitionId(leader), claim, (), begun);
+        }
+        let serve = |second| {
+            let first = line.first().expect("nobody leaves");
+            line.served(first, begun + second * Duration::from_secs(1));
+            first.0
+        };
+        (1..=count).map(serve).collect()
+    }
+
+    #[test]
+    fn a_party_gains_no_turns_by_waiting_in_many_partitions() {
+        let claims = [(7, 0), (7, 0), (7, 0), (8, 0)];
+        assert_eq!(order(&claims, 7), [0, 3, 1, 3, 2, 3, 0]);
+    }
+
+    #[test]
+    fn a_priority_is_a_head_start() {
+        assert_eq!(order(&[(7, 0), (8, 3)], 5), [1, 1, 1, 0, 1]);
+    }
+}
