@@ -29,6 +29,8 @@ pub enum Language {
     Lifecycle,
     /// The services of `tests/it/releases.rs`, in TypeScript.
     Orders,
+    /// The services of `tests/it/tenants`, in TypeScript.
+    Tenants,
 }
 
 impl Language {
@@ -44,6 +46,7 @@ impl Language {
                     Language::Interventions => "interventions.js",
                     Language::Lifecycle => "lifecycle.js",
                     Language::Orders => "orders.js",
+                    Language::Tenants => "tenants.js",
                     _ => "ingress.js",
                 }));
                 command

@@ -46,6 +46,7 @@ mod snapshots;
 mod storage;
 mod supervision;
 mod surroundings;
+mod tenants;
 mod tls;
 mod tracing;
 mod web_ui;

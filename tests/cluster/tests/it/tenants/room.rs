@@ -1,0 +1,129 @@
+//! Who is refused, and who waits, when connections or memory are short.
+
+use std::iter::repeat_n;
+
+use abide_test_cluster::observe::metric;
+use futures::future::join_all;
+use tokio::io::AsyncReadExt as _;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_new_calls_of_a_limited_tenant_are_refused() {
+    let world = World::start(1024, LITTLE_ROOM).await;
+    let (noisy, input) = (Target::scoped("noisy", "Job/h0"), work("noisy", "end"));
+    let url = format!("{}/{}", world.cluster.ingress(0), noisy.path("call"));
+    let call = async |key| {
+        let headers = [
+            ("content-type", "application/json"),
+            ("idempotency-key", key),
+        ];
+        let api = world.cluster.api();
+        (api.request(Method::POST, &url, &headers, input.to_string())
+            .await)
+            .unwrap()
+    };
+    call("old").await.expect_status(200);
+    world.rule("noisy", json!({"paused": true})).await;
+    let flood = world.flood(repeat_n(noisy.clone(), 300), &input, HOUR);
+    world.settle(&flood, 1, 300).await;
+    // A call may have been refused while others were on their way out.
+    let refused = eventually("a refusal", async || {
+        let flood = world.flood(repeat_n(noisy.clone(), 1), &input, HOUR);
+        world.settle(&flood, world.accepted().await, 1).await;
+        require(flood.statuses() == [429], flood.statuses())?;
+        Ok(call("new").await)
+    });
+    let refused = refused.await;
+    assert!(refused.expect_status(429).text().contains("no room"));
+    assert!(100.0 < metric(&world.cluster, 0, "abide_calls_refused_total").await);
+    call("old").await.expect_status(200);
+
+    let other = async |tenant| {
+        let target = Target::scoped(format!("tenant{tenant}"), "Job/h0");
+        world.send(&target, "", &input).await;
+        world.call(&target, &input).await
+    };
+    join_all((0..20).map(other)).await;
+    world.rule("noisy", json!({"paused": false})).await;
+    eventually("the accepted calls succeed", async || {
+        let statuses = flood.statuses();
+        require(statuses.len() == 300, statuses.len())
+    })
+    .await;
+    let succeeded = flood.statuses().iter().filter(|it| **it == 200).count();
+    assert!((140..=170).contains(&succeeded), "{succeeded}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_whose_clients_have_left_take_no_room() {
+    let world = World::start(1024, LITTLE_ROOM).await;
+    let carts = || (0..100).map(|user| Target::new(format!("Page/user{user}/write")));
+    for round in 0..8 {
+        let flood = world.flood(carts(), &work("noisy", "fail"), HOUR);
+        world.settle(&flood, 100 * round, 100).await;
+        assert_eq!(flood.statuses(), [0; 0]);
+        drop(flood);
+        eventually("the clients have left", async || {
+            let open = metric(&world.cluster, 0, "abide_ingress_requests_in_progress").await;
+            require(open == 0.0, open)
+        })
+        .await;
+    }
+    let report = async |number| {
+        tokio::time::sleep(number * Duration::from_millis(600)).await;
+        let input = json!({"who": "quiet", "ms": 1500});
+        world.call(&Target::new("Page/mine/write"), &input).await
+    };
+    join_all((0..4).map(report)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flood_of_shared_calls_refuses_only_its_key() {
+    let world = World::start(2, "").await;
+    let (hot, input) = (Target::new("Page/hot/read"), work("noisy", "hold"));
+    let flood = world.flood(repeat_n(hot.clone(), 600), &input, HOUR);
+    world.settle(&flood, 0, 600).await;
+    eventually("the key is overloaded", async || {
+        let flood = world.flood(repeat_n(hot.clone(), 1), &input, HOUR);
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        require(flood.statuses() == [429], flood.statuses())
+    })
+    .await;
+    let keys = (0..60).map(|user| Target::new(format!("Page/user{user}/read")));
+    let before = world.accepted().await;
+    let others = world.flood(keys, &work("quiet", "end"), HOUR);
+    world.settle(&others, before, 60).await;
+    while others.statuses().len() < 60 {
+        world.release_one().await;
+    }
+    assert_eq!(others.statuses(), [200; 60]);
+    assert!(count(&world.starts().await, "noisy") < 60);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_sends_continue_when_memory_is_free_beside_slow_ones() {
+    const LENGTH: usize = 1 << 20;
+    let world = World::start(1024, LITTLE_ROOM).await;
+    let target = Target::new("Job/h0");
+    let finish = async |mut upload: TcpStream| {
+        upload.write_all(b" ").await.unwrap();
+        let mut status = [0; 12];
+        upload.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 202");
+    };
+    // The burst takes the memory of the handler, and the slow one exceeds the budget.
+    let mut burst = Vec::new();
+    for _ in 0..7 {
+        burst.push(world.upload(&target, LENGTH, 1).await);
+    }
+    let slow = world.upload(&target, LENGTH, 1).await;
+    let input = json!({"padding": "x".repeat(LENGTH)});
+    let later = join_all((0..20).map(|_| world.send(&target, "", &input)));
+    let end_burst = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        join_all(burst.into_iter().map(finish)).await;
+    };
+    tokio::join!(later, end_burst);
+    finish(slow).await;
+}
