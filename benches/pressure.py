@@ -1,6 +1,7 @@
 """The cases of benches/compare that put a cluster under pressure: a large backlog, overload, and a release."""
 
 import json
+import resource
 import statistics
 import sys
 import time
@@ -161,6 +162,21 @@ def overload(bench: Bench, workload: str, seconds: float) -> None:
     after = sum_of_epochs(bench)
     if epochs is not None and after is not None:
         bench.note(f"{case}: moved leaders", "", after - epochs)
+
+
+def measure_lasting_overload(measuring: Round, workload: str) -> None:
+    """Offers three times the best rate for a minute, on the defaults, with clients that wait ten seconds."""
+    with measuring.bench() as bench:
+        best = max(bench.load(workload, options, 5, 2)["rate"] for options in (IN_FLIGHT, MANY_IN_FLIGHT))
+        # Each client needs a file and a port, and some connections to other nodes are idle.
+        clients = min(resource.getrlimit(resource.RLIMIT_NOFILE)[0] * 9 // 10, 60_000)
+        line = bench.load_with_errors(workload, ["--rate", str(3 * best), "--impatient", str(clients), "--deadline", "10"], 60, 0)
+        case = f"lasting overload of {workload}"
+        bench.note(f"{case}: best rate", "per s", best)
+        for period in range(6):
+            bench.note(f"{case}: completed / best rate, from {10 * period} s", "", line[f"rate_{period}"] / best)
+        for figure in ("left", "refused", "errors"):
+            bench.note(f"{case}: {figure}", "calls", line[figure])
 
 
 def sum_of_epochs(bench: Bench) -> int | None:

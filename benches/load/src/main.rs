@@ -47,6 +47,9 @@ struct Arguments {
     /// Timeout of a call in seconds.
     #[arg(long, default_value_t = 30.0)]
     deadline: f64,
+    /// Open loop: up to this many clients wait at a time and leave at the deadline, which is no error. Further calls are left out.
+    #[arg(long, requires = "rate")]
+    impatient: Option<usize>,
     /// Closed loop: stop after this many calls have succeeded.
     #[arg(long, requires = "in_flight")]
     count: Option<u64>,
@@ -80,6 +83,7 @@ async fn main() -> ExitCode {
         warmup: Duration::from_secs_f64(arguments.warmup),
         duration: Duration::from_secs_f64(arguments.duration),
         deadline: Duration::from_secs_f64(arguments.deadline),
+        impatient: arguments.impatient,
         pids: arguments.pids,
         authority: arguments.cacert,
         token: arguments.token,

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::run::{Load, Outcome};
+use crate::run::{Load, Outcome, PERIOD};
 
 /// Returns the result. Contains the usage of the server only if it was measured.
 pub fn line(label: &str, load: &Load, outcome: &Outcome) -> Value {
-    let requests = outcome.completed;
+    let requests: u64 = outcome.completed.iter().sum();
     let seconds = outcome.counted.as_secs_f64();
     let ms = |micros: u64| micros as f64 / 1000.0;
     let mut line = json!({
@@ -26,6 +26,13 @@ pub fn line(label: &str, load: &Load, outcome: &Outcome) -> Value {
         "p99_ms": ms(outcome.latencies.value_at_quantile(0.99)),
         "max_ms": ms(outcome.latencies.max()),
     });
+    if load.impatient.is_some() {
+        line["left"] = json!(outcome.left);
+        for period in 0..load.duration.as_secs() / PERIOD.as_secs() {
+            let completed = outcome.completed.get(period as usize).copied().unwrap_or(0);
+            line[format!("rate_{period}")] = json!(completed / PERIOD.as_secs());
+        }
+    }
     if !load.pids.is_empty() {
         let per_thousand = 1000.0 / (requests.max(1)) as f64;
         let cpu = outcome.after.cpu_seconds - outcome.before.cpu_seconds;

@@ -17,6 +17,8 @@ use crate::workload::{Parameters, Workload};
 
 /// The maximum number of concurrent calls in an open loop. The latency of further calls includes their wait.
 const OPEN_IN_FLIGHT_MAX: usize = 10_000;
+/// The length of the periods in [`Outcome::completed`].
+pub const PERIOD: Duration = Duration::from_secs(10);
 
 /// How long a caller of a closed loop waits after a refusal.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(200);
@@ -41,6 +43,8 @@ pub struct Load {
     pub duration: Duration,
     /// The timeout of a call.
     pub deadline: Duration,
+    /// Open loop: the most clients at a time, if they just leave at that timeout.
+    pub impatient: Option<usize>,
     /// The server processes to measure.
     pub pids: Vec<u32>,
     /// The certificate of the authority of servers with TLS.
@@ -55,8 +59,10 @@ pub struct Outcome {
     pub latencies: Histogram<u64>,
     /// Those of calls that were refused with 429 or 503 and `Retry-After`.
     pub refusals: Histogram<u64>,
-    /// The number of successful calls that ended within the time of the measurement.
-    pub completed: u64,
+    /// The number of successful calls that ended in each [`PERIOD`] of the measurement.
+    pub completed: Vec<u64>,
+    /// The number of calls whose impatient clients have left.
+    pub left: u64,
     /// The number of all successful calls, including those of the warm-up.
     pub succeeded: u64,
     /// The number of calls that failed or had a wrong result, including those of the warm-up.
@@ -78,6 +84,7 @@ struct Shared {
     /// The number of calls that still have to succeed.
     left: AtomicU64,
     deadline: Duration,
+    impatient: Option<usize>,
     count_from: Instant,
     stop_at: Instant,
     next_server: AtomicUsize,
@@ -87,17 +94,19 @@ struct Shared {
 struct Results {
     latencies: Histogram<u64>,
     refusals: Histogram<u64>,
-    completed: u64,
+    completed: Vec<u64>,
+    left: u64,
     succeeded: u64,
     errors: u64,
     first_error: Option<String>,
 }
 
-/// The response to a call that has not failed.
+/// How a call has ended without a failure.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answer {
     Done,
     Refused,
+    Left,
 }
 
 /// Runs a load.
@@ -118,13 +127,15 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
         parameters: load.parameters,
         left: AtomicU64::new(load.count.unwrap_or(u64::MAX)),
         deadline: load.deadline,
+        impatient: load.impatient,
         count_from,
         stop_at: count_from + load.duration,
         next_server: AtomicUsize::new(0),
         results: Mutex::new(Results {
             latencies: Histogram::new_with_bounds(1, 600_000_000, 3)?,
             refusals: Histogram::new_with_bounds(1, 600_000_000, 3)?,
-            completed: 0,
+            completed: Vec::new(),
+            left: 0,
             succeeded: 0,
             errors: 0,
             first_error: None,
@@ -157,7 +168,8 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
     Ok(Outcome {
         latencies: results.latencies.clone(),
         refusals: results.refusals.clone(),
-        completed: results.completed,
+        completed: results.completed.clone(),
+        left: results.left,
         succeeded: results.succeeded,
         errors: results.errors,
         counted,
@@ -198,9 +210,15 @@ async fn open_loop(shared: &Arc<Shared>, rate: f64) {
         }
         tokio::time::sleep_until(due.into()).await;
         while calls.try_join_next().is_some() {}
+        if shared.impatient.is_some_and(|max| max <= calls.len()) {
+            continue;
+        }
         let (shared, permits) = (Arc::clone(shared), Arc::clone(&permits));
         calls.spawn(async move {
-            let _permit = permits.acquire().await;
+            let _permit = match shared.impatient {
+                Some(_) => None,
+                None => permits.acquire().await.ok(),
+            };
             shared.call_and_count(due).await;
         });
     }
@@ -211,6 +229,7 @@ impl Shared {
     async fn call_and_count(&self, due: Instant) -> Option<Answer> {
         let outcome = match tokio::time::timeout(self.deadline, self.call()).await {
             Ok(outcome) => outcome,
+            Err(_) if self.impatient.is_some() => Ok(Answer::Left),
             Err(_) => Err("timed out".to_owned()),
         };
         let answer = outcome.as_ref().ok().copied();
@@ -219,10 +238,15 @@ impl Shared {
         let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
         if answer == Some(Answer::Done) {
             results.succeeded += 1;
-            results.completed += u64::from((self.count_from..self.stop_at).contains(&now));
+            if (self.count_from..self.stop_at).contains(&now) {
+                let period = ((now - self.count_from).as_secs() / PERIOD.as_secs()) as usize;
+                results.completed.resize(period + 1, 0);
+                results.completed[period] += 1;
+            }
         }
         match outcome {
             Ok(_) if now < self.count_from => {}
+            Ok(Answer::Left) => results.left += 1,
             Ok(Answer::Done) => results.latencies.saturating_record(micros.max(1)),
             Ok(Answer::Refused) => results.refusals.saturating_record(micros.max(1)),
             Err(error) => {

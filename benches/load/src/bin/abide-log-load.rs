@@ -54,23 +54,23 @@ struct Call {
     record_bytes: usize,
 }
 
-/// Three small steps in a saturated cluster. The size is an upper bound, because the 4.1 kB of a call include its state.
+/// Three small steps in a saturated cluster. The size is that after compression.
 const BATCHED: Call = Call {
     name: "three steps",
-    cpu: 0.33e-3,
-    records: 0.44,
-    record_bytes: 3100,
+    cpu: 0.47e-3,
+    records: 0.39,
+    record_bytes: 600,
 };
 /// The same call if it shares no record with others.
 const ALONE: Call = Call {
     name: "the same, unbatched",
-    cpu: 1.9e-3,
+    cpu: 3.5e-3,
     records: 5.0,
     record_bytes: 270,
 };
 const LARGE: Call = Call {
     name: "results of 100 kB",
-    cpu: 8e-3,
+    cpu: 8.7e-3,
     records: 3.0,
     record_bytes: 100_000,
 };
