@@ -265,6 +265,7 @@ async fn receive_body(
             let request = Request::from_parts(parts, Body::from(body));
             next.run(request).await
         }
+        Err(BodyError::NoMemory(_)) => AdminError::TooManyRequests.into_response(),
         Err(BodyError::TooLong) => AdminError::BodyTooLong(bytes_max).into_response(),
         Err(BodyError::Stalled) => AdminError::BodyStalled.into_response(),
         Err(error @ BodyError::Broken(_)) => AdminError::Body(error.to_string()).into_response(),

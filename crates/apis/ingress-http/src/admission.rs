@@ -6,6 +6,7 @@
 use std::time::Instant;
 
 use abide_listener::{ConnectionLimit, Parties, Room, Share, TakesConnection};
+use abide_schema::ResolvedHandler;
 use abide_types::InvocationId;
 use http::Version;
 use http::request::Parts;
@@ -37,9 +38,18 @@ pub(crate) fn parties_of(callee: &Callee<'_>, kind: Kind) -> Parties {
     Parties::new((kind, narrow), (kind, service, name), (kind, deployment))
 }
 
-/// The parties of a request that names only an id. The invocations of a scope or a key have the same partition key.
-pub(crate) fn parties_of_id(id: InvocationId, kind: Kind) -> Parties {
-    Parties::new((kind, id.partition_key()), kind, kind)
+/// The parties of a request that names only an id. The invocations of a scope or a key have the same partition key. Those without
+/// a known handler all count as one.
+pub(crate) fn parties_of_id(
+    id: InvocationId,
+    handler: Option<&ResolvedHandler>,
+    kind: Kind,
+) -> Parties {
+    let (name, deployment) = (
+        handler.map(|it| (&it.service, &it.handler)),
+        handler.map(|it| it.deployment),
+    );
+    Parties::new((kind, id.partition_key()), (kind, name), (kind, deployment))
 }
 
 /// The connections of the ingress, and the memory for requests that wait on a shared one.
@@ -89,6 +99,12 @@ impl Admission {
             _share: room.enter(1, free, || parties(kind))?,
             _stream: stream,
         })
+    }
+
+    /// Whether so many requests are open that their parties count.
+    pub(crate) fn is_counting(&self) -> bool {
+        (self.connections).is_counting(self.limit.free())
+            || (self.streams).is_counting(self.free_streams.available_permits())
     }
 
     /// Lets the status of the node report a refusal.

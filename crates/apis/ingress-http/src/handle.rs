@@ -287,6 +287,25 @@ impl IngressService {
         place.ok_or(IngressError::TooManyConnections)
     }
 
+    /// Finds a place for an attachment. Its id does not show its handler, so that is looked up if it matters.
+    async fn place_to_attach(
+        &self,
+        parts: &Parts,
+        id: InvocationId,
+    ) -> Result<Place<'_>, IngressError> {
+        let found = match self.admission.is_counting() {
+            true => (self.partitions.get(id).await).map_err(routing(Attempted::Read))?,
+            false => None,
+        };
+        let schema = self.schema();
+        let handler = found.and_then(|it| {
+            schema
+                .resolve_retained(&it.target.service, &it.target.handler)
+                .ok()
+        });
+        self.place(parts, Kind::Attach, |kind| parties_of_id(id, handler, kind))
+    }
+
     /// Finds a place for a call or send.
     async fn place_for(
         &self,
@@ -363,7 +382,12 @@ impl IngressService {
             }
             Operation::Awakeable { id, resolve } => {
                 drop(schema);
-                let (body, _memory) = self.read_other(parts, body).await?;
+                let parties = |kind| match id {
+                    Some(id) => parties_of_id(id.invocation, None, kind),
+                    None => Parties::only(kind),
+                };
+                let _place = self.place(parts, Kind::Brief, parties)?;
+                let (body, _memory) = self.read(body, || parties(Kind::Brief)).await?;
                 Box::pin(self.complete(sender, id, resolve, body)).await
             }
             Operation::Health => {
@@ -434,7 +458,7 @@ impl IngressService {
         registry.serve(&parts.method, route, &body).await
     }
 
-    /// Reads the body of a request that is no call or send. All of these are one party.
+    /// Reads the body of a request that names no invocation in its head. All of these are one party.
     async fn read_other(
         &self,
         parts: &Parts,
@@ -455,6 +479,7 @@ impl IngressService {
             BodyError::TooLong => IngressError::BodyTooLong,
             BodyError::Stalled => IngressError::BodyStalled,
             BodyError::Broken(reason) => IngressError::BodyBroken(reason),
+            BodyError::NoMemory(_) => IngressError::TooManyRequests,
         })
     }
 
@@ -504,12 +529,11 @@ impl IngressService {
         id: InvocationId,
         named: Option<NamedHandler>,
     ) -> Result<HandledRequest, IngressError> {
-        let kind = match read_mode {
-            ReadMode::Attach => Kind::Attach,
-            ReadMode::Output | ReadMode::Status => Kind::Brief,
-        };
-        let _place = self.place(parts, kind, |kind| parties_of_id(id, kind))?;
+        let mut _place = self.place(parts, Kind::Brief, |kind| parties_of_id(id, None, kind))?;
         self.allow_selecting(sender, id, named).await?;
+        if read_mode == ReadMode::Attach {
+            _place = self.place_to_attach(parts, id).await?;
+        }
         let attached = match read_mode {
             ReadMode::Attach => self.partitions.attach(id).await,
             ReadMode::Output => self.partitions.output(id).await,

@@ -1,7 +1,8 @@
-//! Limits the memory for request bodies. A body that finds none waits, and is never refused. Start at [`ByteBudget`].
+//! Limits the memory for request bodies. A body that finds none waits as long as others make progress. Start at [`ByteBudget`].
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
@@ -12,6 +13,13 @@ const PAGE_BYTES: usize = 4 << 10;
 /// Bodies up to this size need no reservation. They are most bodies, and the limits of connections
 /// and streams are sufficient for them.
 const FREE_BYTES: usize = 64 << 10;
+/// A wait fails after this time in which no memory has become free. Nothing shows whether the waiting client is still there.
+const STANDSTILL_MAX: Duration = Duration::from_secs(60);
+
+/// The memory for request bodies stayed in use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("too many large requests at once")]
+pub struct BudgetError;
 
 /// Memory that all requests of a node share, as a [`Room`]. Cheap to clone.
 ///
@@ -24,6 +32,7 @@ pub struct ByteBudget {
     freed: Arc<Notify>,
     /// The permit to exceed the budget. Requests get it in the order in which they have begun to wait.
     excess: Arc<Semaphore>,
+    standstill_max: Duration,
 }
 
 impl ByteBudget {
@@ -35,16 +44,21 @@ impl ByteBudget {
             room: Room::new(pages),
             freed: Arc::default(),
             excess: Arc::new(Semaphore::new(1)),
+            standstill_max: STANDSTILL_MAX,
         }
     }
 
     /// Reserves memory for `bytes`, or nothing if they are few.
-    pub(crate) async fn reserve(&self, bytes: usize, parties: Parties) -> Reservation {
+    pub(crate) async fn reserve(
+        &self,
+        bytes: usize,
+        parties: Parties,
+    ) -> Result<Reservation, BudgetError> {
         let mut reservation = Reservation::default();
         if FREE_BYTES < bytes {
-            reservation.grow_to(self, bytes, parties).await;
+            reservation.grow_to(self, bytes, parties).await?;
         }
-        reservation
+        Ok(reservation)
     }
 
     fn try_take(&self, pages: usize, parties: Parties) -> Option<(OwnedSemaphorePermit, Share)> {
@@ -78,7 +92,12 @@ impl Reservation {
     }
 
     /// Waits for the memory that a body of `bytes` needs in addition to what is reserved.
-    pub(crate) async fn grow_to(&mut self, budget: &ByteBudget, bytes: usize, parties: Parties) {
+    pub(crate) async fn grow_to(
+        &mut self,
+        budget: &ByteBudget,
+        bytes: usize,
+        parties: Parties,
+    ) -> Result<(), BudgetError> {
         let reserved = self.0.get_or_insert_with(|| {
             Box::new(Reserved {
                 parts: Vec::new(),
@@ -91,13 +110,18 @@ impl Reservation {
         loop {
             let freed = budget.freed.notified();
             if let Some(part) = budget.try_take(missing, parties) {
-                return reserved.parts.push(part);
+                reserved.parts.push(part);
+                return Ok(());
             }
             tokio::select! {
                 biased;
                 // The semaphore is never closed.
-                permit = &mut excess => return reserved.excess = permit.ok(),
+                permit = &mut excess => {
+                    reserved.excess = permit.ok();
+                    return Ok(());
+                }
                 () = freed => {}
+                () = tokio::time::sleep(budget.standstill_max) => return Err(BudgetError),
             }
         }
     }
@@ -111,7 +135,7 @@ impl Reserved {
 
 impl Drop for Reserved {
     fn drop(&mut self) {
-        if self.parts.drain(..).count() != 0 {
+        if self.parts.drain(..).count() != 0 || self.excess.is_some() {
             self.freed.notify_waiters();
         }
     }
@@ -125,8 +149,8 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
-    #[test]
-    fn one_body_at_a_time_may_exceed_the_budget() {
+    #[tokio::test]
+    async fn one_body_at_a_time_may_exceed_the_budget() {
         let budget = ByteBudget::new(MIB);
         let large = || budget.reserve(4 * MIB, Parties::only("a"));
         let (first, mut second) = (large().now_or_never(), pin!(large()));
@@ -134,13 +158,24 @@ mod tests {
         let small = budget
             .reserve(FREE_BYTES, Parties::only("a"))
             .now_or_never();
-        assert!(small.is_some_and(|it| it.is_empty()));
+        assert!(small.is_some_and(|it| it.is_ok_and(|it| it.is_empty())));
         drop(first);
         assert!(second.now_or_never().is_some());
     }
 
-    #[test]
-    fn a_party_leaves_memory_for_others_and_continues_when_its_own_is_free() {
+    #[tokio::test]
+    async fn a_wait_fails_if_nothing_becomes_free() {
+        let budget = ByteBudget {
+            standstill_max: Duration::ZERO,
+            ..ByteBudget::new(MIB)
+        };
+        let large = || budget.reserve(4 * MIB, Parties::only("a"));
+        let _stuck = large().await;
+        assert_eq!(large().await.err(), Some(BudgetError));
+    }
+
+    #[tokio::test]
+    async fn a_party_leaves_memory_for_others_and_continues_when_its_own_is_free() {
         let budget = ByteBudget::new(10 * MIB);
         let reserve = |party| budget.reserve(MIB, Parties::only(party));
         let mut held = Vec::from_iter(std::iter::from_fn(|| reserve("a").now_or_never()));
@@ -150,7 +185,7 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         assert!(reserve("b").now_or_never().is_some());
         assert!(waiting.as_mut().now_or_never().is_none());
-        held.remove(0);
+        drop(held.remove(0));
         assert!(waiting.now_or_never().is_some());
     }
 }

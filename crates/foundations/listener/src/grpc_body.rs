@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body::{Body, Frame};
 
-use crate::budget::{ByteBudget, Reservation};
+use crate::budget::{BudgetError, ByteBudget, Reservation};
 use crate::room::Parties;
 
 /// Number of bytes before each message: a flag and the length.
@@ -23,7 +23,7 @@ pub struct GrpcBody<B> {
     budget: ByteBudget,
     messages: Messages,
     /// Waits for the memory of a message.
-    reserving: Option<BoxFuture<'static, Reservation>>,
+    reserving: Option<BoxFuture<'static, Result<Reservation, BudgetError>>>,
     reservation: Reservation,
 }
 
@@ -52,8 +52,9 @@ where
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         if let Some(reserving) = &mut self.reserving {
-            self.reservation = ready!(reserving.as_mut().poll(cx));
+            let reserved = ready!(reserving.as_mut().poll(cx));
             self.reserving = None;
+            self.reservation = reserved?;
         }
         if self.messages.missing == 0 {
             self.reservation = Reservation::default();
@@ -143,7 +144,7 @@ mod tests {
     #[tokio::test]
     async fn a_large_message_waits_for_memory() {
         let budget = ByteBudget::new(1 << 20);
-        let start = || Full::new(Bytes::from(message(900 << 10)[..PREFIX_BYTES].to_vec()));
+        let start = || Full::new(Bytes::from(message(700 << 10)[..PREFIX_BYTES].to_vec()));
         let mut bodies = Vec::new();
         let mut read = async || {
             let mut body = GrpcBody::new(start(), budget.clone());

@@ -32,9 +32,10 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// Data that a client may send on an HTTP/2 stream before the server reads it. Larger windows are
 /// faster over long distances and take more memory.
 const STREAM_WINDOW: u32 = 256 << 10;
-/// The same for all streams of a connection. Larger than that of a stream, so that requests which
-/// wait for memory do not block the others.
-const CONNECTION_WINDOW: u32 = 4 << 20;
+/// The streams of a connection, unless they are configured.
+const STREAMS_DEFAULT: u32 = 200;
+/// The largest window that HTTP/2 allows.
+const WINDOW_MAX: u32 = (1 << 31) - 1;
 /// The interval of checks for unread bytes.
 const UNREAD_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -89,20 +90,20 @@ pub struct HttpServer {
 
 impl HttpServer {
     /// Creates a server. `streams_max` is the maximum number of concurrent streams per HTTP/2
-    /// connection; `None` uses the default of the library.
+    /// connection; `None` allows 200.
     pub fn new(streams_max: Option<NonZeroU32>) -> Self {
         let mut builder = auto::Builder::new(TokioExecutor::new());
         // The regular check of connections has the deadline.
         builder.http1().header_read_timeout(None::<Duration>);
-        let mut http2 = builder.http2();
-        http2
+        let streams = streams_max.map_or(STREAMS_DEFAULT, NonZeroU32::get);
+        builder
+            .http2()
             .timer(TokioTimer::new())
+            .max_concurrent_streams(streams)
             .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
+            // Room for all streams. Otherwise bodies that wait for memory would block the others, even the one that has it.
+            .initial_connection_window_size(streams.saturating_mul(STREAM_WINDOW).min(WINDOW_MAX))
             .keep_alive_interval(PING_INTERVAL);
-        if let Some(streams) = streams_max {
-            http2.max_concurrent_streams(streams.get());
-        }
         Self { builder }
     }
 

@@ -8,7 +8,7 @@ use http_body::Body;
 use http_body_util::BodyExt as _;
 use tokio::time::{Instant, timeout_at};
 
-use crate::budget::{ByteBudget, Reservation};
+use crate::budget::{BudgetError, ByteBudget, Reservation};
 use crate::room::Parties;
 
 /// Maximum time between two frames of a body.
@@ -30,13 +30,16 @@ pub enum BodyError {
     /// The connection or the stream broke.
     #[error("{0}")]
     Broken(String),
+    /// Other requests use all memory.
+    #[error(transparent)]
+    NoMemory(#[from] BudgetError),
 }
 
 /// Reads the whole body. Does not copy a body that consists of one frame, as most do. Keep the
 /// reservation as long as the body is in memory. It counts for the `parties` of the request.
 ///
 /// # Errors
-/// The body exceeds `bytes_max` or a deadline, or the client disconnected.
+/// The body exceeds `bytes_max` or a deadline, the client disconnected, or `budget` stays exhausted.
 pub async fn read_body<B>(
     mut body: B,
     bytes_max: usize,
@@ -76,7 +79,7 @@ where
             let wanted = (wanted.unwrap_or(length + length / 2)).clamp(length, bytes_max);
             let asked = Instant::now();
             // The client cannot send more than the window of the connection while this waits.
-            Box::pin(reservation.grow_to(budget, wanted, parties())).await;
+            Box::pin(reservation.grow_to(budget, wanted, parties())).await?;
             start += asked.elapsed();
         }
         if first.is_empty() && rest.is_empty() {
@@ -129,7 +132,7 @@ mod tests {
     #[tokio::test]
     async fn large_bodies_share_the_memory() {
         let budget = ByteBudget::new(1 << 20);
-        let body = || Full::new(Bytes::from(vec![0; 900 << 10]));
+        let body = || Full::new(Bytes::from(vec![0; 700 << 10]));
         let read = async || read_body(body(), usize::MAX, &budget, || Parties::only(())).await;
         // One body may exceed the budget.
         let held = [read().await.unwrap().1, read().await.unwrap().1];
@@ -137,7 +140,7 @@ mod tests {
         assert!(futures::poll!(waiting.as_mut()).is_pending());
         drop(held);
         assert!(waiting.await.is_ok());
-        let too_long = read_body(body(), 800 << 10, &budget, || Parties::only(())).await;
+        let too_long = read_body(body(), 600 << 10, &budget, || Parties::only(())).await;
         assert_eq!(too_long.err(), Some(BodyError::TooLong));
     }
 }

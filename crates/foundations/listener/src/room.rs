@@ -1,7 +1,8 @@
 //! Shares something scarce, such as connections or memory, so that no party takes all of it.
 //!
 //! A party gets no more when it holds four times what would be left. Those that hold the most thus stop first, and one alone
-//! stops at four fifths (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches").
+//! stops at four fifths (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches"). Of the last
+//! fifth, it can take only half, so that a second flood leaves something too.
 //!
 //! A request belongs to nested [`Parties`], such as a key, its handler and its deployment. Only the first sixteenth of the room
 //! that a party takes also counts for the next wider one. A flood on one key therefore stops that key, and a flood on many keys
@@ -60,6 +61,15 @@ impl Room {
         Self { size, held }
     }
 
+    fn small(&self) -> usize {
+        SMALL_MIN.max(self.size / SMALL_ONE_OF)
+    }
+
+    /// Whether so much is in use that parties count.
+    pub fn is_counting(&self, free: usize) -> bool {
+        self.small() < self.size.saturating_sub(free)
+    }
+
     /// Counts an `amount` after which `free` is left. `None` if one of its parties holds too much already.
     ///
     /// While the room is nearly empty, this counts nothing and does not ask for the parties.
@@ -69,14 +79,16 @@ impl Room {
         free: usize,
         parties: impl FnOnce() -> Parties,
     ) -> Option<Share> {
-        let small = SMALL_MIN.max(self.size / SMALL_ONE_OF);
-        if self.size.saturating_sub(free) <= small {
+        if !self.is_counting(free) {
             return Some(Share::default());
         }
         let Parties(parties) = parties();
         let mut held = self.held.lock();
-        let is_too_large = |party| held.get(party).is_some_and(|it| FREE_FACTOR * free < *it);
-        if parties.iter().any(is_too_large) {
+        let [narrow, middle, wide] = parties.map(|party| held.get(&party).copied().unwrap_or(0));
+        let is_short = free < self.size / (FREE_FACTOR + 1);
+        if FREE_FACTOR * free + 1 < narrow.max(middle).max(wide) + amount
+            || is_short && free < narrow
+        {
             return None;
         }
         let (mut amounts, mut amount) = (Vec::with_capacity(LEVELS), amount);
@@ -85,7 +97,7 @@ impl Room {
                 break;
             }
             let before = held.entry(party).or_default();
-            let for_wider = amount.min(small.saturating_sub(*before));
+            let for_wider = amount.min(self.small().saturating_sub(*before));
             *before += amount;
             amounts.push((party, amount));
             amount = for_wider;
@@ -149,7 +161,7 @@ mod tests {
         for (number, (parties, expected)) in floods.into_iter().enumerate() {
             let (room, mut shares) = (Room::new(SIZE), Vec::new());
             let taken = flood(&room, &mut shares, parties);
-            assert!((SIZE * 4 / 5..=SIZE * 9 / 10).contains(&taken), "{taken}");
+            assert!((SIZE * 4 / 5..=SIZE * 5 / 6).contains(&taken), "{taken}");
             let others = [[SIZE, 0, 0], [SIZE, SIZE, 0], [SIZE; 3]];
             let enters = others.map(|[key, handler, deployment]| {
                 let parties = || Parties::new(key, handler, deployment);
@@ -164,8 +176,14 @@ mod tests {
     #[test]
     fn a_second_flood_leaves_room_as_well() {
         let (room, mut shares) = (Room::new(SIZE), Vec::new());
-        assert_eq!(flood(&room, &mut shares, |_| [0, 0, 0]), 1300);
-        assert_eq!(flood(&room, &mut shares, |_| [1, 1, 1]), 240);
-        assert_eq!(flood(&room, &mut shares, |_| [2, 2, 2]), 48);
+        assert_eq!(flood(&room, &mut shares, |_| [0, 0, 0]), 1280);
+        assert_eq!(flood(&room, &mut shares, |_| [1, 0, 0]), 160);
+        assert_eq!(flood(&room, &mut shares, |_| [2, 2, 2]), 80);
+    }
+
+    #[test]
+    fn one_amount_cannot_take_all() {
+        let enter = |amount| Room::new(SIZE).enter(amount, SIZE - amount, || Parties::only(0));
+        assert_eq!([1280, 1290].map(|it| enter(it).is_some()), [true, false]);
     }
 }

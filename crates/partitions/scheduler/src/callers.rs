@@ -6,9 +6,9 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
 use abide_types::InvocationId;
+use parking_lot::Mutex;
 
 use crate::handlers::{HandlerId, Handlers};
-use crate::overload::Overload;
 use crate::shared::Part;
 
 /// The queues of a call that is not refused.
@@ -28,12 +28,10 @@ pub(crate) struct Queue {
     /// When each has arrived, and how many had left by then. The oldest is first.
     pub(crate) waiting: BTreeMap<u64, (Instant, u64)>,
     left: u64,
-    /// The calls whose clients have left before their start.
-    pub(crate) departures: usize,
     /// Its part of the queue in all partitions of the node.
     on_node: Option<Part>,
-    /// Not used if it has a part.
-    pub(crate) overload: Overload,
+    /// Until when it counts as overloaded, unless it has a part.
+    pub(crate) overloaded_until: Mutex<Option<Instant>>,
 }
 
 impl Queue {
@@ -118,9 +116,8 @@ impl Callers {
             let queue = self.queues.entry(name).or_insert_with(|| Queue {
                 waiting: BTreeMap::new(),
                 left: 0,
-                departures: 0,
                 on_node: spread.map(|handler| handlers[handler].load.calls.part()),
-                overload: Overload::default(),
+                overloaded_until: Mutex::default(),
             });
             queue.waiting.insert(caller.number, (now, queue.left));
             (queue.on_node.iter_mut()).for_each(|part| part.set(queue.waiting.len()));
@@ -159,23 +156,23 @@ impl Callers {
             return None;
         }
         let left = caller.is_in_handler_queue.then_some(caller.call);
-        self.remove(id, |queue| queue.departures += 1);
+        self.remove(id, false);
         left
     }
 
     /// A call has started or ended, or waits for a rule.
     pub(crate) fn leave(&mut self, id: &InvocationId) {
-        self.remove(id, |queue| queue.left += 1);
+        self.remove(id, true);
     }
 
-    fn remove(&mut self, id: &InvocationId, count: impl Fn(&mut Queue)) {
+    fn remove(&mut self, id: &InvocationId, is_progress: bool) {
         let Some(caller) = self.calls.remove(id) else {
             return;
         };
         for name in caller.queues() {
             let queue = self.queues.get_mut(&name).expect("a call has its queues");
             queue.waiting.remove(&caller.number);
-            count(queue);
+            queue.left += u64::from(is_progress);
             (queue.on_node.iter_mut()).for_each(|part| part.set(queue.waiting.len()));
             if queue.waiting.is_empty() {
                 self.queues.remove(&name);

@@ -1,5 +1,5 @@
 //! The gates of each handler: its service has to keep up, its retries have a budget while many of them fail, and its sends
-//! yield to calls during an `overload`.
+//! yield to calls after `desertions`.
 //!
 //! Start at [`Handler::opens_at`].
 
@@ -26,6 +26,8 @@ const ANSWERS: Policy = Policy {
     // At once: some SDKs answer only with the first action of a handler, which can take any time.
     adopt_steps: 1,
 };
+/// The limit of a node begins at `Limits::unanswered_min`, and can fall to this part of it.
+const ANSWERS_MIN_ONE_OF: usize = 4;
 /// When to look again at a gate that opens without waking the leader, as with the answer of a service.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// A retry that makes progress pays for this many others. Above one, so that the rate grows exponentially after a recovery.
@@ -42,12 +44,11 @@ pub(crate) enum Gate {
     Service,
     /// Retries of a failing handler pass it at a low rate.
     Retries,
-    /// Sends pass it rarely while the clients of an overloaded handler give up.
+    /// Sends pass it rarely while the clients of the calls beside them give up.
     Sends,
 }
 
 impl Gate {
-    /// All variants, in the order in which a lane meets them.
     pub(crate) const ALL: [Self; 3] = [Self::Retries, Self::Sends, Self::Service];
 }
 
@@ -67,8 +68,9 @@ pub(crate) struct Handler {
     pub(crate) retrying: usize,
     pub(crate) due: usize,
     /// Attempts that the service has not begun to answer.
-    pub(crate) unanswered: usize,
-    pub(crate) answers: Pressure,
+    pub(crate) unanswered: Part,
+    /// So many are always allowed, so that the other partitions of the node cannot keep this one out.
+    unanswered_min: usize,
     budget: Bucket,
     /// One while retries are due.
     pub(crate) budget_share: Part,
@@ -84,11 +86,18 @@ impl Handler {
     pub(crate) fn opens_at(&mut self, gate: Gate, now: Instant) -> Option<Instant> {
         match gate {
             Gate::Service => {
-                self.answers.adjust(self.unanswered, now);
-                (self.answers.limit() <= self.unanswered).then(|| now + LOOK_AGAIN_AFTER)
+                let (mut answers, unanswered) =
+                    (self.load.answers.lock(), self.load.unanswered.get());
+                answers.adjust(unanswered, now);
+                let has_minimum = self.unanswered_min <= self.unanswered.own();
+                (has_minimum && answers.limit() <= unanswered).then(|| now + LOOK_AGAIN_AFTER)
             }
             Gate::Retries => Some(self.budget.opens_at()).filter(|at| now < *at),
-            Gate::Sends => (self.load.overload.holds_sends(now)).then(|| now + LOOK_AGAIN_AFTER),
+            Gate::Sends => {
+                // The id of a lane without clients is its stored one.
+                let first = self.parked[gate as usize].iter().next()?;
+                (self.load.desertions.holds_sends(first.lane, now)).then(|| now + LOOK_AGAIN_AFTER)
+            }
         }
     }
 
@@ -151,15 +160,20 @@ impl Handlers {
         if let Some(id) = self.ids.get(name) {
             return *id;
         }
-        let (id, load) = (HandlerId(self.all.len()), self.node.of(name));
+        let unanswered = self.limits.unanswered_min;
+        let answers = Pressure::new(
+            ANSWERS,
+            unanswered,
+            unanswered.div_ceil(ANSWERS_MIN_ONE_OF),
+            self.begun,
+        );
+        let (id, load) = (HandlerId(self.all.len()), self.node.of(name, answers));
         let (service, handler) = name.split_once('/').unwrap_or((name, ""));
         let plain = state::Lane {
             service: service.to_owned(),
             handler: handler.to_owned(),
             ..Default::default()
         };
-        let unanswered = self.limits.unanswered_min;
-        let unanswered_min = unanswered.div_ceil(self.partitions);
         self.all.push(Handler {
             plain_lane: plain.id(),
             service: plain.service,
@@ -169,8 +183,8 @@ impl Handlers {
             deployment: None,
             retrying: 0,
             due: 0,
-            unanswered: 0,
-            answers: Pressure::new(ANSWERS, unanswered, unanswered_min, self.begun),
+            unanswered: load.unanswered.part(),
+            unanswered_min: unanswered.div_ceil(self.partitions),
             // The former leader may have used the burst, and a new one has more urgent work.
             budget: Bucket::empty(retry_pace(&self.limits, 1), self.begun),
             budget_share: load.retrying.part(),

@@ -70,6 +70,8 @@ pub(crate) struct Rows {
 #[derive(Debug)]
 pub(crate) struct Lane {
     pub(crate) description: state::Lane,
+    /// The id of that description.
+    pub(crate) stored: LaneId,
     pub(crate) clients: Clients,
     pub(crate) handler: HandlerId,
     pub(crate) party: Party,
@@ -81,8 +83,8 @@ pub(crate) struct Lane {
     pub(crate) levels: Vec<String>,
     /// Those that can start.
     pub(crate) head: BTreeMap<Age, InvocationId>,
-    /// Set by [`Scheduler::depart`](crate::Scheduler::depart).
-    pub(crate) newest_first_until: Option<Instant>,
+    /// Whether its next start has passed [`Gate::Sends`]. The rules come later, so that no granted start waits for that gate.
+    pub(crate) has_pass: bool,
     pub(crate) position: Position,
     /// The number of a ticket from its last turn.
     pub(crate) served: u64,
@@ -113,7 +115,12 @@ pub(crate) fn lane_id(stored: LaneId, clients: Clients) -> LaneId {
 }
 
 impl Lane {
-    pub(crate) fn new(description: state::Lane, clients: Clients, handler: HandlerId) -> Self {
+    pub(crate) fn new(
+        description: state::Lane,
+        stored: LaneId,
+        clients: Clients,
+        handler: HandlerId,
+    ) -> Self {
         let flow = description.flow.clone().map(ConcurrencyScope::from);
         let party = Party(match &flow {
             Some(flow) => identify(&flow.scope),
@@ -131,12 +138,13 @@ impl Lane {
             queue: flow.as_ref().map(|flow| flow.queue(&description.service)),
             levels: subjects.chain(flow.iter().flat_map(levels_of)).collect(),
             description,
+            stored,
             clients,
             handler,
             party,
             holder,
             head: BTreeMap::new(),
-            newest_first_until: None,
+            has_pass: false,
             position: Position::Aside,
             served: 0,
             members: 0,
@@ -146,27 +154,13 @@ impl Lane {
         }
     }
 
-    /// The invocation that starts next.
-    pub(crate) fn first(&self, now: Instant) -> Option<InvocationId> {
-        match self.newest_first_until.is_some_and(|until| now < until) {
-            true => self.head.values().next_back().copied(),
-            false => self.head.values().next().copied(),
-        }
-    }
-
     /// Whether its invocations have to pass a gate of their handler.
     pub(crate) fn meets(&self, gate: Gate) -> bool {
         match gate {
             Gate::Service => true,
             Gate::Retries => self.description.retries,
-            Gate::Sends => self.clients == Clients::None && self.is_of_handler(),
+            Gate::Sends => self.clients == Clients::None,
         }
-    }
-
-    /// Whether it has first attempts without a scope, which an overload of the handler concerns.
-    pub(crate) fn is_of_handler(&self) -> bool {
-        let description = &self.description;
-        description.flow.is_none() && !description.retries && !description.cancelled
     }
 
     /// The number of invocations that are only on disk.

@@ -5,8 +5,8 @@
 //!
 //! | question | start at | module |
 //! | --- | --- | --- |
-//! | Is a call refused? | [`Scheduler::admit`] | `refusals`, `callers`, `overload` |
-//! | What starts next? | [`Scheduler::next`] | `next` |
+//! | Is a call refused? | [`Scheduler::admit`] | `refusals`, `callers` |
+//! | What starts next? | [`Scheduler::next`] | `next`, `desertions` |
 //! | Why does an invocation wait? | [`Scheduler::why`] | `why` |
 //! | What waits on disk? | [`Scheduler::next_read`] | `backlog` |
 //!
@@ -22,6 +22,7 @@
 
 mod backlog;
 mod callers;
+mod desertions;
 mod entry;
 mod handlers;
 mod invariants;
@@ -30,7 +31,6 @@ mod lane;
 mod limits;
 mod line;
 mod next;
-mod overload;
 mod pace;
 mod pressure;
 mod refusals;

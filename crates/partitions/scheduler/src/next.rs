@@ -79,11 +79,23 @@ impl Scheduler {
         if self.is_queue_paused(lane) {
             return Some(Position::Aside);
         }
+        let handler = &mut self.handlers[lane.handler];
+        if lane.meets(Gate::Sends) && !lane.has_pass {
+            match handler.load.desertions.take_pass(lane.stored, now) {
+                Some(true) => self.lanes.change(turn.lane, |lane| lane.has_pass = true),
+                Some(false) => {
+                    handler.parked[Gate::Sends as usize].insert(turn);
+                    return Some(Position::AtGate(turn, Gate::Sends));
+                }
+                None => {}
+            }
+        }
+        let lane = &self.lanes[turn.lane];
         if let Some(level) = self.rules.block(&lane.levels, turn, now) {
             return Some(Position::AtLevel(turn, level, now));
         }
-        let handler = &mut self.handlers[lane.handler];
-        let mut gates = Gate::ALL.into_iter().filter(|gate| lane.meets(*gate));
+        let gates = [Gate::Retries, Gate::Service].into_iter();
+        let mut gates = gates.filter(|gate| lane.meets(*gate));
         let gate = gates.find(|gate| handler.opens_at(*gate, now).is_some())?;
         if gate == Gate::Retries {
             probe::reached(Probe::RetriesLimited);
@@ -95,7 +107,14 @@ impl Scheduler {
     /// Gives a lane its turn. Returns the invocation that starts. A retry only moves to the lane in which it meets the rules.
     fn serve(&mut self, turn: Turn) -> Option<InvocationId> {
         let (lane, now) = (&self.lanes[turn.lane], self.tickets.now);
-        let id = lane.first(now).expect("a lane in turn has a head");
+        let desertions = &self.handlers[lane.handler].load.desertions;
+        let first = match lane.clients == Clients::Any
+            && desertions.on_call(lane.stored, lane.head.len(), now)
+        {
+            true => lane.head.values().next_back(),
+            false => lane.head.values().next(),
+        };
+        let id = *first.expect("a lane in turn has a head");
         debug_assert!(
             self.lacks_slots || !self.turns.has_earlier(turn, lane.served),
             "a lane delays each other party by one turn"
@@ -105,12 +124,10 @@ impl Scheduler {
             true => self.handlers[lane.handler].take_retry(&self.limits, now),
             false => self.rules.enter(&lane.levels, now),
         }
-        if lane.is_of_handler() {
-            let overload = &self.handlers[lane.handler].load.overload;
-            overload.on_start(lane.clients != Clients::None);
-        }
         let served = self.tickets.number();
-        self.lanes.change(turn.lane, |lane| lane.served = served);
+        self.lanes.change(turn.lane, |lane| {
+            (lane.served, lane.has_pass) = (served, false)
+        });
         self.turns.served(turn, &mut self.tickets);
         self.leave_turn(turn.lane, Position::Aside);
         if is_retry {
@@ -146,14 +163,16 @@ impl Scheduler {
         self.change(id, |entry| entry.has_run = true);
         self.callers.leave(id);
         self.handlers[handler].runs_at(deployment);
-        self.handlers[handler].unanswered += 1;
+        let unanswered = &mut self.handlers[handler].unanswered;
+        unanswered.set(unanswered.own() + 1);
         Some(handler)
     }
 
     /// A service has begun its response after `delay`, or the attempt has stopped waiting for that.
     pub fn answered(&mut self, handler: HandlerId, delay: Duration) {
-        self.handlers[handler].unanswered -= 1;
-        self.handlers[handler].answers.observe(delay);
+        let unanswered = &mut self.handlers[handler].unanswered;
+        unanswered.set(unanswered.own() - 1);
+        self.handlers[handler].load.answers.lock().observe(delay);
         self.try_gate(handler, Gate::Service);
     }
 

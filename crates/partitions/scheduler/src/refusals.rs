@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_types::InvocationId;
+use parking_lot::Mutex;
 
 use crate::callers::{Admitted, Queue};
+use crate::entry::Stage;
 use crate::handlers::HandlerId;
 use crate::lane::Clients;
-use crate::overload::Overload;
 use crate::scheduler::Scheduler;
 use crate::turns::identify;
 
@@ -21,8 +22,11 @@ const EVIDENCE_MIN: Duration = Duration::from_secs(1);
 const OVERLOADED_WAIT: Duration = Duration::from_millis(250);
 /// An overloaded queue keeps this part of `Limits::calls_min`.
 pub(crate) const OVERLOADED_DIVISOR: usize = 8;
-/// A lane starts its newest calls first for this long after a departure that shows an overload.
-const NEWEST_FIRST_FOR: Duration = Duration::from_secs(1);
+/// A queue stays overloaded for this long after a refusal.
+const OVERLOAD_LASTS: Duration = Duration::from_secs(2);
+
+/// Until when a queue counts as overloaded.
+type OverloadedUntil = Mutex<Option<Instant>>;
 
 /// Why a call was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -101,7 +105,7 @@ impl Scheduler {
         refusal: Refusal,
         now: Instant,
     ) -> Result<(), Refusal> {
-        let Some((queue, length, overload)) = self.queue(queue, spread) else {
+        let Some((queue, length, overloaded_until)) = self.queue(queue, spread) else {
             return Ok(());
         };
         if length < self.callers.few {
@@ -110,46 +114,51 @@ impl Scheduler {
         let limits = &self.limits;
         // A service that is still starting says little about its speed.
         let evidence = EVIDENCE_MIN.max(limits.call_wait_max / 3);
-        if overload.lasts(now) && queue.is_longer_than(OVERLOADED_WAIT, OVERLOADED_WAIT, now)
+        let mut until = overloaded_until.lock();
+        if until.is_some_and(|until| now < until)
+            && queue.is_longer_than(OVERLOADED_WAIT, OVERLOADED_WAIT, now)
             || limits.calls_min <= length
                 && queue.is_longer_than(limits.call_wait_max, evidence, now)
         {
-            overload.prolong(now);
+            *until = Some(now + OVERLOAD_LASTS);
             return Err(refusal);
         }
         Ok(())
     }
 
     /// A queue that is not empty, with its length and state in all partitions that it spans.
-    fn queue(&self, name: u64, spread: Option<HandlerId>) -> Option<(&Queue, usize, &Overload)> {
+    fn queue(
+        &self,
+        name: u64,
+        spread: Option<HandlerId>,
+    ) -> Option<(&Queue, usize, &OverloadedUntil)> {
         let queue = self.callers.queues.get(&name)?;
         Some(match spread.map(|handler| &self.handlers[handler].load) {
-            Some(load) => (queue, load.calls.get(), &load.overload),
-            None => (queue, queue.waiting.len(), &queue.overload),
+            Some(load) => (queue, load.calls.get(), &load.overloaded_until),
+            None => (queue, queue.waiting.len(), &queue.overloaded_until),
         })
     }
 
     /// The last client of an invocation has left. [`Self::set_awaited`] follows.
     ///
-    /// If many leave a long queue, it is too slow for its clients, whatever its speed. Its oldest calls would start just before
-    /// their clients leave too, so the newest go first.
+    /// If many leave a long queue, it is too slow for its clients, whatever its speed.
     pub fn depart(&mut self, id: &InvocationId, now: Instant) {
         let left = self.callers.depart(id);
-        let Some((queue, length, overload)) =
-            left.and_then(|call| self.queue(call.handler_queue, call.spread))
+        let Some((lane, Stage::Ready(_))) = self.entries.get(id).and_then(|entry| entry.seat)
         else {
             return;
         };
-        if self.callers.few <= queue.departures && self.limits.calls_min <= length {
-            overload.desert(now);
-            // The calls of a key keep their order.
-            let lane = self
-                .lane_of(id)
-                .filter(|it| self.lanes[*it].clients == Clients::Any);
-            if let Some(lane) = lane {
-                let until = Some(now + NEWEST_FIRST_FOR);
-                self.lanes.change(lane, |it| it.newest_first_until = until);
-            }
+        let lane = &self.lanes[lane];
+        let desertions = &self.handlers[lane.handler].load.desertions;
+        // The calls of a key keep their order, and so do those of a limited scope, whose lane has no clients.
+        if lane.clients == Clients::Any
+            && !lane.description.retries
+            && desertions.on_departure(lane.stored, self.callers.few, now)
+            && let Some(call) = left
+            && let Some((_, length, overloaded_until)) = self.queue(call.handler_queue, call.spread)
+            && self.limits.calls_min <= length
+        {
+            *overloaded_until.lock() = Some(now + OVERLOAD_LASTS);
         }
     }
 

@@ -96,7 +96,10 @@ impl Scheduler {
         now: Instant,
         lost_at: Instant,
     ) -> Vec<(String, Need)> {
-        let wanted = |turn: Turn| self.lanes[turn.lane].head.len();
+        let wanted = |turn: Turn| match &self.lanes[turn.lane] {
+            lane if lane.has_pass => 1,
+            lane => lane.head.len(),
+        };
         self.rules.ask(request, is_complete, wanted, now, lost_at)
     }
 

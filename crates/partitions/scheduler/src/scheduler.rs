@@ -280,11 +280,12 @@ impl Scheduler {
 
     /// Adds a lane unless it exists.
     pub(crate) fn open(&mut self, description: state::Lane, clients: Clients) -> LaneId {
-        let id = lane_id(description.id(), clients);
+        let stored = description.id();
+        let id = lane_id(stored, clients);
         if self.lanes.get(id).is_none() {
             let name = [&*description.service, &*description.handler].join("/");
             let handler = self.handlers.id(&name);
-            (self.lanes).insert(id, Lane::new(description, clients, handler));
+            (self.lanes).insert(id, Lane::new(description, stored, clients, handler));
         }
         id
     }

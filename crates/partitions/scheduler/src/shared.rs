@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use abide_clock::Instant;
 use abide_clock::random::HashMap;
 use abide_types::DeploymentId;
 use parking_lot::Mutex;
 
-use crate::overload::Overload;
+use crate::desertions::Desertions;
+use crate::pressure::Pressure;
 
 /// What the schedulers of one node count together.
 #[derive(Debug, Default)]
@@ -17,12 +19,17 @@ pub struct NodeLoad {
 }
 
 /// What they count for one handler.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct HandlerLoad {
     /// The calls without a scope that wait for their start, and not for a key.
     pub(crate) calls: Total,
-    /// Of these calls. It moves between partitions, because these take turns with calls without a key.
-    pub(crate) overload: Overload,
+    /// Until when they count as an overload. It moves between partitions, because these take turns with calls without a key.
+    pub(crate) overloaded_until: Mutex<Option<Instant>>,
+    pub(crate) desertions: Desertions,
+    /// Attempts that the service has not begun to answer, and their limit. A partition that has just got its turn with calls
+    /// without a key would take a queue in the service for its usual delay.
+    pub(crate) unanswered: Total,
+    pub(crate) answers: Mutex<Pressure>,
     /// The leaders with due retries, which share the handler's budget.
     pub(crate) retrying: Total,
     /// The running attempts that count for a scope or a key as well, and the others.
@@ -39,9 +46,22 @@ impl HandlerLoad {
 }
 
 impl NodeLoad {
-    pub(crate) fn of(&self, handler: &str) -> Arc<HandlerLoad> {
+    /// `answers` is used if the handler is new on this node.
+    pub(crate) fn of(&self, handler: &str, answers: Pressure) -> Arc<HandlerLoad> {
+        let new = || HandlerLoad {
+            calls: Total::default(),
+            overloaded_until: Mutex::default(),
+            desertions: Desertions::default(),
+            unanswered: Total::default(),
+            answers: Mutex::new(answers),
+            retrying: Total::default(),
+            running_for_holders: Total::default(),
+            running_alone: Total::default(),
+            deployment: Mutex::default(),
+        };
         let mut handlers = self.handlers.lock();
-        handlers.entry(handler.to_owned()).or_default().clone()
+        let load = handlers.entry(handler.to_owned());
+        load.or_insert_with(|| Arc::new(new())).clone()
     }
 
     /// The running attempts of each deployment that has any.

@@ -52,11 +52,6 @@ const approval = restate.service({
     },
     resolve: async (ctx, id) => ctx.resolveAwakeable(id, "done"),
     signal: async (ctx, id) => ctx.invocation(restate.InvocationIdParser.fromString(id)).signal("answer").resolve("done"),
-    nap: async (ctx) => {
-      await ctx.run(() => void starts.push("asleep"));
-      await ctx.sleep(1000);
-      await ctx.run(() => void starts.push("awake"));
-    },
   },
 });
 const order = restate.workflow({
@@ -64,6 +59,13 @@ const order = restate.workflow({
   options,
   handlers: {
     run: async (ctx) => ctx.promise("approved"),
+    // Gives up on its promise, and then sleeps.
+    nap: async (ctx) => {
+      await restate.RestatePromise.race([ctx.promise("never").get(), ctx.sleep(1)]);
+      await ctx.run(() => void starts.push("asleep"));
+      await ctx.sleep(1000);
+      await ctx.run(() => void starts.push("awake"));
+    },
     approve: async (ctx) => ctx.promise("approved").resolve("done"),
   },
 });

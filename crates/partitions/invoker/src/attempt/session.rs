@@ -146,7 +146,7 @@ impl Session {
     pub(crate) fn blocks_others(&self) -> bool {
         // An older endpoint does not say what it waits for, and an awakeable leaves no trace in the journal.
         let may_await_signal =
-            || !self.version.has_await_trees() && self.may_wait() && self.waits.sleeps == 0;
+            || !self.version.has_await_trees() && self.may_wait() && self.wakes_up_at.is_none();
         self.yields_place
             && self.open_runs == 0
             && (self.waits.are_for_others() || may_await_signal())
@@ -201,7 +201,7 @@ impl Session {
             ToAttempt::Notification {
                 entry, large_value, ..
             } => {
-                self.waits.add(entry.ty);
+                self.waits.add(&entry);
                 self.wakes_up_at = None;
                 if let Some(completion_id) = self.ack_of(&entry, large_value.as_deref()) {
                     out.put_message(
@@ -271,8 +271,7 @@ impl Session {
         }
         self.commands += 1;
         self.wakes_up_at = wakes_up_at;
-        self.waits.add(ty.code());
-        self.waits.has_signal = false;
+        self.waits.add(&entry);
         self.has_waits |= is_wait(ty);
         self.has_output |= ty == MessageType::Output;
         self.open_runs += usize::from(ty == MessageType::Run);
@@ -460,8 +459,8 @@ impl Session {
         let is_signal = |id: &NotificationId| {
             !matches!(id, NotificationId::Completion(_)) && *id != NotificationId::CANCEL
         };
-        self.waits.has_signal = tree.leaves().any(is_signal);
-        let is_needed = self.has_waits || self.waits.has_signal;
+        self.waits.on_awaiting(&tree);
+        let is_needed = self.has_waits || tree.leaves().any(is_signal);
         Ok(is_needed.then_some(Effect::Awaiting(tree)))
     }
 

@@ -1,42 +1,59 @@
-//! Counts what a handler has asked for and not received. Start at [`Waits::add`].
+//! Tells whether a handler waits for others, such as a callee or an approver, or only for time. Start at [`Waits::are_for_others`].
 
-use abide_service_protocol::{MessageType, RawEntry};
+use abide_service_protocol::{Await, Command, MessageType, NotificationId, RawEntry};
 
-/// The commands of an invocation that can take long and have no result yet, apart from steps.
+/// What an invocation has asked for that can take long, apart from steps.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
-    /// Calls and attachments.
+    /// Calls and attachments without a result.
     pub(crate) calls: usize,
+    /// Promises without a result.
     promises: usize,
-    pub(crate) sleeps: usize,
-    /// Whether the endpoint has last said that it waits for a signal or an awakeable.
-    pub(crate) has_signal: bool,
+    /// The completions of all sleeps, in ascending order.
+    sleeps: Vec<u32>,
+    /// Whether the endpoint has said since its last command that it awaits more than sleeps. It can have abandoned the others.
+    said: Option<bool>,
 }
 
 impl Waits {
     pub(crate) fn of(journal: &[RawEntry]) -> Self {
         let mut waits = Self::default();
-        journal.iter().for_each(|entry| waits.add(entry.ty));
+        journal.iter().for_each(|entry| waits.add(entry));
         waits
     }
 
-    /// Counts a journal entry with this type code.
-    pub(crate) fn add(&mut self, code: u16) {
+    /// Counts a journal entry.
+    pub(crate) fn add(&mut self, entry: &RawEntry) {
         use MessageType as Type;
-        let (count, change) = match Type::from_code(code) {
-            Some(Type::Call | Type::AttachInvocation) => (&mut self.calls, 1),
-            Some(Type::CallCompletion | Type::AttachInvocationCompletion) => (&mut self.calls, -1),
-            Some(Type::GetPromise) => (&mut self.promises, 1),
-            Some(Type::GetPromiseCompletion) => (&mut self.promises, -1),
-            Some(Type::Sleep) => (&mut self.sleeps, 1),
-            Some(Type::SleepCompletion) => (&mut self.sleeps, -1),
-            _ => return,
-        };
-        *count = count.saturating_add_signed(change);
+        if entry.is_command() {
+            self.said = None;
+        }
+        match entry.message_type() {
+            Some(Type::Call | Type::AttachInvocation) => self.calls += 1,
+            Some(Type::CallCompletion | Type::AttachInvocationCompletion) => {
+                self.calls = self.calls.saturating_sub(1);
+            }
+            Some(Type::GetPromise) => self.promises += 1,
+            Some(Type::GetPromiseCompletion) => self.promises = self.promises.saturating_sub(1),
+            Some(Type::Sleep) => {
+                if let Ok(Command::Sleep { completion, .. }) = Command::decode(entry) {
+                    self.sleeps.push(completion);
+                }
+            }
+            _ => {}
+        }
     }
 
-    /// Whether one of them ends only through another invocation or a client.
+    /// The endpoint has said what it awaits.
+    pub(crate) fn on_awaiting(&mut self, tree: &Await) {
+        self.said = Some(tree.leaves().any(|id| match id {
+            NotificationId::Completion(id) => self.sleeps.binary_search(id).is_err(),
+            signal => *signal != NotificationId::CANCEL,
+        }));
+    }
+
+    /// Whether the handler awaits something that only another invocation or a client can end.
     pub(crate) fn are_for_others(&self) -> bool {
-        0 < self.calls || 0 < self.promises || self.has_signal
+        self.said.unwrap_or(0 < self.calls || 0 < self.promises)
     }
 }

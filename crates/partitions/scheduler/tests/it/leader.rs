@@ -118,14 +118,19 @@ impl Leader {
 
     /// Like [`Self::send`], for a call of `S/h`. With a key, the handler is shared.
     pub fn call(&mut self, key: Option<&str>) -> Result<u64, Refusal> {
+        self.call_in(None, key)
+    }
+
+    pub fn call_in(&mut self, scope: Option<&str>, key: Option<&str>) -> Result<u64, Refusal> {
         let call = Call {
             handler: self.scheduler.handler("S/h"),
-            scope: None,
+            scope,
             key,
             is_shared: true,
         };
         let admitted = self.scheduler.admit(call, self.now)?;
-        Ok(self.accept("S/h", Some(admitted)))
+        let target = scope.map_or("S/h".to_owned(), |scope| format!("S/h in {scope}"));
+        Ok(self.accept(&target, Some(admitted)))
     }
 
     /// The client of a call leaves.

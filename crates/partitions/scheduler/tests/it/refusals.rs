@@ -188,12 +188,21 @@ fn a_call_whose_client_has_left_runs_as_a_send() {
 /// In steps of 100 ms, 60 calls arrive and 20 start. A call needs two steps, and its client waits for a hundred.
 #[test]
 fn most_starts_of_a_lasting_overload_are_for_clients_that_still_wait() {
+    [None, Some("s")].into_iter().for_each(overload);
+}
+
+fn overload(scope: Option<&str>) {
     let (mut leader, mut clients) = (Leader::new(limits()), BTreeMap::new());
     leader.slots = 20;
     let mut successes = [0; 6];
     for step in 0..600 {
         for _ in 0..60 {
-            clients.extend(leader.call(None).ok().map(|number| (number, step + 100)));
+            clients.extend(
+                leader
+                    .call_in(scope, None)
+                    .ok()
+                    .map(|number| (number, step + 100)),
+            );
         }
         for (number, _) in clients.extract_if(.., |_, leaves| *leaves <= step) {
             leader.depart(number);

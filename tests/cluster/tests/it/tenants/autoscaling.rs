@@ -58,10 +58,9 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
     world.send(&job, "?delay=1h", &input).await;
     (world.send(&Target::new("Calm/work"), "", &work("any", "fail"))).await;
     // A scope has one partition, so most of these wait on disk.
+    let spread = (0..100).map(|it| Target::scoped(format!("tenant{it}"), "Job/h0"));
     let busy = repeat_n(Target::scoped("busy", "Job/h1"), 400);
-    world
-        .send_all(busy.chain(repeat_n(job, 100)), "", &input)
-        .await;
+    world.send_all(busy.chain(spread), "", &input).await;
     shows(&recipe, 500).await;
     let ready = r#"sum(abide_service_backlog{service="Job",state="ready"})"#;
     shows(ready, 500 - 3 * 2).await;
@@ -69,6 +68,7 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
     shows(ready, 500 - 2 * 2).await;
     world.cluster.start_node(2);
     shows(ready, 500 - 3 * 2).await;
+    shows(&recipe, 500).await;
 
     // The deployment has no instance.
     drop(world.services);

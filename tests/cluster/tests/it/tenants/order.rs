@@ -96,7 +96,7 @@ async fn a_wait_for_an_answer_gives_up_its_place_and_a_sleep_keeps_it() {
     let (parents, orders) = tokio::join!(parents, join_all((0..3).map(order)));
     assert_eq!([parents, orders].concat(), ["done"; 6]);
 
-    let (nap, input) = (Target::new("Approval/nap"), json!({}));
+    let (nap, input) = (Target::new("Order/a/nap"), json!({}));
     tokio::join!(world.call(&nap, &input), world.call(&nap, &input));
     assert_eq!(world.starts().await, ["asleep", "awake"].repeat(2));
 }
@@ -126,4 +126,27 @@ async fn a_timer_does_not_wait_for_a_flood_of_earlier_ones() {
         return;
     }
     panic!("the timers were never set in time");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn under_a_rule_calls_pass_those_whose_clients_have_left() {
+    let world = World::start(1024, "").await;
+    (world.rule("service:Job", json!({"limits": {"concurrency": 1}}))).await;
+    let job = Target::scoped("tenant", "Job/h0");
+    let (slow, calls) = (
+        |who| json!({"who": who, "ms": 20}),
+        |count| repeat_n(job.clone(), count),
+    );
+    world.send(&job, "", &work("first", "hold")).await;
+    world.until_starts(1).await;
+    let leaving = world.flood(calls(200), &slow("left"), HOUR);
+    world.settle(&leaving, 1, 200).await;
+    let staying = world.flood(calls(100), &slow("stays"), HOUR);
+    world.settle(&staying, 201, 100).await;
+    drop(leaving);
+    world.release_one().await;
+    // Taking turns, they would be 30.
+    let starts = world.until_starts(61).await;
+    assert!(45 <= count(&starts[..61], "stays"), "{starts:?}");
+    assert_eq!(count(&world.until_starts(301).await, "left"), 200);
 }

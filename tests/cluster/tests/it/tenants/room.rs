@@ -4,6 +4,7 @@ use std::iter::repeat_n;
 
 use abide_test_cluster::observe::metric;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use tokio::io::AsyncReadExt as _;
 
 use super::*;
@@ -114,7 +115,7 @@ async fn large_sends_continue_when_memory_is_free_beside_slow_ones() {
     };
     // The burst takes the memory of the handler, and the slow one exceeds the budget.
     let mut burst = Vec::new();
-    for _ in 0..7 {
+    for _ in 0..6 {
         burst.push(world.upload(&target, LENGTH, 1).await);
     }
     let slow = world.upload(&target, LENGTH, 1).await;
@@ -126,4 +127,59 @@ async fn large_sends_continue_when_memory_is_free_beside_slow_ones() {
     };
     tokio::join!(later, end_burst);
     finish(slow).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn attachments_to_a_paused_handler_refuse_no_others() {
+    let world = World::start(1024, LITTLE_ROOM).await;
+    world.rule("service:Job/h0", json!({"paused": true})).await;
+    let mut attachments = FuturesUnordered::new();
+    for _ in 0..230 {
+        let id = world.send(&Target::new("Job/h0"), "", &json!({})).await;
+        let cluster = &world.cluster;
+        attachments.push(async move { cluster.attach(0, &id).await.status });
+    }
+    assert_eq!(
+        attachments.by_ref().take(50).collect::<Vec<_>>().await,
+        [503; 50]
+    );
+    for handler in ["Job/h1", "Calm/work", "Page/a/write"] {
+        let id = world
+            .send(&Target::new(handler), "", &work("quiet", "end"))
+            .await;
+        assert_eq!(world.cluster.attach(0, &id).await.expect_success(), "quiet");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bodies_that_wait_for_memory_do_not_block_their_http2_connection() {
+    let world = World::start(1024, LITTLE_ROOM).await;
+    let noisy = Target::scoped("noisy", "Job/h0");
+    // One takes the memory of its scope, and one exceeds the budget.
+    let mut slow = Vec::new();
+    for length in [6 << 20, 8 << 20] {
+        slow.push(world.upload(&noisy, length, length - (100 << 10)).await);
+    }
+    let client = reqwest::Client::builder()
+        .http2_prior_knowledge()
+        .no_proxy();
+    let client = client.build().unwrap();
+    let post = |path: String, padding: usize| {
+        let request = client.post(format!("{}/{path}", world.cluster.ingress(0)));
+        let body = json!({"padding": "x".repeat(padding)}).to_string();
+        let answer = request
+            .header("content-type", "application/json")
+            .body(body)
+            .send();
+        tokio::spawn(async { answer.await.unwrap().status() })
+    };
+    let waiting = Vec::from_iter((0..40).map(|_| post(noisy.path("send"), 1 << 20)));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let quiet = post(Target::scoped("quiet", "Job/h0").path("call"), 200_000);
+    assert_eq!(quiet.await.unwrap(), 200);
+    assert!(!waiting.iter().any(|send| send.is_finished()));
+    drop(slow);
+    for send in waiting {
+        assert_eq!(send.await.unwrap(), 202);
+    }
 }
