@@ -194,7 +194,12 @@ pub async fn three_with(adjust: impl Fn(&mut MetadataOptions)) -> Three {
 /// Waits until `holds` returns true for the status of each server.
 pub async fn until(what: &str, nodes: &[Node], holds: impl Fn(&ServerStatus) -> bool) {
     for node in nodes {
-        soon(what, until_status(&node.server, &holds)).await;
+        let held = tokio::time::timeout(TEST_TIMEOUT, until_status(&node.server, &holds)).await;
+        let status = node.server.status();
+        assert!(
+            held.is_ok(),
+            "{what} did not happen within {TEST_TIMEOUT:?}: {status:?}"
+        );
     }
 }
 
