@@ -47,7 +47,7 @@ struct Arguments {
     /// Timeout of a call in seconds.
     #[arg(long, default_value_t = 30.0)]
     deadline: f64,
-    /// Open loop: up to this many clients wait at a time and leave at the deadline, which is no error. Further calls are left out.
+    /// Open loop: up to this many clients wait at a time and leave at the deadline without an error. Further calls are left out.
     #[arg(long, requires = "rate")]
     impatient: Option<usize>,
     /// Closed loop: stop after this many calls have succeeded.

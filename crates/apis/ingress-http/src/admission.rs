@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use abide_listener::{ConnectionLimit, Parties, Room, Share, TakesConnection};
+use abide_listener::{ConnectionLimit, Parties, Room, Share, UnchargedConnection};
 use abide_schema::ResolvedHandler;
 use abide_types::InvocationId;
 use http::Version;
@@ -52,7 +52,7 @@ pub(crate) fn parties_of_id(
     Parties::new((kind, id.partition_key()), (kind, name), (kind, deployment))
 }
 
-/// The connections of the ingress, and the memory for requests that wait on a shared one.
+/// The connections of the ingress, and the memory for requests that wait in streams of HTTP/2.
 pub(crate) struct Admission {
     limit: ConnectionLimit,
     connections: Room,
@@ -82,22 +82,27 @@ impl Admission {
         &self,
         request: &Parts,
         kind: Kind,
-        parties: impl FnOnce(Kind) -> Parties,
+        parties: impl Fn(Kind) -> Parties,
     ) -> Option<Place<'_>> {
-        let shares_connection = request.version == Version::HTTP_2
-            && request.extensions.get::<TakesConnection>().is_none();
-        let (room, stream, free) = match (shares_connection, kind) {
-            (false, _) => (&self.connections, None, self.limit.free()),
-            (true, Kind::Brief) => return Some(Place::default()),
-            (true, Kind::Call | Kind::Attach) => {
-                let stream = self.free_streams.try_acquire().ok()?;
-                let free = self.free_streams.available_permits();
-                (&self.streams, Some(stream), free)
-            }
-        };
+        let take_connection = || (self.connections).enter(1, self.limit.free(), || parties(kind));
+        if request.version < Version::HTTP_2 {
+            return Some(Place {
+                _share: take_connection()?,
+                _stream: None,
+            });
+        }
+        let connection = request.extensions.get::<UnchargedConnection>();
+        if connection.is_some_and(|it| !it.charge(take_connection)) {
+            return None;
+        }
+        if kind == Kind::Brief {
+            return Some(Place::default());
+        }
+        let stream = self.free_streams.try_acquire().ok()?;
+        let free = self.free_streams.available_permits();
         Some(Place {
-            _share: room.enter(1, free, || parties(kind))?,
-            _stream: stream,
+            _share: self.streams.enter(1, free, || parties(kind))?,
+            _stream: Some(stream),
         })
     }
 

@@ -281,7 +281,7 @@ impl IngressService {
         &self,
         parts: &Parts,
         kind: Kind,
-        parties: impl FnOnce(Kind) -> Parties,
+        parties: impl Fn(Kind) -> Parties,
     ) -> Result<Place<'_>, IngressError> {
         let place = self.admission.enter(parts, kind, parties);
         place.ok_or(IngressError::TooManyConnections)
@@ -294,7 +294,7 @@ impl IngressService {
         id: InvocationId,
     ) -> Result<Place<'_>, IngressError> {
         let found = match self.admission.is_counting() {
-            true => (self.partitions.get(id).await).map_err(routing(Attempted::Read))?,
+            true => self.partitions.get(id).await.ok().flatten(),
             false => None,
         };
         let schema = self.schema();
@@ -529,11 +529,11 @@ impl IngressService {
         id: InvocationId,
         named: Option<NamedHandler>,
     ) -> Result<HandledRequest, IngressError> {
-        let mut _place = self.place(parts, Kind::Brief, |kind| parties_of_id(id, None, kind))?;
         self.allow_selecting(sender, id, named).await?;
-        if read_mode == ReadMode::Attach {
-            _place = self.place_to_attach(parts, id).await?;
-        }
+        let _place = match read_mode {
+            ReadMode::Attach => self.place_to_attach(parts, id).await?,
+            _ => self.place(parts, Kind::Brief, |kind| parties_of_id(id, None, kind))?,
+        };
         let attached = match read_mode {
             ReadMode::Attach => self.partitions.attach(id).await,
             ReadMode::Output => self.partitions.output(id).await,

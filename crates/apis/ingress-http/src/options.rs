@@ -24,7 +24,7 @@ pub struct IngressOptions {
     /// Maximum number of concurrent streams per HTTP/2 connection. `None` uses the default of the
     /// library.
     pub http2_streams_max: Option<NonZeroU32>,
-    /// Maximum number of calls and attachments that share their HTTP/2 connection with others.
+    /// Maximum number of calls and attachments in streams of HTTP/2.
     pub waiting_streams_max: usize,
     /// The number of partitions of each node that receive calls without a key at the same time.
     pub turn_width: NonZeroUsize,

@@ -10,11 +10,13 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use abide_tls::{PeerIdentity, Role, Stream, Tls};
+use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::activity::{Activity, Order};
 use crate::connections::Connections;
+use crate::room::Share;
 
 /// What is known about the client of a connection.
 #[derive(Debug, Clone, Default)]
@@ -56,6 +58,24 @@ pub struct Slot {
     pub(crate) activity: Arc<Activity>,
     pub(crate) unread: UnreadProbe,
     pub(crate) client: ClientInfo,
+    /// See [`UnchargedConnection`].
+    pub(crate) share: Mutex<Option<Share>>,
+}
+
+/// The extension of an HTTP/2 request whose connection counts for no party yet. Its streams keep a connection in use together, so
+/// it counts for one of them until all have ended.
+#[derive(Clone)]
+pub struct UnchargedConnection(pub(crate) Arc<Slot>);
+
+impl UnchargedConnection {
+    /// Keeps the share that `enter` returns, unless another request was first. Returns false if `enter` refuses.
+    pub fn charge(&self, enter: impl FnOnce() -> Option<Share>) -> bool {
+        let mut share = self.0.share.lock();
+        if share.is_none() {
+            *share = enter();
+        }
+        share.is_some()
+    }
 }
 
 impl Slot {
@@ -114,6 +134,7 @@ impl<S> Connection<S> {
             number,
             activity,
             unread: UnreadProbe::default(),
+            share: Mutex::default(),
             client: ClientInfo {
                 address,
                 identity: OnceLock::new(),

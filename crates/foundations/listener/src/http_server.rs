@@ -23,7 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tower::Service as _;
 
 use crate::activity::Order;
-use crate::connection::{ClientInfo, Slot, UnreadProbe};
+use crate::connection::{ClientInfo, Slot, UnchargedConnection, UnreadProbe};
 use crate::request_body::discard_body;
 use crate::response_body::{InProgress, ResponseBody};
 
@@ -38,10 +38,6 @@ const STREAMS_DEFAULT: u32 = 200;
 const WINDOW_MAX: u32 = (1 << 31) - 1;
 /// The interval of checks for unread bytes.
 const UNREAD_INTERVAL: Duration = Duration::from_millis(1);
-
-/// The extension of an HTTP/2 request that has found its connection idle. Those that join it take no connection.
-#[derive(Debug, Clone, Copy)]
-pub struct TakesConnection;
 
 /// Handles the requests of a port. Requests for another protocol have the extension `Arc<Slot>`.
 pub trait Handler: Send + Sync + 'static {
@@ -119,8 +115,10 @@ impl HttpServer {
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let service = service_fn(|mut request: Request<Incoming>| {
             let is_surplus = slot.is_surplus();
-            if request.version() == Version::HTTP_2 && slot.activity.is_idle() {
-                request.extensions_mut().insert(TakesConnection);
+            if request.version() == Version::HTTP_2 && slot.share.lock().is_none() {
+                request
+                    .extensions_mut()
+                    .insert(UnchargedConnection(Arc::clone(slot)));
             }
             let refusal = is_surplus.then(|| handler.refusal(&request)).flatten();
             let in_progress = (refusal.is_none()).then(|| InProgress::new(Arc::clone(slot)));

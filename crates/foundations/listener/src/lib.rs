@@ -22,11 +22,11 @@ mod serve;
 mod socket;
 
 pub use budget::{BudgetError, ByteBudget, Reservation};
-pub use connection::{ClientInfo, Connection, Slot};
+pub use connection::{ClientInfo, Connection, Slot, UnchargedConnection};
 pub use connection_limit::ConnectionLimit;
 pub use file_limit::raise_file_limit;
 pub use grpc_body::GrpcBody;
-pub use http_server::{Handler, HttpServer, TakesConnection};
+pub use http_server::{Handler, HttpServer};
 pub use limits::{Closing, Limits};
 pub use request_body::{BodyError, discard_body, read_body};
 pub use response_body::{InProgress, ResponseBody};

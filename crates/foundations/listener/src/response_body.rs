@@ -45,6 +45,7 @@ impl Drop for InProgress {
     fn drop(&mut self) {
         self.set_unsent(false);
         if self.slot.activity.on_response_end() {
+            *self.slot.share.lock() = None;
             self.slot.connections.limit().on_idle();
         }
     }

@@ -1,29 +1,19 @@
-//! Gives the slots of a node to its leaders in the order of their parties.
-//!
-//! While slots are free, a leader just takes one. Otherwise it joins a [`Line`], and only the first in the line waits for the
-//! invoker. A leader stays in the line until it has used its slot, so that its priority also counts for the next one. Start at
-//! [`Slots::take`].
+//! The leaders of a node that wait for a slot, in the order of their parties. Start at [`SlotLine::join`].
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{self, Poll, Waker};
+use std::task::Waker;
 use std::time::Duration;
 
 use abide_clock::{Instant, now};
-use abide_log::BoxFuture;
-use abide_probe::{self as probe, Probe};
 use abide_scheduler::{Claim, Line};
 use abide_types::PartitionId;
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
-
-use crate::context::RunAttempts;
 
 /// If the first leader has taken no slot for this long, the others can take free ones. It may be waiting for its disk.
 const STUCK_AFTER: Duration = Duration::from_millis(100);
 
-/// The leaders of a node that wait for a slot.
+/// A [`Line`] that wakes its first leader.
 #[derive(Default)]
 pub(crate) struct SlotLine {
     /// Not under the lock, because each start reads it.
@@ -53,95 +43,38 @@ impl SlotLine {
         }
         state.first
     }
-}
 
-/// The access of one leader to the slots.
-pub(crate) struct Slots {
-    partition: PartitionId,
-    line: Arc<SlotLine>,
-    invoker: Arc<dyn RunAttempts>,
-    is_in_line: bool,
-    /// Set while it is the first.
-    awaited: Option<BoxFuture<'static, Option<OwnedSemaphorePermit>>>,
-    /// The slot that it has received, until an attempt starts in the same pass.
-    received: Option<OwnedSemaphorePermit>,
-}
-
-impl Slots {
-    pub(crate) fn new(
-        partition: PartitionId,
-        line: Arc<SlotLine>,
-        invoker: Arc<dyn RunAttempts>,
-    ) -> Self {
-        Self {
-            partition,
-            line,
-            invoker,
-            is_in_line: false,
-            awaited: None,
-            received: None,
-        }
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.is_in_use.load(Ordering::Relaxed)
     }
 
-    /// A slot for the party of `claim`, if one is free and no other leader comes first. Otherwise this leader waits in the line.
-    pub(crate) fn take(
-        &mut self,
-        claim: impl FnOnce(Instant) -> Claim,
-    ) -> Option<OwnedSemaphorePermit> {
-        if !self.line.is_in_use.load(Ordering::Relaxed)
-            && let Some(slot) = self.invoker.try_slot()
-        {
-            return Some(slot);
-        }
-        probe::reached(Probe::WaitedForSlot);
-        let (own, now) = (self.partition, now());
-        self.is_in_line = true;
-        let (first, since) = (self.line).change(|it| it.line.join(own, claim(now), (), now))?;
-        let has_turn = first == own || since + STUCK_AFTER <= now;
-        let slot =
-            (self.received.take()).or_else(|| has_turn.then(|| self.invoker.try_slot())?)?;
-        self.line.change(|state| {
-            state.line.served(own, now);
-            if first == own {
-                state.first = state.first.map(|(first, _)| (first, now));
+    /// Lets a leader wait, or updates its claim. Returns whether it may take a free slot.
+    pub(crate) fn join(&self, leader: PartitionId, claim: Claim, now: Instant) -> bool {
+        let first = self.change(|state| state.line.join(leader, claim, (), now));
+        first.is_some_and(|(first, since)| first == leader || since + STUCK_AFTER <= now)
+    }
+
+    /// A leader has taken a slot.
+    pub(crate) fn served(&self, leader: PartitionId, now: Instant) {
+        self.change(|state| {
+            state.line.served(leader, now);
+            if let Some((_, since)) = state.first.as_mut().filter(|it| it.0 == leader) {
+                *since = now;
             }
         });
-        Some(slot)
     }
 
-    /// This leader needs no slot now.
-    pub(crate) fn leave(&mut self) {
-        if std::mem::take(&mut self.is_in_line) {
-            (self.awaited, self.received) = (None, None);
-            self.line.change(|state| {
-                state.line.leave(self.partition);
-                state.wakers.remove(&self.partition);
-            });
-        }
+    pub(crate) fn leave(&self, leader: PartitionId) {
+        self.change(|state| {
+            state.line.leave(leader);
+            state.wakers.remove(&leader);
+        });
     }
 
-    /// Ready when [`Self::take`] has a slot for this leader, which waits in the line.
-    pub(crate) fn poll(&mut self, cx: &mut task::Context<'_>) -> Poll<()> {
-        if !self.is_in_line {
-            return Poll::Pending;
-        }
-        let mut state = self.line.state.lock();
-        state.wakers.insert(self.partition, cx.waker().clone());
-        let is_first = state.first.is_some_and(|(it, _)| it == self.partition);
-        drop(state);
-        if !is_first {
-            self.awaited = None;
-            return Poll::Pending;
-        }
-        let awaited = self.awaited.get_or_insert_with(|| self.invoker.slot());
-        self.received = task::ready!(awaited.as_mut().poll(cx));
-        self.awaited = None;
-        Poll::Ready(())
-    }
-}
-
-impl Drop for Slots {
-    fn drop(&mut self) {
-        self.leave();
+    /// Whether a leader is the first. `waker` learns when that changes.
+    pub(crate) fn poll_first(&self, leader: PartitionId, waker: &Waker) -> bool {
+        let mut state = self.state.lock();
+        state.wakers.insert(leader, waker.clone());
+        state.first.is_some_and(|(first, _)| first == leader)
     }
 }

@@ -11,6 +11,9 @@ use parking_lot::Mutex;
 use crate::handlers::{HandlerId, Handlers};
 use crate::shared::Part;
 
+/// An overloaded queue keeps this part of `Limits::calls_min`.
+const FEW_ONE_OF: usize = 8;
+
 /// The queues of a call that is not refused.
 #[derive(Debug, Clone, Copy)]
 pub struct Admitted {
@@ -82,11 +85,11 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
-    pub(crate) fn new(few: usize) -> Self {
+    pub(crate) fn new(calls_min: usize) -> Self {
         Self {
             queues: HashMap::default(),
             calls: HashMap::default(),
-            few,
+            few: calls_min.div_ceil(FEW_ONE_OF),
             arrivals: 0,
         }
     }

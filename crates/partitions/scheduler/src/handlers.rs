@@ -26,8 +26,6 @@ const ANSWERS: Policy = Policy {
     // At once: some SDKs answer only with the first action of a handler, which can take any time.
     adopt_steps: 1,
 };
-/// The limit of a node begins at `Limits::unanswered_min`, and can fall to this part of it.
-const ANSWERS_MIN_ONE_OF: usize = 4;
 /// When to look again at a gate that opens without waking the leader, as with the answer of a service.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// A retry that makes progress pays for this many others. Above one, so that the rate grows exponentially after a recovery.
@@ -68,9 +66,8 @@ pub(crate) struct Handler {
     pub(crate) retrying: usize,
     pub(crate) due: usize,
     /// Attempts that the service has not begun to answer.
-    pub(crate) unanswered: Part,
-    /// So many are always allowed, so that the other partitions of the node cannot keep this one out.
-    unanswered_min: usize,
+    pub(crate) unanswered: usize,
+    pub(crate) answers: Pressure,
     budget: Bucket,
     /// One while retries are due.
     pub(crate) budget_share: Part,
@@ -86,11 +83,8 @@ impl Handler {
     pub(crate) fn opens_at(&mut self, gate: Gate, now: Instant) -> Option<Instant> {
         match gate {
             Gate::Service => {
-                let (mut answers, unanswered) =
-                    (self.load.answers.lock(), self.load.unanswered.get());
-                answers.adjust(unanswered, now);
-                let has_minimum = self.unanswered_min <= self.unanswered.own();
-                (has_minimum && answers.limit() <= unanswered).then(|| now + LOOK_AGAIN_AFTER)
+                self.answers.adjust(self.unanswered, now);
+                (self.answers.limit() <= self.unanswered).then(|| now + LOOK_AGAIN_AFTER)
             }
             Gate::Retries => Some(self.budget.opens_at()).filter(|at| now < *at),
             Gate::Sends => {
@@ -160,20 +154,15 @@ impl Handlers {
         if let Some(id) = self.ids.get(name) {
             return *id;
         }
-        let unanswered = self.limits.unanswered_min;
-        let answers = Pressure::new(
-            ANSWERS,
-            unanswered,
-            unanswered.div_ceil(ANSWERS_MIN_ONE_OF),
-            self.begun,
-        );
-        let (id, load) = (HandlerId(self.all.len()), self.node.of(name, answers));
+        let (id, load) = (HandlerId(self.all.len()), self.node.of(name));
         let (service, handler) = name.split_once('/').unwrap_or((name, ""));
         let plain = state::Lane {
             service: service.to_owned(),
             handler: handler.to_owned(),
             ..Default::default()
         };
+        let unanswered = self.limits.unanswered_min;
+        let unanswered_min = unanswered.div_ceil(self.partitions);
         self.all.push(Handler {
             plain_lane: plain.id(),
             service: plain.service,
@@ -183,8 +172,8 @@ impl Handlers {
             deployment: None,
             retrying: 0,
             due: 0,
-            unanswered: load.unanswered.part(),
-            unanswered_min: unanswered.div_ceil(self.partitions),
+            unanswered: 0,
+            answers: Pressure::new(ANSWERS, unanswered, unanswered_min, self.begun),
             // The former leader may have used the burst, and a new one has more urgent work.
             budget: Bucket::empty(retry_pace(&self.limits, 1), self.begun),
             budget_share: load.retrying.part(),

@@ -122,7 +122,7 @@ mod tests {
             line.join(PartitionId(leader), claim, (), begun);
         }
         let serve = |second| {
-            let first = line.first().expect("nobody leaves");
+            let first = line.first().expect("all stay in the line");
             line.served(first, begun + second * Duration::from_secs(1));
             first.0
         };

@@ -163,16 +163,14 @@ impl Scheduler {
         self.change(id, |entry| entry.has_run = true);
         self.callers.leave(id);
         self.handlers[handler].runs_at(deployment);
-        let unanswered = &mut self.handlers[handler].unanswered;
-        unanswered.set(unanswered.own() + 1);
+        self.handlers[handler].unanswered += 1;
         Some(handler)
     }
 
     /// A service has begun its response after `delay`, or the attempt has stopped waiting for that.
     pub fn answered(&mut self, handler: HandlerId, delay: Duration) {
-        let unanswered = &mut self.handlers[handler].unanswered;
-        unanswered.set(unanswered.own() - 1);
-        self.handlers[handler].load.answers.lock().observe(delay);
+        self.handlers[handler].unanswered -= 1;
+        self.handlers[handler].answers.observe(delay);
         self.try_gate(handler, Gate::Service);
     }
 

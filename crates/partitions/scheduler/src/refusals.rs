@@ -20,8 +20,6 @@ use crate::turns::identify;
 const EVIDENCE_MIN: Duration = Duration::from_secs(1);
 /// The longest wait in a queue that is overloaded. It is known to be too slow, so that a long wait helps no caller.
 const OVERLOADED_WAIT: Duration = Duration::from_millis(250);
-/// An overloaded queue keeps this part of `Limits::calls_min`.
-pub(crate) const OVERLOADED_DIVISOR: usize = 8;
 /// A queue stays overloaded for this long after a refusal.
 const OVERLOAD_LASTS: Duration = Duration::from_secs(2);
 

@@ -18,7 +18,6 @@ use crate::handlers::{Gate, HandlerId, Handlers};
 use crate::lane::{Clients, Lane, Lanes, Position, lane_id};
 use crate::limits::Limits;
 use crate::pace::Pace;
-use crate::refusals::OVERLOADED_DIVISOR;
 use crate::rules::Rules;
 use crate::shared::NodeLoad;
 use crate::turns::{Party, Precedence, Tickets, Turn, Turns};
@@ -73,7 +72,7 @@ impl Scheduler {
             gates: BTreeMap::new(),
             rules: Rules::new(now),
             pace: Pace::new(limits.recent_min.div_ceil(partitions.into()), now),
-            callers: Callers::new(limits.calls_min.div_ceil(OVERLOADED_DIVISOR)),
+            callers: Callers::new(limits.calls_min),
             running: 0,
             running_of: HashMap::default(),
             can_defer: false,

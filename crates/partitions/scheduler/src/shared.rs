@@ -9,7 +9,6 @@ use abide_types::DeploymentId;
 use parking_lot::Mutex;
 
 use crate::desertions::Desertions;
-use crate::pressure::Pressure;
 
 /// What the schedulers of one node count together.
 #[derive(Debug, Default)]
@@ -19,17 +18,13 @@ pub struct NodeLoad {
 }
 
 /// What they count for one handler.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct HandlerLoad {
     /// The calls without a scope that wait for their start, and not for a key.
     pub(crate) calls: Total,
     /// Until when they count as an overload. It moves between partitions, because these take turns with calls without a key.
     pub(crate) overloaded_until: Mutex<Option<Instant>>,
     pub(crate) desertions: Desertions,
-    /// Attempts that the service has not begun to answer, and their limit. A partition that has just got its turn with calls
-    /// without a key would take a queue in the service for its usual delay.
-    pub(crate) unanswered: Total,
-    pub(crate) answers: Mutex<Pressure>,
     /// The leaders with due retries, which share the handler's budget.
     pub(crate) retrying: Total,
     /// The running attempts that count for a scope or a key as well, and the others.
@@ -46,22 +41,9 @@ impl HandlerLoad {
 }
 
 impl NodeLoad {
-    /// `answers` is used if the handler is new on this node.
-    pub(crate) fn of(&self, handler: &str, answers: Pressure) -> Arc<HandlerLoad> {
-        let new = || HandlerLoad {
-            calls: Total::default(),
-            overloaded_until: Mutex::default(),
-            desertions: Desertions::default(),
-            unanswered: Total::default(),
-            answers: Mutex::new(answers),
-            retrying: Total::default(),
-            running_for_holders: Total::default(),
-            running_alone: Total::default(),
-            deployment: Mutex::default(),
-        };
+    pub(crate) fn of(&self, handler: &str) -> Arc<HandlerLoad> {
         let mut handlers = self.handlers.lock();
-        let load = handlers.entry(handler.to_owned());
-        load.or_insert_with(|| Arc::new(new())).clone()
+        handlers.entry(handler.to_owned()).or_default().clone()
     }
 
     /// The running attempts of each deployment that has any.

@@ -1,6 +1,6 @@
 //! The backlog of each service, from which an autoscaler can size its deployment.
 //!
-//! The text is written anew for each scrape, so a service without a backlog, such as a deleted one, leaves no series.
+//! The text is written again for each scrape, so a service without a backlog, such as a deleted one, leaves no series.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -2,6 +2,7 @@
 
 use super::attempts::grants::Grants;
 use super::attempts::invoked::Attempts;
+use super::attempts::slots::Slots;
 use super::clients::status_index::StatusIndex;
 use super::clients::waiters::Waiters;
 use super::hot_spots::HotSpots;
@@ -12,7 +13,6 @@ use super::registry::instances::Registry;
 use super::registry::leases::Leases;
 use super::time::timers::Timers;
 use crate::error::PartitionError;
-use crate::slot_line::Slots;
 
 /// What a leader has in memory. It is loaded from the store when the leader begins.
 pub(crate) struct Parts<'a> {

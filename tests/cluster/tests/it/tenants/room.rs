@@ -183,3 +183,29 @@ async fn bodies_that_wait_for_memory_do_not_block_their_http2_connection() {
         assert_eq!(send.await.unwrap(), 202);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_http2_connection_counts_for_its_tenant_until_its_last_call_has_ended() {
+    let world = World::start(1024, LITTLE_ROOM).await;
+    let noisy = Target::scoped("noisy", "Job/h0").path("call");
+    let url = format!("{}/{noisy}", world.cluster.ingress(0));
+    let (mut waiting, mut first_calls) = (JoinSet::new(), JoinSet::new());
+    for _ in 0..230 {
+        let client = reqwest::Client::builder()
+            .http2_prior_knowledge()
+            .no_proxy();
+        let client = client.tls_certs_only([]).build().unwrap();
+        let first = client.post(&url).json(&json!({"ms": 100})).send();
+        let second = client.post(&url).json(&work("noisy", "hold")).send();
+        first_calls.spawn(first);
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        waiting.spawn(second);
+    }
+    first_calls.join_all().await;
+    let quiet = async |tenant| {
+        let target = Target::scoped(format!("tenant{tenant}"), "Job/h0");
+        world.call(&target, &json!({})).await
+    };
+    join_all((0..20).map(quiet)).await;
+    assert!((140..=170).contains(&count(&world.starts().await, "noisy")));
+}

@@ -15,6 +15,7 @@ pub(super) mod invoked;
 mod lazy;
 pub(super) mod running;
 mod sharing;
+pub(super) mod slots;
 pub(super) mod spans;
 pub(super) mod start;
 mod state_reads;

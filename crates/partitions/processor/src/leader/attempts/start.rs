@@ -17,12 +17,12 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::eager_state::{self, Preloaded};
 use super::invoked::Attempts;
+use super::slots::Slots;
 use super::{counts, entries, spans};
 use crate::leader::clients::waiters::Waiters;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
-use crate::slot_line::Slots;
 
 /// The pause before the damaged rows of an invocation are read again.
 const READ_DAMAGED_AFTER: Duration = Duration::from_secs(60);

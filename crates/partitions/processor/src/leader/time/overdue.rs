@@ -132,7 +132,7 @@ impl Queue {
     }
 }
 
-/// A damaged row is no error here. It stops the partition when its timer is applied.
+/// A damaged row stops the partition only when its timer is applied.
 fn party_of(key: &[u8], store: &dyn Store) -> u64 {
     let Some(timer) = keys::parse_timer(key).filter(|it| it.kind != TimerKind::Schedule) else {
         return SCHEDULES;
