@@ -195,7 +195,12 @@ async fn a_founder_with_a_new_directory_does_not_elect_itself_while_it_replays_t
     let is_open = {
         let is_slow = is_slow.clone();
         move |server: &abide_metadata::MetadataServer| {
-            !is_slow.load(Ordering::SeqCst) || server.status().voters.is_empty()
+            if !is_slow.load(Ordering::SeqCst) {
+                return true;
+            }
+            // The status shows the entries of the last request only a moment after its response.
+            tokio::task::block_in_place(|| std::thread::sleep(timeout / 4));
+            server.status().voters.is_empty()
         }
     };
     let founder = Node::start_behind("n1", directories[3].path(), port().await, settings, is_open);
