@@ -18,7 +18,7 @@ const started = new Set();
 const held = [];
 
 /** Notes its start, and then ends at once, takes `ms`, is held, or fails. */
-const work = async (ctx, { who, does, ms, sleeps }) => {
+const work = async (ctx, { who = "any", does, ms, sleeps }) => {
   if (sleeps) await ctx.sleep(sleeps);
   await ctx.run("work", async () => {
     if (!started.has(ctx.request().id)) starts.push(who);

@@ -85,6 +85,7 @@ impl Trial {
             is_varied,
         };
         let _noise = trial.misbehave().await;
+        trial.until_no_more_start().await;
         let quiet = async {
             for (number, target) in trial.quiet().iter().enumerate() {
                 trial.check(number, target).await;
@@ -171,6 +172,19 @@ impl Trial {
         // It can still send.
         world.send_all(self.noisy(5), query, &input).await;
         Box::new(flood)
+    }
+
+    /// Attempts that start in free slots overtake no other call, so they must not be counted.
+    async fn until_no_more_start(&self) {
+        eventually("all that can start have started", async || {
+            let before = self.world.starts().await.len();
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            let query = "select count(*) as n from sys_invocation where blocked_by in ('capacity', 'service', 'commit')";
+            let paced = self.world.cluster.query(0, query).await[0]["n"].clone();
+            let is_paced = paced != 0 && self.misdeed == Misdeed::Hangs;
+            require(!is_paced && before == self.world.starts().await.len(), paced)
+        })
+        .await;
     }
 
     /// Together, they need eight times the memory of the ingress. None is refused.
