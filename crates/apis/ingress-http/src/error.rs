@@ -198,6 +198,14 @@ impl IngressError {
         }
     }
 
+    /// Why the call was refused, if it was because of an overload.
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
+        match self {
+            Self::Overloaded(refusal) => Some(*refusal),
+            _ => None,
+        }
+    }
+
     /// Whether a party of the request holds too much of the ingress.
     pub(crate) fn is_lack_of_room(&self) -> bool {
         matches!(

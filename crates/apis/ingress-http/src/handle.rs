@@ -31,6 +31,7 @@ use crate::error::{Attempted, IngressError};
 use crate::grants::Grants;
 use crate::metrics::{Metrics, RequestOutcome, Series};
 use crate::options::IngressOptions;
+use crate::overloads::Overloads;
 use crate::path::{self, Mode, NamedHandler, ReadMode};
 use crate::plan::{self, Arrival, Callee, Operation};
 use crate::rate::RateLimiter;
@@ -54,6 +55,7 @@ pub(crate) struct IngressService {
     permits: Option<Semaphore>,
     rate: RateLimiter,
     admission: Admission,
+    overloads: Overloads,
     pub(crate) budget: ByteBudget,
 }
 
@@ -104,6 +106,7 @@ impl IngressService {
                 options.connections.connections.clone(),
                 options.waiting_streams_max,
             ),
+            overloads: Overloads::default(),
             options,
             metrics: Metrics::new(),
             instances: InstanceDirectory::new(partitions.clone()),
@@ -327,8 +330,12 @@ impl IngressService {
                 return Ok(place);
             }
         }
-        self.metrics.refused_for_room.increment(1);
-        Err(IngressError::Overloaded(Refusal::Room))
+        Err(self.refuse(Refusal::Room))
+    }
+
+    fn refuse(&self, refusal: Refusal) -> IngressError {
+        self.metrics.refused[refusal as usize].increment(1);
+        IngressError::Overloaded(refusal)
     }
 
     async fn execute(
@@ -352,6 +359,10 @@ impl IngressService {
                 let mode = callee.mode;
                 let _place = self.place_for(parts, &callee).await?;
                 let (body, memory) = self.read(body, || parties_of(&callee, Kind::Brief)).await?;
+                let passed = self
+                    .overloads
+                    .enter(&callee)
+                    .map_err(|it| self.refuse(it))?;
                 let invoking = {
                     let invocation = self.new_invocation(callee, parts, body, sender)?;
                     Box::pin(self.invoke(mode, invocation, memory))
@@ -359,7 +370,9 @@ impl IngressService {
                 // Do not keep an old schema in memory during a call, which can take days.
                 drop(schema);
                 series.admitted.increment(1);
-                invoking.await
+                let handled = invoking.await;
+                passed.end(handled.as_ref().map(drop).map_err(IngressError::refusal));
+                handled
             }
             Operation::Get {
                 read_mode,

@@ -20,6 +20,7 @@ mod handle;
 mod instance_bodies;
 mod metrics;
 mod options;
+mod overloads;
 mod path;
 mod plan;
 mod query;

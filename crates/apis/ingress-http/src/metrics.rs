@@ -93,7 +93,8 @@ pub(crate) struct Metrics {
     services: RwLock<HashMap<String, ServiceSeries>>,
     pub(crate) unknown: Arc<Series>,
     pub(crate) in_progress: Gauge,
-    pub(crate) refused_for_room: Counter,
+    /// The calls that the ingress has refused without a leader, by their reason.
+    pub(crate) refused: [Counter; Refusal::ALL.len()],
     pub(crate) connections_created: Counter,
     pub(crate) connections_dropped: Counter,
     pub(crate) connections_broken: Counter,
@@ -105,7 +106,8 @@ impl Metrics {
             services: RwLock::default(),
             unknown: Arc::new(Series::new(UNKNOWN, UNKNOWN)),
             in_progress: metrics::gauge!("abide_ingress_requests_in_progress"),
-            refused_for_room: metrics::counter!("abide_calls_refused_total", "reason" => Refusal::Room.name()),
+            refused: Refusal::ALL
+                .map(|it| metrics::counter!("abide_calls_refused_total", "reason" => it.name())),
             connections_created: metrics::counter!(CONNECTIONS_CREATED, "status" => "success"),
             connections_dropped: metrics::counter!(CONNECTIONS_DROPPED, "status" => "success"),
             connections_broken: metrics::counter!(CONNECTIONS_DROPPED, "status" => "incomplete"),

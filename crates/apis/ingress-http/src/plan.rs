@@ -76,9 +76,13 @@ impl Callee<'_> {
     /// The id of the invocation, if the client has chosen it with an idempotency key or a workflow key.
     pub(crate) fn chosen_id(&self, keys: ServiceKeys) -> Option<InvocationId> {
         let key = self.idempotency_key.as_deref();
-        let is_chosen = key.is_some() || self.handler.handler_kind == HandlerKind::Workflow;
         let target = || self.handler.target(self.key.clone());
-        is_chosen.then(|| target().id(keys, self.scope.as_deref(), key, 0))
+        (self.has_chosen_id()).then(|| target().id(keys, self.scope.as_deref(), key, 0))
+    }
+
+    /// Whether the request can repeat an earlier one.
+    pub(crate) fn has_chosen_id(&self) -> bool {
+        self.idempotency_key.is_some() || self.handler.handler_kind == HandlerKind::Workflow
     }
 
     /// The target as grants name it.

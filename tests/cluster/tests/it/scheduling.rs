@@ -114,6 +114,19 @@ async fn a_burst_is_accepted_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn three_thousand_calls_at_once_are_accepted_whole() {
+    let (cluster, _) = start(3).await;
+    let call = async |number: usize| {
+        let target = format!("Stock/{}/reserve", number % 100);
+        cluster
+            .call(number % 3, &target, &json!(0))
+            .await
+            .expect_status(200);
+    };
+    join_all((0..3000).map(call)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stuck_key_refuses_its_own_calls_of_any_size_and_no_others() {
     let (cluster, _) = start(1).await;
     let holder = cluster
