@@ -417,6 +417,9 @@ export type ModifyServiceRequest = {
     public?: boolean | null;
     state_retention?: string | null;
     state_size_limit?: number | null;
+    stream_retention?: string | null;
+    stream_size_limit?: number | null;
+    streams?: boolean | null;
     workflow_completion_retention?: string | null;
 };
 export type ModifyServiceStateRequest = {
@@ -640,6 +643,9 @@ export type ServiceMetadata = {
     state_preload_policy: StatePreloadPolicy;
     state_retention?: string;
     state_size_limit?: number;
+    stream_retention?: string;
+    stream_size_limit?: number;
+    streams?: boolean;
     ty: "Service" | "VirtualObject" | "Workflow";
     workflow_completion_retention?: string;
 };
@@ -691,6 +697,15 @@ export type StatePreloadPolicy = "All" | {
 export type StateSummary = {
     entries: Array<StateEntry>;
     version: string;
+};
+export type StreamMessages = {
+    content_type: string;
+    first: number;
+    is_base64: boolean;
+    is_closed: boolean;
+    is_up_to_date: boolean;
+    messages: Array<string>;
+    next_offset: string;
 };
 export type SubscriptionResponse = {
     id: string;

@@ -33,6 +33,9 @@ fn main() -> io::Result<()> {
         "Command.kind.change_instances",
         "Command.kind.defer",
         "Command.kind.mutate_entry",
+        "Command.kind.change_stream",
+        "Message.kind.change_stream",
+        "Callee.stream",
     ] {
         config.boxed(format!(".abide.state.{rare}"));
     }

@@ -17,6 +17,7 @@ pub mod replays;
 pub mod schedules;
 pub mod services;
 pub mod state;
+pub mod streams;
 mod time;
 pub mod traffic;
 pub mod waiting;

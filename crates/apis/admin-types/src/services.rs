@@ -52,6 +52,17 @@ pub struct ServiceMetadata {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub state_size_limit: Option<u64>,
+    /// Whether the service has streams.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub streams: bool,
+    /// With streams: time after the last use at which one without an expiry of its own is deleted. `0s`: never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub stream_retention: Option<String>,
+    /// With streams: the maximum size of one in bytes. `0`: unlimited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub stream_size_limit: Option<u64>,
     pub enable_lazy_state: bool,
     #[serde(default)]
     #[schema(required = true)]

@@ -17,6 +17,7 @@ use abide_partition_client::api::{
 use abide_partition_client::rows::{JournalPayload, StateSummary};
 use abide_partition_client::scan::ScanError;
 use abide_partition_client::schedules::{Change, Schedule};
+use abide_partition_client::streams::{Reader, Start, StreamId, StreamPage, Tails};
 use abide_partition_client::summary::{Summary, SummaryFilter};
 use abide_service_protocol::replay::{Recording, Verdict};
 use abide_types::{DeploymentId, Feature, InvocationId, QueueId, Role, ServiceKeys};
@@ -25,6 +26,8 @@ use bytes::Bytes;
 
 /// How long a partition has to describe its invocations.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a read waits for an append. Short, because it counts as a request in progress when the node drains.
+const STREAM_WAIT: Duration = Duration::from_secs(5);
 
 /// Why a document in the metadata plane was not read or changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -106,6 +109,18 @@ pub(crate) trait Engine: Send + Sync {
         key: &str,
         name: &str,
     ) -> Result<Option<Bytes>, ScanError>;
+    /// A page of a stream. One that begins at an offset waits a while for an append.
+    async fn stream_page(
+        &self,
+        id: StreamId,
+        from: Option<Start>,
+    ) -> Result<StreamPage, RouteError>;
+    /// Adds the data of a large append.
+    async fn complete_stream_page(
+        &self,
+        id: StreamId,
+        page: &mut StreamPage,
+    ) -> Result<(), ScanError>;
     async fn get(&self, id: InvocationId) -> Result<Option<InvocationInfo>, RouteError>;
     /// Returns when the invocation is durably accepted.
     async fn send(&self, invocation: NewInvocation) -> Result<(), RouteError>;
@@ -139,6 +154,7 @@ pub(crate) trait Engine: Send + Sync {
 pub(crate) struct ClusterEngine {
     pub(crate) metadata: Metadata,
     pub(crate) partitions: Partitions,
+    pub(crate) tails: Tails,
     pub(crate) invoker: Arc<Invoker>,
 }
 
@@ -231,6 +247,26 @@ impl Engine for ClusterEngine {
         payload: JournalPayload,
     ) -> Result<Option<Bytes>, ScanError> {
         self.partitions.journal_payload(id, index, payload).await
+    }
+
+    async fn stream_page(
+        &self,
+        id: StreamId,
+        from: Option<Start>,
+    ) -> Result<StreamPage, RouteError> {
+        let mut reader = Reader::new(&self.tails, id, from);
+        match from {
+            Some(Start::Offset(_)) => reader.wait_until(abide_clock::sleep(STREAM_WAIT)).await,
+            _ => reader.next().await,
+        }
+    }
+
+    async fn complete_stream_page(
+        &self,
+        id: StreamId,
+        page: &mut StreamPage,
+    ) -> Result<(), ScanError> {
+        self.partitions.complete_page(id, page).await
     }
 
     async fn state(&self, service: &str, key: &str) -> Result<StateSummary, ScanError> {

@@ -146,6 +146,10 @@ pub(crate) enum AdminError {
     RulesUnsupported,
     #[error("limits on state need a newer version on some nodes: upgrade all nodes of the cluster")]
     StateLimitsUnsupported,
+    #[error("streams need a newer version on some nodes: upgrade all nodes of the cluster")]
+    StreamsUnsupported,
+    #[error("the stream '{0}' does not exist")]
+    StreamNotFound(String),
     #[error("cannot change the entry '{0}': it has changed since it was read")]
     EntryChanged(String),
     #[error(transparent)]
@@ -301,6 +305,7 @@ impl AdminError {
             | Self::HandlerNotFound { .. }
             | Self::InvocationNotFound(_)
             | Self::PayloadNotFound(_)
+            | Self::StreamNotFound(_)
             | Self::Schedule(ScheduleError::NotFound(_))
             | Self::Operator(OperatorError::NotFound(_))
             | Self::KafkaClusterNotFound(_)
@@ -374,6 +379,7 @@ impl AdminError {
             | Self::NeedsForce
             | Self::RulesUnsupported
             | Self::StateLimitsUnsupported
+            | Self::StreamsUnsupported
             | Self::Schedule(ScheduleError::Unsupported) => StatusCode::NOT_IMPLEMENTED,
         }
     }

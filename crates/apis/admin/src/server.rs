@@ -10,6 +10,7 @@ use abide_listener::{
 };
 use abide_metadata::Metadata;
 use abide_partition_client::PartitionClient as Partitions;
+use abide_partition_client::streams::Tails;
 use abide_schema::Schema;
 use abide_sealing::SecretHeaders;
 use abide_tls::Tls;
@@ -58,6 +59,7 @@ impl Admin {
     ) -> Self {
         let engine = ClusterEngine {
             metadata,
+            tails: Tails::new(partitions.clone()),
             partitions,
             invoker,
         };
@@ -201,6 +203,7 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(object_state::router())
         .merge(invocations::router())
         .merge(payloads::router())
+        .merge(crate::routes::streams::router())
         .merge(summary::router())
         .merge(invocation_events::router())
         .merge(kafka_clusters::router())

@@ -3,14 +3,16 @@
 //! A request counts from its arrival to its answer, whatever its invocation does meanwhile. One whose client has left counts
 //! no longer. [`Room`] has the rule. Start at [`Admission::enter`].
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use abide_listener::{ConnectionLimit, Parties, Room, Share, UnchargedConnection};
+use abide_partition_client::streams::StreamPath;
 use abide_schema::ResolvedHandler;
 use abide_types::InvocationId;
 use http::Version;
 use http::request::Parts;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::plan::Callee;
 
@@ -22,6 +24,8 @@ pub(crate) enum Kind {
     Call,
     /// It waits for the result of an accepted one.
     Attach,
+    /// It waits for the appends to a stream.
+    Follow,
     /// It waits only for its body and a commit, as a send does.
     Brief,
 }
@@ -52,19 +56,32 @@ pub(crate) fn parties_of_id(
     Parties::new((kind, id.partition_key()), (kind, name), (kind, deployment))
 }
 
+/// The scope or the key of a stream, its service, and all streams.
+pub(crate) fn parties_of_stream(path: &StreamPath, kind: Kind) -> Parties {
+    let narrow = match &path.scope {
+        Some(scope) => ("streams in scope", "", scope),
+        None => ("streams of key", path.service.as_str(), &path.key),
+    };
+    Parties::new(
+        (kind, narrow),
+        (kind, "streams", &path.service),
+        (kind, "streams"),
+    )
+}
+
 /// The connections of the ingress, and the memory for requests that wait in streams of HTTP/2.
 pub(crate) struct Admission {
     limit: ConnectionLimit,
     connections: Room,
-    free_streams: Semaphore,
+    free_streams: Arc<Semaphore>,
     streams: Room,
 }
 
 /// The place of a request, until it is dropped.
 #[derive(Default)]
-pub(crate) struct Place<'a> {
+pub(crate) struct Place {
     _share: Share,
-    _stream: Option<SemaphorePermit<'a>>,
+    _stream: Option<OwnedSemaphorePermit>,
 }
 
 impl Admission {
@@ -72,7 +89,7 @@ impl Admission {
         Self {
             connections: Room::new(limit.max()),
             limit,
-            free_streams: Semaphore::new(streams_max),
+            free_streams: Arc::new(Semaphore::new(streams_max)),
             streams: Room::new(streams_max),
         }
     }
@@ -83,7 +100,7 @@ impl Admission {
         request: &Parts,
         kind: Kind,
         parties: impl Fn(Kind) -> Parties,
-    ) -> Option<Place<'_>> {
+    ) -> Option<Place> {
         let take_connection = || (self.connections).enter(1, self.limit.free(), || parties(kind));
         if request.version < Version::HTTP_2 {
             return Some(Place {
@@ -98,7 +115,7 @@ impl Admission {
         if kind == Kind::Brief {
             return Some(Place::default());
         }
-        let stream = self.free_streams.try_acquire().ok()?;
+        let stream = Arc::clone(&self.free_streams).try_acquire_owned().ok()?;
         let free = self.free_streams.available_permits();
         Some(Place {
             _share: self.streams.enter(1, free, || parties(kind))?,

@@ -43,7 +43,10 @@ pub(crate) fn preflight(request: &HeaderMap, origin: Option<HeaderValue>) -> Res
 }
 
 /// Allows the origin of the request to read the response.
-pub(crate) fn allow(origin: Option<HeaderValue>, mut response: Response) -> Response {
+pub(crate) fn allow<B>(
+    origin: Option<HeaderValue>,
+    mut response: http::Response<B>,
+) -> http::Response<B> {
     let headers = response.headers_mut();
     if let Some(origin) = origin {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);

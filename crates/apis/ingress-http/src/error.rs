@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use abide_access::Denied;
 use abide_input::duration::DurationError;
+use abide_listener::BodyError;
 use abide_partition_client::Refusal;
 use abide_partition_client::api::RouteError;
 use abide_schema::{InputError, ResolveError};
+use abide_streams::StreamError;
 use abide_types::{DeploymentId, IdError, LimitKeyError, NameError};
 use http::StatusCode;
 
@@ -131,6 +133,8 @@ pub(crate) enum IngressError {
     ForbiddenOrigin,
     #[error("this node belongs to a second cluster: use another node, and see `abidectl status`")]
     SecondCluster,
+    #[error(transparent)]
+    Stream(#[from] StreamError),
     #[error("cannot read the instances: {0}")]
     NoInstances(String),
     #[error("cannot read the cluster's status: {0}")]
@@ -142,6 +146,17 @@ pub(crate) enum IngressError {
         attempted: Attempted,
         cause: RouteError,
     },
+}
+
+impl From<BodyError> for IngressError {
+    fn from(error: BodyError) -> Self {
+        match error {
+            BodyError::TooLong => Self::BodyTooLong,
+            BodyError::Stalled => Self::BodyStalled,
+            BodyError::Broken(reason) => Self::BodyBroken(reason),
+            BodyError::NoMemory(_) => Self::TooManyRequests,
+        }
+    }
 }
 
 /// The status for an invocation that has not completed. Not a registered HTTP status.
@@ -178,6 +193,7 @@ impl IngressError {
             | Self::Resolve(_)
             | Self::InvocationNotFound
             | Self::UnknownInstance => StatusCode::NOT_FOUND,
+            Self::Stream(error) => error.status(),
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::Denied(Denied::MissingGrant { .. }) | Self::ForbiddenOrigin => {
                 StatusCode::FORBIDDEN
@@ -218,6 +234,7 @@ impl IngressError {
     pub(crate) fn retry_after(&self) -> Option<u32> {
         match self {
             Self::TooManyRequests | Self::Overloaded(_) | Self::TooManyConnections => Some(1),
+            Self::Stream(error) => error.is_temporary().then_some(1),
             // The header has whole seconds. A retry must not be early.
             Self::RateLimited { retry_after } => {
                 let seconds = retry_after.as_millis().div_ceil(1_000).max(1);

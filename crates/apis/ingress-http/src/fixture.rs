@@ -39,6 +39,7 @@ fn service(
         metadata: BTreeMap::new(),
         overrides: Overrides::default(),
         state_limits: StateLimits::default(),
+        streams: abide_schema::StreamSettings::default(),
         handlers: handlers
             .iter()
             .map(|(name, kind)| handler(name, *kind))

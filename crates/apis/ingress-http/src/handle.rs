@@ -2,14 +2,14 @@
 //!
 //! Large futures are in boxes. Otherwise each caller would copy them, also for requests that are refused or do something else.
 
+mod streams;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use abide_access::{Action, Denied, Sender, Target};
-use abide_listener::{
-    BodyError, ByteBudget, ClientInfo, Parties, Reservation, discard_body, read_body,
-};
+use abide_listener::{ByteBudget, ClientInfo, Parties, Reservation, discard_body, read_body};
 use abide_partition_client::api::{
     AttachOutcome, Finished, HeldMemory, NewInvocation, Outcome, RouteError,
 };
@@ -17,6 +17,7 @@ use abide_partition_client::instance_directory::InstanceDirectory;
 use abide_partition_client::{PartitionClient, Refusal};
 use abide_schema::Schema;
 use abide_service_protocol::{Failure, invocation_code};
+use abide_streams::Streams;
 use abide_types::{AwakeableId, Feature, InvocationId, InvocationTarget, Timestamp, with_mark};
 use bytes::Bytes;
 use http::request::Parts;
@@ -25,6 +26,7 @@ use hyper::body::Incoming;
 use metrics::Gauge;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
+pub(crate) use self::streams::Port;
 use crate::admission::{Admission, Kind, Place, parties_of, parties_of_id};
 use crate::demand::Demand;
 use crate::error::{Attempted, IngressError};
@@ -49,6 +51,7 @@ pub(crate) struct IngressService {
     turns: Turns,
     demand: Arc<Demand>,
     instances: InstanceDirectory,
+    streams: Streams,
     schema: watch::Receiver<Arc<Schema>>,
     status: Arc<dyn NodeStatus>,
     /// One permit per concurrent request; `None` means no limit.
@@ -101,6 +104,11 @@ impl IngressService {
         Self {
             turns: Turns::new(partitions.leaders(), partitions.partition_count(), width),
             demand: Demand::new(partitions.fabric()),
+            streams: Streams::new(
+                partitions.clone(),
+                Arc::clone(options.secret_headers.sealer()),
+                budget.clone(),
+            ),
             rate: RateLimiter::new(options.rate),
             admission: Admission::new(
                 options.connections.connections.clone(),
@@ -137,11 +145,8 @@ impl IngressService {
         }
         let start = Instant::now();
         let mut series = self.metrics.unknown.clone();
-        let result = match self.limit_rate(&parts, client) {
-            Err(limited) => Err(limited),
-            Ok(()) if self.options.is_in_second_cluster.load(Ordering::Relaxed) => {
-                Err(IngressError::SecondCluster)
-            }
+        let result = match self.check_arrival(&parts, client) {
+            Err(refused) => Err(refused),
             Ok(()) => match (self.authorize(&mut parts, client).await, self.admit(&parts)) {
                 (Err(denied), _) => Err(IngressError::Denied(denied)),
                 (Ok(sender), Some(_in_flight)) => {
@@ -152,29 +157,22 @@ impl IngressService {
         };
         let (response, outcome) = match result {
             Ok(HandledRequest { response, outcome }) => (response, outcome),
-            Err(error) => {
-                tracing::debug!(path = parts.uri.path(), %error, "request rejected");
-                let mut response = response::error(&error);
-                if error.is_lack_of_room() && parts.version < Version::HTTP_2 {
-                    // An idle connection would take the place of another client's.
-                    let close = HeaderValue::from_static("close");
-                    response.headers_mut().insert(header::CONNECTION, close);
-                }
-                (response, RequestOutcome::of_error(&error))
-            }
+            Err(error) => (rejection(&parts, &error), RequestOutcome::of_error(&error)),
         };
         series.record(outcome, start);
         cors::allow(origin, response)
     }
 
-    /// Rejects a request that arrives too early after others.
-    fn limit_rate(&self, parts: &Parts, client: &ClientInfo) -> Result<(), IngressError> {
-        if is_health_check(parts.uri.path()) {
-            return Ok(());
+    /// Rejects a request that arrives too early after others, or at a node that must not serve any.
+    fn check_arrival(&self, parts: &Parts, client: &ClientInfo) -> Result<(), IngressError> {
+        if !is_health_check(parts.uri.path()) {
+            let admitted = self.rate.admit(client.address.map(|address| address.ip()));
+            admitted.map_err(|retry_after| IngressError::RateLimited { retry_after })?;
         }
-        let address = client.address.map(|address| address.ip());
-        let admitted = self.rate.admit(address);
-        admitted.map_err(|retry_after| IngressError::RateLimited { retry_after })
+        match self.options.is_in_second_cluster.load(Ordering::Relaxed) {
+            true => Err(IngressError::SecondCluster),
+            false => Ok(()),
+        }
     }
 
     /// Finds out who sends a request.
@@ -285,7 +283,7 @@ impl IngressService {
         parts: &Parts,
         kind: Kind,
         parties: impl Fn(Kind) -> Parties,
-    ) -> Result<Place<'_>, IngressError> {
+    ) -> Result<Place, IngressError> {
         let place = self.admission.enter(parts, kind, parties);
         place.ok_or(IngressError::TooManyConnections)
     }
@@ -295,7 +293,7 @@ impl IngressService {
         &self,
         parts: &Parts,
         id: InvocationId,
-    ) -> Result<Place<'_>, IngressError> {
+    ) -> Result<Place, IngressError> {
         let found = match self.admission.is_counting() {
             true => self.partitions.get(id).await.ok().flatten(),
             false => None,
@@ -310,11 +308,7 @@ impl IngressService {
     }
 
     /// Finds a place for a call or send.
-    async fn place_for(
-        &self,
-        parts: &Parts,
-        callee: &Callee<'_>,
-    ) -> Result<Place<'_>, IngressError> {
+    async fn place_for(&self, parts: &Parts, callee: &Callee<'_>) -> Result<Place, IngressError> {
         let parties = |kind| parties_of(callee, kind);
         if callee.mode == Mode::Send {
             return self.place(parts, Kind::Brief, parties);
@@ -359,10 +353,8 @@ impl IngressService {
                 let mode = callee.mode;
                 let _place = self.place_for(parts, &callee).await?;
                 let (body, memory) = self.read(body, || parties_of(&callee, Kind::Brief)).await?;
-                let passed = self
-                    .overloads
-                    .enter(&callee)
-                    .map_err(|it| self.refuse(it))?;
+                let passed = self.overloads.enter(&callee);
+                let passed = passed.map_err(|refusal| self.refuse(refusal))?;
                 let invoking = {
                     let invocation = self.new_invocation(callee, parts, body, sender)?;
                     Box::pin(self.invoke(mode, invocation, memory))
@@ -408,17 +400,22 @@ impl IngressService {
                 let services = services.filter(|service| grants.shows_service(service));
                 Ok(HandledRequest::completed(response::health(services)))
             }
-            Operation::NodeHealth => {
-                let unready = self.status.unready_reason();
-                Ok(HandledRequest::completed(response::node_health(unready)))
-            }
+            Operation::NodeHealth => Ok(self.node_health()),
             Operation::ClusterStats => {
                 drop(schema);
-                let stats = self.status.cluster_stats().await;
-                let stats = stats.map_err(IngressError::NoStats)?;
-                Ok(HandledRequest::completed(response::cluster_stats(&stats)))
+                self.cluster_stats().await
             }
         }
+    }
+
+    fn node_health(&self) -> HandledRequest {
+        HandledRequest::completed(response::node_health(self.status.unready_reason()))
+    }
+
+    async fn cluster_stats(&self) -> Result<HandledRequest, IngressError> {
+        let stats = self.status.cluster_stats().await;
+        let stats = stats.map_err(IngressError::NoStats)?;
+        Ok(HandledRequest::completed(response::cluster_stats(&stats)))
     }
 
     fn new_invocation(
@@ -488,12 +485,7 @@ impl IngressService {
     ) -> Result<(Bytes, Reservation), IngressError> {
         let bytes_max = self.options.request_bytes_max;
         let read = read_body(body, bytes_max, &self.budget, parties).await;
-        read.map_err(|error| match error {
-            BodyError::TooLong => IngressError::BodyTooLong,
-            BodyError::Stalled => IngressError::BodyStalled,
-            BodyError::Broken(reason) => IngressError::BodyBroken(reason),
-            BodyError::NoMemory(_) => IngressError::TooManyRequests,
-        })
+        read.map_err(IngressError::from)
     }
 
     async fn invoke(
@@ -615,6 +607,17 @@ impl IngressService {
         done.map_err(routing(Attempted::Awakeable))?;
         Ok(HandledRequest::completed(response::completed()))
     }
+}
+
+fn rejection(parts: &Parts, error: &IngressError) -> Response {
+    tracing::debug!(path = parts.uri.path(), %error, "request rejected");
+    let mut response = response::error(error);
+    if error.is_lack_of_room() && parts.version < Version::HTTP_2 {
+        // An idle connection would take the place of another client's.
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(header::CONNECTION, close);
+    }
+    response
 }
 
 fn routing(attempted: Attempted) -> impl Fn(RouteError) -> IngressError {

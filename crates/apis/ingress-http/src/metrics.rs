@@ -1,7 +1,7 @@
 //! Metrics of the ingress. Handles are created once per service, because a lookup by label is slow.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Instant;
 
 use abide_partition_client::Refusal;
@@ -35,9 +35,7 @@ pub(crate) enum RequestOutcome {
 impl RequestOutcome {
     pub(crate) fn of_error(error: &IngressError) -> Self {
         match error {
-            IngressError::TooManyRequests
-            | IngressError::Overloaded(_)
-            | IngressError::RateLimited { .. } => Self::RateLimited,
+            error if error.status() == http::StatusCode::TOO_MANY_REQUESTS => Self::RateLimited,
             error if error.status().is_server_error() => Self::IngressError,
             _ => Self::RequestError,
         }
@@ -85,6 +83,8 @@ impl Series {
 struct ServiceSeries {
     call: Arc<Series>,
     send: Arc<Series>,
+    /// Most services have no streams.
+    streams: OnceLock<Arc<Series>>,
 }
 
 /// All metrics of the ingress. Only registered services get their own series, so that clients
@@ -115,13 +115,31 @@ impl Metrics {
     }
 
     pub(crate) fn of(&self, service: &str, mode: Mode) -> Arc<Series> {
-        let choose = |series: &ServiceSeries| match mode {
+        self.choose(service, |_, series| match mode {
             Mode::Call => series.call.clone(),
             Mode::Send => series.send.clone(),
-        };
+        })
+    }
+
+    pub(crate) fn of_streams(&self, service: &str) -> Arc<Series> {
+        self.choose(service, |label, series| {
+            (series
+                .streams
+                .get_or_init(|| Arc::new(Series::new(label, "stream"))))
+            .clone()
+        })
+    }
+
+    fn choose(
+        &self,
+        service: &str,
+        choose: impl Fn(&str, &ServiceSeries) -> Arc<Series>,
+    ) -> Arc<Series> {
         let known = self.services.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some(series) = known.get(service).or_else(|| known.get(OTHER)) {
-            return choose(series);
+        if let Some((label, series)) =
+            (known.get_key_value(service)).or_else(|| known.get_key_value(OTHER))
+        {
+            return choose(label, series);
         }
         let service = if known.len() < SERVICES_MAX {
             service
@@ -138,8 +156,9 @@ impl Metrics {
             .or_insert_with(|| ServiceSeries {
                 call: Arc::new(Series::new(service, "call")),
                 send: Arc::new(Series::new(service, "send")),
+                streams: OnceLock::new(),
             });
-        choose(series)
+        choose(service, series)
     }
 }
 

@@ -10,14 +10,14 @@ use abide_listener::{
 use abide_partition_client::PartitionClient;
 use abide_schema::Schema;
 use abide_tls::Tls;
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::IngressError;
-use crate::handle::{IngressService, is_health_check};
+use crate::handle::{IngressService, Port, is_health_check};
 use crate::options::IngressOptions;
 use crate::status::NodeStatus;
 use crate::trace::Client;
@@ -64,7 +64,10 @@ impl Ingress {
         let server = Arc::new(HttpServer::new(options.http2_streams_max));
         let requests = Arc::new(Requests {
             ingress: self,
-            shutdown: shutdown.clone(),
+            port: Port {
+                has_tls: tls.is_some(),
+                shutdown: shutdown.clone(),
+            },
         });
         let closing = Closing::Graceful { drain };
         abide_listener::serve(listener, limits, closing, shutdown, |connection| {
@@ -85,7 +88,7 @@ impl Ingress {
 /// The requests of one port.
 struct Requests {
     ingress: Arc<Ingress>,
-    shutdown: CancellationToken,
+    port: Port,
 }
 
 impl Requests {
@@ -124,7 +127,7 @@ impl Requests {
         }
         let body = GrpcBody::new(body, service.budget.clone());
         let request = Request::from_parts(parts, body);
-        let shutdown = self.shutdown.clone();
+        let shutdown = self.port.shutdown.clone();
         ingestion.respond(request, sender, shutdown).await
     }
 }
@@ -142,6 +145,16 @@ impl Handler for Requests {
             return response.map(Either::Right);
         }
         let service = &self.ingress.service;
+        if let Some(path) = abide_streams::route(request.uri().path())
+            && request.method() != Method::OPTIONS
+        {
+            let response =
+                Box::pin(service.respond_to_stream(request, path, (client, &self.port))).await;
+            return response.map(|body| match body {
+                Either::Left(complete) => Either::Left(complete),
+                Either::Right(events) => Either::Right(tonic::body::Body::new(events)),
+            });
+        }
         if let Some(address) = client.address.filter(|_| service.options.tracer.is_on()) {
             request.extensions_mut().insert(Client(address));
         }

@@ -9,6 +9,7 @@ mod objects;
 mod queues;
 mod registry;
 mod schedules;
+mod streams;
 mod vqueues;
 
 use crate::provider::Tables;
@@ -21,6 +22,7 @@ pub(crate) fn all(sources: &Sources) -> Tables {
     objects::add(&mut tables, sources);
     registry::add(&mut tables, sources);
     schedules::add(&mut tables, sources);
+    streams::add(&mut tables, sources);
     instances::add(&mut tables, sources);
     queues::add(&mut tables, sources);
     vqueues::add(&mut tables, sources);

@@ -49,7 +49,10 @@ impl ByteBudget {
     }
 
     /// Reserves memory for `bytes`, or nothing if they are few.
-    pub(crate) async fn reserve(
+    ///
+    /// # Errors
+    /// No memory has become free for a long time.
+    pub async fn reserve(
         &self,
         bytes: usize,
         parties: Parties,

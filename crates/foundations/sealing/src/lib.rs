@@ -47,6 +47,11 @@ impl SecretHeaders {
         }
     }
 
+    /// What has the key of the cluster.
+    pub fn sealer(&self) -> &Arc<HeaderSealer> {
+        &self.sealer
+    }
+
     fn contains(&self, name: &str) -> bool {
         let mut names = self.names.iter();
         names.any(|secret| secret.eq_ignore_ascii_case(name))

@@ -28,6 +28,8 @@ struct Keys {
     values: LessSafeKey,
     /// Derives nonces from values. See [`HeaderSealer::seal_repeatably`].
     nonces: hmac::Key,
+    /// Signs links.
+    links: hmac::Key,
 }
 
 impl fmt::Debug for HeaderSealer {
@@ -51,11 +53,17 @@ impl HeaderSealer {
         let Ok(values) = UnboundKey::new(&AES_256_GCM, key) else {
             return false;
         };
-        let derived = hmac::sign(&hmac::Key::new(HMAC_SHA256, key), b"nonces");
+        let derived = |purpose| {
+            hmac::Key::new(
+                HMAC_SHA256,
+                hmac::sign(&hmac::Key::new(HMAC_SHA256, key), purpose).as_ref(),
+            )
+        };
         // The key of a cluster never changes.
         let _ = self.keys.set(Keys {
             values: LessSafeKey::new(values),
-            nonces: hmac::Key::new(HMAC_SHA256, derived.as_ref()),
+            nonces: derived(&b"nonces"[..]),
+            links: derived(&b"links"[..]),
         });
         true
     }
@@ -104,6 +112,18 @@ impl HeaderSealer {
         let mut text = PREFIX.to_owned();
         URL_SAFE_NO_PAD.encode_string([&nonce[..], &sealed].concat(), &mut text);
         Some(text)
+    }
+
+    /// Signs what a link permits, as text for a URL. `None` before there is a key.
+    pub fn sign_link(&self, permitted: &[u8]) -> Option<String> {
+        Some(URL_SAFE_NO_PAD.encode(hmac::sign(&self.keys.get()?.links, permitted)))
+    }
+
+    /// Whether [`Self::sign_link`] returns this signature.
+    pub fn has_signed_link(&self, permitted: &[u8], signature: &str) -> bool {
+        (self.keys.get().zip(URL_SAFE_NO_PAD.decode(signature).ok())).is_some_and(
+            |(keys, signature)| hmac::verify(&keys.links, permitted, &signature).is_ok(),
+        )
     }
 
     /// Opens a sealed value. Returns `None` if it was sealed with another key or for another header.

@@ -88,6 +88,8 @@ features! {
     BoundedHistory = Version(8),
     /// Leaders compress their records.
     CompressedRecords = Version(8),
+    /// A partition has streams, and handlers can write to them.
+    Streams = Version(8),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The journals of log servers have salted checksums.

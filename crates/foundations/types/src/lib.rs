@@ -31,7 +31,7 @@ pub use partitioning::{PartitionId, PartitionKey, ServiceKeys, partition_of, par
 pub use position::{Epoch, Generation, Lsn, NodeId, NodeIncarnation};
 pub use replication::{ReplicationParseError, ReplicationSpec};
 pub use role::{Role, RoleError};
-pub use target::{HandlerKind, InvocationTarget, ServiceKind};
+pub use target::{HandlerKind, InvocationTarget, STREAMS_SERVICE, ServiceKind};
 pub use time::Timestamp;
 pub use trace::TraceContext;
 

@@ -6,6 +6,9 @@ use crate::generated_key::{TIME_BYTES, parse_generated_key, selected_partition_k
 use crate::ids::InvocationId;
 use crate::partitioning::{PartitionKey, ServiceKeys, named_uuid};
 
+/// The built-in object whose handlers write to streams. No service can register a name that begins with `restate`.
+pub const STREAMS_SERVICE: &str = "restate.streams";
+
 /// The type of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ServiceKind {

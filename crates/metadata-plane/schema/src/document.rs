@@ -17,6 +17,7 @@ use crate::object_state::{StateExpiry, StateLimits};
 use crate::payload::{ContentTypeRule, InputRule, InputRules, OutputRule};
 use crate::schema::{Deployment, Handler, HttpVersion, ProtocolType, Schema, ServiceRevision};
 use crate::settings::{Defaults, OnMaxAttempts, Overrides, RetryOverrides};
+use crate::streams::StreamSettings;
 use crate::traffic::Traffic;
 
 /// The format that this version writes. Documents in a newer format are rejected, because rewriting
@@ -151,7 +152,17 @@ struct ServiceDoc {
     state_expiry: Option<StateExpiryDoc>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     state_size_max: Option<u64>,
+    /// Absent: the defaults. Set only when all nodes know streams.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    streams: Option<StreamsDoc>,
     handlers: Vec<HandlerDoc>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StreamsDoc {
+    enabled: bool,
+    retention_ms: u64,
+    size_max: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -462,6 +473,12 @@ impl From<&ServiceRevision> for ServiceDoc {
                 since_ms: expiry.since.0,
             }),
             state_size_max: service.state_limits.size_max,
+            streams: (service.streams != StreamSettings::default()).then(|| StreamsDoc {
+                enabled: service.streams.enabled,
+                retention_ms: u64::try_from(service.streams.retention.as_millis())
+                    .unwrap_or(u64::MAX),
+                size_max: service.streams.size_max,
+            }),
             handlers: service.handlers.values().map(HandlerDoc::from).collect(),
         }
     }
@@ -491,6 +508,13 @@ impl TryFrom<ServiceDoc> for ServiceRevision {
                 }),
                 size_max: doc.state_size_max,
             },
+            streams: doc
+                .streams
+                .map_or_else(StreamSettings::default, |doc| StreamSettings {
+                    enabled: doc.enabled,
+                    retention: Duration::from_millis(doc.retention_ms),
+                    size_max: doc.size_max,
+                }),
             handlers: handlers
                 .map(|handler| handler.map(|handler| (handler.name.clone(), handler)))
                 .collect::<Result<_, _>>()?,

@@ -23,6 +23,7 @@ mod release;
 mod routing;
 mod schema;
 mod settings;
+mod streams;
 mod subscriptions;
 mod traffic;
 
@@ -58,5 +59,6 @@ pub use settings::{
     Defaults, EagerState, HandlerSettings, OnMaxAttempts, Overrides, Retention, RetryOverrides,
     RetryPolicy,
 };
+pub use streams::StreamSettings;
 pub use subscriptions::{KafkaClusterError, SubscriptionError};
 pub use traffic::{Release, ReleaseKind};

@@ -15,6 +15,7 @@ use crate::object_state::{StateExpiry, StateLimits};
 use crate::payload::{ContentTypeRule, ContentTypeRuleError, InputRules, OutputRule};
 use crate::schema::{Deployment, Handler, HttpVersion, ProtocolType, Schema, ServiceRevision};
 use crate::settings::{OnMaxAttempts, Overrides, RetryOverrides};
+use crate::streams::StreamSettings;
 
 /// An endpoint as discovered, with the options of the operator.
 #[derive(Debug, Clone, PartialEq)]
@@ -175,6 +176,12 @@ pub struct ServiceChanges {
     pub state_retention: Option<Option<Duration>>,
     /// The maximum size of an object's state. `Some(None)`: unlimited.
     pub state_size_limit: Option<Option<u64>>,
+    /// Whether it has streams.
+    pub streams: Option<bool>,
+    /// When an unused stream is deleted. Zero: never.
+    pub stream_retention: Option<Duration>,
+    /// The maximum size of a stream. Zero: unlimited.
+    pub stream_size_limit: Option<u64>,
     /// The time of the change.
     pub at: Timestamp,
 }
@@ -343,6 +350,15 @@ pub fn update_service(
         limits.expiry = retention.map(|after| StateExpiry { after, since });
     }
     limits.size_max = changes.state_size_limit.unwrap_or(limits.size_max);
+    service.streams = StreamSettings {
+        enabled: changes.streams.unwrap_or(service.streams.enabled),
+        retention: changes
+            .stream_retention
+            .unwrap_or(service.streams.retention),
+        size_max: changes
+            .stream_size_limit
+            .unwrap_or(service.streams.size_max),
+    };
     service.public = changes.public.unwrap_or(service.public);
     let settings = &mut service.overrides;
     settings.idempotency_retention = changes
@@ -383,6 +399,7 @@ fn revisions(
         if let Some(latest) = latest.filter(|latest| latest.kind == service.kind) {
             service.state_limits = latest.state_limits;
         }
+        service.streams = latest.map(|latest| latest.streams).unwrap_or_default();
         services.insert(service.name.clone(), service);
     }
     Ok(services)
@@ -405,6 +422,7 @@ fn service_revision(
         metadata: service.metadata.clone(),
         overrides: overrides(&service.settings),
         state_limits: StateLimits::default(),
+        streams: StreamSettings::default(),
         handlers,
     })
 }

@@ -200,7 +200,7 @@ pub fn advance_ramp(
     Ok(schema.with_traffic(deployment.clone(), traffic))
 }
 
-/// Keeps the services private that were so `before`, and the limits of their state.
+/// Keeps the services private that were so `before`, and the settings of their state and streams.
 pub fn keep_restrictions(before: &Schema, after: &Schema) -> Schema {
     let mut next = after.clone();
     for old in before.services() {
@@ -210,6 +210,7 @@ pub fn keep_restrictions(before: &Schema, after: &Schema) -> Schema {
         let mut changed = deployment.clone();
         if let Some(service) = changed.services.get_mut(&old.name) {
             service.public &= old.public;
+            service.streams = old.streams;
             if service.kind == old.kind {
                 service.state_limits = old.state_limits;
             }

@@ -13,6 +13,7 @@ use crate::object_state::StateLimits;
 use crate::payload::{InputRules, OutputRule};
 use crate::ramp::Ramp;
 use crate::settings::{Defaults, HandlerSettings, Overrides, Retention};
+use crate::streams::StreamSettings;
 use crate::traffic::{Release, Traffic};
 
 /// The lowest and the highest service protocol version that the engine supports.
@@ -99,6 +100,8 @@ pub struct ServiceRevision {
     pub overrides: Overrides,
     /// The limits for the state of its objects.
     pub state_limits: StateLimits,
+    /// The settings for its streams.
+    pub streams: StreamSettings,
     /// Its handlers, by name.
     pub handlers: BTreeMap<String, Handler>,
 }
@@ -161,6 +164,8 @@ pub struct ServiceView {
     pub settings: HandlerSettings,
     /// The limits for the state of its objects.
     pub state_limits: StateLimits,
+    /// The settings for its streams.
+    pub streams: StreamSettings,
     handlers: BTreeMap<String, ResolvedHandler>,
 }
 
@@ -550,6 +555,7 @@ fn view(deployment: &Deployment, service: &ServiceRevision, defaults: &Defaults)
         supported: deployment.is_supported(),
         settings: HandlerSettings::effective(&[&service.overrides], defaults),
         state_limits: service.state_limits,
+        streams: service.streams,
         handlers: handlers.collect(),
     }
 }

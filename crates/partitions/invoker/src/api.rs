@@ -10,7 +10,10 @@ use std::time::Duration;
 
 use abide_schema::Retention;
 use abide_service_protocol::{Await, Failure, RawEntry};
-use abide_types::{DeploymentId, InvocationId, InvocationTarget, RunTag, TraceContext};
+use abide_types::{
+    DeploymentId, HandlerKind, InvocationId, InvocationTarget, RunTag, STREAMS_SERVICE,
+    ServiceKind, TraceContext,
+};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -65,6 +68,8 @@ pub struct Attempt {
     pub scope: Option<String>,
     /// The limit key within the scope.
     pub limit_key: Option<String>,
+    /// Whether its partition has streams. Otherwise their built-in object is an unknown service.
+    pub has_streams: bool,
     /// The trace of the attempt, if it is traced.
     pub trace: Option<Box<AttemptTrace>>,
     /// Dropped when the endpoint begins its response, or cannot be expected to do so soon.
@@ -276,6 +281,24 @@ pub struct ResolvedTarget {
     pub target: InvocationTarget,
     /// How long its result and journal are retained.
     pub retention: Retention,
+}
+
+impl ResolvedTarget {
+    /// A handler of the built-in object for streams.
+    pub(crate) fn of_stream(path: &str, handler: &str) -> Self {
+        let target = InvocationTarget {
+            service: STREAMS_SERVICE.to_owned(),
+            key: Some(path.to_owned()),
+            handler: handler.to_owned(),
+            service_kind: ServiceKind::VirtualObject,
+            handler_kind: HandlerKind::Shared,
+        };
+        let retention = Retention {
+            completion: Duration::ZERO,
+            journal: Duration::ZERO,
+        };
+        Self { target, retention }
+    }
 }
 
 /// Why an attempt failed.

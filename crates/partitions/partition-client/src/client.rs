@@ -55,7 +55,7 @@ pub trait LocalPartitions: Send + Sync + 'static {
 #[derive(Clone)]
 pub struct PartitionClient {
     inner: Arc<Inner>,
-    leader_timeout: Duration,
+    pub(crate) leader_timeout: Duration,
     service_keys: ServiceKeys,
 }
 

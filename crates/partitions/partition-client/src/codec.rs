@@ -54,6 +54,7 @@ impl Request {
                 deployment: Some(deployment_choice_to_wire(restart.deployment)),
             }),
             Self::ChangeInstance(change) => Kind::ChangeInstance(change),
+            Self::ReadStream(read) => Kind::ReadStream(read.encode_to_vec().into()),
             Self::ConcurrencyState => Kind::ConcurrencyState(wire::Empty {}),
             Self::Summarize(filter) => Kind::Summarize(filter.into_wire()),
             Self::SnapshotRepository(request) => Kind::SnapshotRepository(request),
@@ -114,6 +115,7 @@ impl Request {
                 deployment: deployment_choice_from_wire(restart.deployment)?,
             }),
             Kind::ChangeInstance(change) => Self::ChangeInstance(change),
+            Kind::ReadStream(bytes) => Self::ReadStream(decode(bytes)?),
             Kind::ConcurrencyState(_) => Self::ConcurrencyState,
             Kind::Summarize(filter) => Self::Summarize(SummaryFilter::from_wire(filter)?),
             Kind::SnapshotRepository(request) => Self::SnapshotRepository(request),
@@ -140,8 +142,8 @@ fn command_to_wire(command: Command) -> wire::request::Kind {
     }
 }
 
-fn decode<M: prost::Message + Default>(command: Bytes) -> Result<M, Malformed> {
-    M::decode(command).map_err(|_| Malformed("command"))
+fn decode<M: prost::Message + Default>(bytes: Bytes) -> Result<M, Malformed> {
+    M::decode(bytes).map_err(|_| Malformed("message of the state machine"))
 }
 
 impl Response {
@@ -187,6 +189,8 @@ impl Response {
             }
             Self::ConcurrencyState(state) => Kind::ConcurrencyState(concurrency::into_wire(state)),
             Self::InstanceChanges(changes) => Kind::InstanceChanges(changes),
+            Self::StreamReply(reply) => Kind::StreamReply(reply.encode_to_vec().into()),
+            Self::StreamPage(page) => Kind::StreamPage(page.encode_to_vec().into()),
             Self::Summary(summary) => Kind::Summary(summary.into_wire()),
             Self::SnapshotRepository(reply) => Kind::SnapshotRepository(reply),
             Self::Infos(infos) => Kind::Infos(wire::Infos {
@@ -254,6 +258,8 @@ impl Response {
                 Self::ConcurrencyState(concurrency::from_wire(partition, state)?)
             }
             Kind::InstanceChanges(changes) => Self::InstanceChanges(changes),
+            Kind::StreamReply(bytes) => Self::StreamReply(decode(bytes)?),
+            Kind::StreamPage(bytes) => Self::StreamPage(decode(bytes)?),
             Kind::Summary(summary) => Self::Summary(PartitionSummary::from_wire(summary)?),
             Kind::SnapshotRepository(reply) => Self::SnapshotRepository(reply),
             Kind::Infos(infos) => Self::Infos(

@@ -5,7 +5,7 @@
 //! use, [`protocol`] defines what a leader receives and returns. [`rows`], [`entries`] and `invocations` read
 //! rows without the leader's task.
 //! [`schedules`] and [`instances`] change and read schedules and
-//! instances of services, and [`instance_directory`] follows the latter. [`source`] keeps the order
+//! instances of services, and [`instance_directory`] follows the latter. [`streams`] changes, reads and follows streams. [`source`] keeps the order
 //! of messages from other systems. The processor implements [`LocalPartitions`] for the partitions
 //! of its node.
 //!
@@ -28,6 +28,7 @@ pub mod rows;
 pub mod scan;
 pub mod schedules;
 pub mod source;
+pub mod streams;
 mod summarize;
 pub mod summary;
 pub mod troubles;

@@ -20,6 +20,9 @@ use crate::summary::{PartitionSummary, SummaryFilter};
 /// cost of clients that disappeared without notice.
 pub const WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// How long a leader holds a read that waits for a stream. It then confirms that it still leads, and answers with an empty page.
+pub const STREAM_WAIT_MAX: Duration = Duration::from_secs(15);
+
 /// How the client of a new invocation waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
@@ -56,6 +59,8 @@ pub enum Request {
     Restart(Restart),
     /// Register or remove an instance of a service, record its heartbeat, or follow all of them.
     ChangeInstance(wire::InstanceRequest),
+    /// Read a page of a stream, or wait for one.
+    ReadStream(Box<state::ReadStream>),
     /// Describe the queues and counters of concurrency scopes.
     ConcurrencyState,
     /// Count invocations by service and status, and name the latest.
@@ -126,6 +131,10 @@ pub enum Response {
     ConcurrencyState(ConcurrencyState),
     /// What has changed among the instances of a service.
     InstanceChanges(wire::InstanceChanges),
+    /// The result of the change of a stream.
+    StreamReply(Box<state::StreamReply>),
+    /// The result of [`Request::ReadStream`].
+    StreamPage(Box<state::StreamPage>),
     /// The number of invocations and the latest.
     Summary(PartitionSummary),
     /// Snapshots and backups.

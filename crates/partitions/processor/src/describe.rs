@@ -141,8 +141,21 @@ fn command(command: &Command) -> Value {
             "registered": change.register.as_ref().map(|instance| &instance.id),
             "removed": change.remove.len(),
         }),
+        Some(Kind::ChangeStream(change)) => of_stream(change),
         None => json!({ "kind": "unknown" }),
     }
+}
+
+fn of_stream(change: &proto::ChangeStream) -> Value {
+    json!({
+        "kind": "change-stream",
+        "operation": change.operation().as_str_name().to_lowercase(),
+        "stream": invocation(&change.id),
+        "path": change.path.as_ref().map(ToString::to_string),
+        "messages": change.messages,
+        "bytes": change.data.len(),
+        "closes": change.closes,
+    })
 }
 
 fn of_invoke(invoke: &Invoke) -> Value {
@@ -217,6 +230,7 @@ fn of_message(message: &Message) -> Value {
     match &message.kind {
         Some(Sent::Invoke(invoke)) => of_invoke(invoke),
         Some(Sent::Signal(signal)) => of_signal(signal),
+        Some(Sent::ChangeStream(change)) => of_stream(change),
         Some(Sent::Response(response)) => json!({
             "kind": "response",
             "invocation": response.sink.as_ref().map(|sink| invocation(&sink.invocation)),

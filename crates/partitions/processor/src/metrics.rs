@@ -60,7 +60,7 @@ struct PartitionMetrics {
 }
 
 /// The names of [`Action`]s, at the places that [`place_of`] tells.
-const ACTIONS: [&str; 18] = [
+const ACTIONS: [&str; 20] = [
     "invocation-created",
     "invoke",
     "pause-queue",
@@ -79,6 +79,8 @@ const ACTIONS: [&str; 18] = [
     "deferred",
     "undeferred",
     "trouble-changed",
+    "stream-changed",
+    "stream-send-rejected",
 ];
 
 fn place_of(action: &Action) -> usize {
@@ -101,6 +103,8 @@ fn place_of(action: &Action) -> usize {
         Action::Deferred { .. } => 15,
         Action::Undeferred { .. } => 16,
         Action::TroubleChanged { .. } => 17,
+        Action::StreamChanged { .. } => 18,
+        Action::StreamSendRejected { .. } => 19,
     }
 }
 

@@ -14,6 +14,7 @@ use crate::lane::LaneId;
 use crate::outcomes::StoredOutcome;
 use crate::position::OutboxPosition;
 use crate::proto;
+use crate::streams::StreamId;
 
 /// Identifies the queue in which an invocation waits for capacity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -176,6 +177,16 @@ pub enum Action {
         /// The ids of the others.
         removed: Vec<String>,
     },
+    /// A stream has grown, was closed or is gone: answer those that wait for it.
+    StreamChanged {
+        /// The stream.
+        id: StreamId,
+    },
+    /// A handler's message to a stream was rejected, and the handler does not await the reply.
+    StreamSendRejected {
+        /// The HTTP status of the reason.
+        code: u32,
+    },
     /// A message from another partition was stored: acknowledge it to the sender.
     AckDelivery {
         /// The sending partition.
@@ -198,6 +209,8 @@ pub enum Reply {
     RestartOutcome(RestartOutcome),
     /// The result of a `ChangeSchedule`.
     ScheduleOutcome(ScheduleOutcome),
+    /// The result of a `ChangeStream`.
+    Stream(Box<proto::StreamReply>),
     /// The record had no room for all rows of a long journal. The leader proposes this command again.
     Repeat(Box<proto::command::Kind>),
 }

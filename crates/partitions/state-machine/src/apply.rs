@@ -84,6 +84,8 @@ pub(crate) struct Allowance {
 pub struct Upkeep {
     /// When the next invocations expire.
     pub expires_at: Option<Timestamp>,
+    /// When the next rows of streams can be deleted.
+    pub streams_due: Option<Timestamp>,
     /// Whether it has garbage, or invocations to index.
     pub has_other_work: bool,
 }
@@ -137,7 +139,16 @@ impl StateMachine {
     /// A row cannot be read.
     pub fn upkeep(&mut self, store: &dyn Store) -> Result<Upkeep, StoreError> {
         let page = self.heads.expiry.first(store, u64::MAX)?;
+        let of_streams = [
+            self.heads.streams.first(store, u64::MAX)?,
+            self.heads.stream_requests.first(store, u64::MAX)?,
+        ];
+        let streams_due = of_streams
+            .iter()
+            .flatten()
+            .filter_map(|(key, _)| keys::number_in(key));
         Ok(Upkeep {
+            streams_due: streams_due.min().map(Timestamp),
             expires_at: page
                 .and_then(|(key, _)| keys::number_in(&key))
                 .map(Timestamp),
@@ -306,6 +317,9 @@ impl Transaction<'_> {
             }
             Some(Kind::RestartAsNew(restart)) => return self.restart_as_new(restart),
             Some(Kind::ChangeSchedule(change)) => return self.change_schedule(*change),
+            Some(Kind::ChangeStream(change)) => {
+                return Ok(Reply::Stream(Box::new(self.change_stream(*change)?)));
+            }
             Some(Kind::StepSchedule(step)) => self.step_schedule(*step)?,
             Some(Kind::ChangeInstances(change)) => self.change_instances(*change)?,
             Some(Kind::AttemptEffects(effects)) => self.attempt_effects(effects)?,

@@ -14,6 +14,8 @@ use crate::store::{Store, StoreError};
 pub(crate) struct Heads {
     pub(crate) expiry: Head,
     pub(crate) garbage: Head,
+    pub(crate) streams: Head,
+    pub(crate) stream_requests: Head,
 }
 
 impl Default for Heads {
@@ -21,6 +23,8 @@ impl Default for Heads {
         Self {
             expiry: Head::of(Table::Expiry),
             garbage: Head::of(Table::Garbage),
+            streams: Head::of(Table::StreamExpiry),
+            stream_requests: Head::of(Table::StreamRequest),
         }
     }
 }
@@ -54,10 +58,7 @@ impl Head {
         store: &dyn Store,
         until: u64,
     ) -> Result<Option<(Bytes, Bytes)>, StoreError> {
-        let is_later = |key: &[u8]| {
-            key[0] != self.table as u8 || keys::number_in(key).is_some_and(|it| until < it)
-        };
-        if is_later(&self.from) {
+        if self.is_later(&self.from, until) {
             return Ok(None);
         }
         let mut first = store.get(&self.from)?;
@@ -69,6 +70,36 @@ impl Head {
             })?;
             self.from = next;
         }
-        Ok((first.filter(|_| !is_later(&self.from))).map(|value| (self.from.clone(), value)))
+        Ok((first.filter(|_| !self.is_later(&self.from, until)))
+            .map(|value| (self.from.clone(), value)))
+    }
+
+    /// Deletes up to `rows` rows whose numbers are at most `until`.
+    pub(crate) fn delete(
+        &mut self,
+        store: &mut dyn Store,
+        until: u64,
+        rows: usize,
+    ) -> Result<(), StoreError> {
+        if self.is_later(&self.from, until) {
+            return Ok(());
+        }
+        let (mut due, mut next) = (Vec::new(), keys::table_end(self.table));
+        store.scan(&self.from, &next.clone(), &mut |key, _| {
+            let key = Bytes::copy_from_slice(key);
+            if due.len() == rows || self.is_later(&key, until) {
+                next = key;
+                return ControlFlow::Break(());
+            }
+            due.push(key);
+            ControlFlow::Continue(())
+        })?;
+        self.from = next;
+        due.into_iter().for_each(|key| store.delete(key));
+        Ok(())
+    }
+
+    fn is_later(&self, key: &[u8], until: u64) -> bool {
+        key[0] != self.table as u8 || keys::number_in(key).is_some_and(|it| until < it)
     }
 }

@@ -3,6 +3,7 @@
 //! The check reads nearly all rows, so only tests and the simulation call it. It assumes SDKs that use each completion id once.
 
 mod history;
+mod streams;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +63,7 @@ use ensure;
 /// - An unfinished invocation that an operator has interrupted has its cancellation.
 /// - Each invocation is listed as unfinished, or is counted in its tally and will expire.
 /// - Each reference to a shared value has all its pieces. Each piece counts its references, or is garbage.
+/// - Each stream has all its appends, and will expire. The rows of a stream that is gone wait for their deletion.
 ///
 /// # Errors
 /// The first invariant that does not hold, or a failure of the store.
@@ -96,6 +98,7 @@ pub fn check_invariants(store: &dyn Store) -> Result<usize, CheckError> {
     check.promises()?;
     check.history()?;
     check.values()?;
+    check.streams()?;
     Ok(check.read)
 }
 

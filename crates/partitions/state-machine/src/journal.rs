@@ -227,6 +227,9 @@ impl Transaction<'_> {
         if sink.kind() == proto::SinkKind::Schedule {
             return self.scheduled_run_ended(&id, sink.incarnation, response.outcome);
         }
+        if sink.kind() == proto::SinkKind::Stream {
+            return self.close_for_owner(&id, sink.incarnation);
+        }
         let Some(mut invocation) = self.load(&id)? else {
             return Ok(());
         };
@@ -248,7 +251,7 @@ impl Transaction<'_> {
             (proto::SinkKind::Promise, Some(outcome)) => {
                 Notification::promise(completion_id, outcome)
             }
-            (proto::SinkKind::Schedule, _) | (_, None) => return Ok(()),
+            (proto::SinkKind::Schedule | proto::SinkKind::Stream, _) | (_, None) => return Ok(()),
         };
         self.notify_shared(&id, &mut invocation, notification, response.shared_outcome)?;
         self.save(&id, &mut invocation);

@@ -328,6 +328,13 @@ impl Transaction<'_> {
             invocation,
             Notification::call_invocation_id(request.invocation_id_completion, &callee_id),
         )?;
+        if let Some(call) = callee.stream {
+            let sink = match request.reply {
+                Reply::Under(completion) => Some(sink(id, invocation, completion, SinkKind::Call)),
+                Reply::None { .. } => None,
+            };
+            return self.call_stream((id, invocation), *call, request.parameter, sink);
+        }
         let (execute_at, sink, trace) = match request.reply {
             Reply::Under(completion) => {
                 let sink = sink(id, invocation, completion, SinkKind::Call);

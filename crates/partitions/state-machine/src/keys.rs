@@ -83,6 +83,18 @@ pub enum Table {
     PieceUse = 28,
     /// `since(8) piece(24)` → empty: the pieces without references.
     Garbage = 29,
+    /// `id(24)` → `Stream`. The id is derived from the path. This table and the next four exist since version 8.
+    Stream = 30,
+    /// `id(24) incarnation(8) 0 messages(8)` → `StreamChunk` that ends after this number of messages; and
+    /// `id(24) incarnation(8) 1 producer` → `StreamProducer`.
+    StreamPart = 31,
+    /// The key of a chunk → its data, if that is large.
+    StreamData = 32,
+    /// `deadline(8) request` → `StreamReply`.
+    StreamRequest = 33,
+    /// `due(8) id(24) incarnation(8)` → empty: when to look whether a stream has expired. With the time 0, the stream is gone, and
+    /// the value is the key at which the deletion of its parts continues.
+    StreamExpiry = 34,
     /// `owner(24) run(4) id(24)` → empty: the restarts that use the ids of awakeables of an earlier run. Since version 8.
     Restart = 35,
     /// `id(24) hash(16) index(4)` → 1 for a failure, otherwise 0: the notifications of a long journal, by the hash of their
@@ -274,7 +286,7 @@ fn with_number(table: Table, number: u64, extra: usize) -> BytesMut {
     key
 }
 
-/// The number with which a key of [`Table::Tally`], [`Table::Expiry`] or [`Table::Garbage`] begins.
+/// The number with which a key of a queue begins, such as [`Table::Tally`] or [`Table::Expiry`].
 pub fn number_in(key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(*key.get(1..)?.first_chunk()?))
 }

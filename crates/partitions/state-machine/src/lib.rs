@@ -25,6 +25,7 @@
 //! - `upkeep`, `heads`: what each record deletes beside its commands
 //! - `schedules`: when the leader starts invocations by itself
 //! - `instances`: which instances of services clients discover by name
+//! - [`streams`]: sequences of messages that clients follow
 //! - `events`: failures, pauses and suspensions, stored beside the journal
 //! - `trouble`, `cause`: which invocations are stuck or have failed, and why
 //! - `trace`: the trace context of invocations
@@ -80,6 +81,7 @@ mod schedules;
 mod sharing;
 mod state_rows;
 mod store;
+pub mod streams;
 mod term;
 mod trace;
 mod trouble;

@@ -501,6 +501,8 @@ impl Transaction<'_> {
             return Ok(());
         };
         let is_for_schedule = sink.kind() == proto::SinkKind::Schedule;
+        // A stream only needs to know that its owner has ended.
+        let outcome = outcome.filter(|_| sink.kind() != proto::SinkKind::Stream);
         let mut response = proto::Response {
             sink: Some(sink),
             is_interrupted,
@@ -542,7 +544,12 @@ impl Transaction<'_> {
 
     /// Adds a waiter for the result. Only the first ones are in the row of the invocation, so that a
     /// further one does not rewrite all others.
-    fn add_sink(&mut self, id: &InvocationId, invocation: &mut Invocation, sink: proto::Sink) {
+    pub(crate) fn add_sink(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        sink: proto::Sink,
+    ) {
         if invocation.sinks.len() < SINKS_MAX || !self.has(Feature::Terms) {
             invocation.sinks.push(sink);
             return;

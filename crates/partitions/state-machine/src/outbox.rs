@@ -165,6 +165,7 @@ impl Transaction<'_> {
             Some(Kind::Response(response)) => self.response(response),
             Some(Kind::Attach(attach)) => self.attach(attach),
             Some(Kind::Operate(operate)) => self.operate(operate).map(drop),
+            Some(Kind::ChangeStream(change)) => self.on_stream_message(*change),
             None => Ok(()),
         }
     }

@@ -36,6 +36,7 @@ impl Transaction<'_> {
             invocations: self.expire_due(rows)?,
             rows_read: self.reads.rows.get() - before,
         };
+        self.expire_streams(rows)?;
         if let Some(seen) = seen {
             self.collect_garbage(seen, rows)?;
         }

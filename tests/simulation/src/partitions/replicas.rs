@@ -230,10 +230,16 @@ fn unfinished(rows: &Rows<'_>, expiry: bool) -> Option<String> {
         let expires = matches!(object.service, "Session" | "Receipt");
         expires.then(|| format!("the state of {}/{}", object.service, object.key))
     };
+    // The invariants of the state machine show that all other rows of streams depend on these.
+    let of_stream = |key: &[u8], _: &Bytes| {
+        (expiry && rows::number_in(key)? < now.0).then(|| "rows of an expired stream".to_owned())
+    };
     find(rows, Table::Outbox, |_, _| Some("a message".to_owned()))
         .or_else(|| find(rows, Table::Invoked, |_, _| Some("an attempt".to_owned())))
         .or_else(|| find(rows, Table::Invocation, invocation))
         .or_else(|| find(rows, Table::State, state))
+        .or_else(|| find(rows, Table::StreamExpiry, of_stream))
+        .or_else(|| find(rows, Table::StreamRequest, of_stream))
 }
 
 /// The first description that a row of the table has.

@@ -30,6 +30,7 @@ mod schedule_bodies;
 pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod services;
+pub(crate) mod streams;
 pub(crate) mod subscriptions;
 pub(crate) mod summary;
 pub(crate) mod system;

@@ -227,6 +227,14 @@ struct UpdateBody {
     /// Maximum size of an object's state in bytes, or as a text such as `1 MB`. `0`: unlimited.
     #[schema(value_type = Option<u64>)]
     state_size_limit: Option<ByteCount>,
+    /// Whether the service has streams. Turning them off deletes none.
+    streams: Option<bool>,
+    /// Time after the last use at which a stream without an expiry of its own is deleted, such as `7 days`. `0s`: never.
+    #[schema(value_type = Option<String>)]
+    stream_retention: Option<Span>,
+    /// Maximum size of a stream in bytes, or as a text such as `1 MB`. `0`: unlimited.
+    #[schema(value_type = Option<u64>)]
+    stream_size_limit: Option<ByteCount>,
 }
 
 impl From<UpdateBody> for ServiceChanges {
@@ -244,6 +252,9 @@ impl From<UpdateBody> for ServiceChanges {
             state_size_limit: body
                 .state_size_limit
                 .map(|ByteCount(size)| (size > 0).then_some(size)),
+            streams: body.streams,
+            stream_retention: read(body.stream_retention),
+            stream_size_limit: body.stream_size_limit.map(|ByteCount(size)| size),
             at: Timestamp::from_system(abide_clock::time_of_day()),
         }
     }
@@ -251,7 +262,7 @@ impl From<UpdateBody> for ServiceChanges {
 
 /// Change settings of a service
 ///
-/// The changes apply until the service is registered again.
+/// The changes apply until the service is registered again. The settings of its state and streams remain even then.
 #[utoipa::path(
     patch, path = "/services/{service}", operation_id = "modify_service", tag = "service",
     params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),
@@ -272,6 +283,12 @@ async fn update(
     // An older node would drop these settings when it changes the schema.
     if limits_state && !context.engine.has(Feature::StateLimits) {
         return Err(AdminError::StateLimitsUnsupported);
+    }
+    let changes_streams = changes.streams == Some(true)
+        || changes.stream_retention.is_some()
+        || changes.stream_size_limit.is_some();
+    if changes_streams && !context.engine.has(Feature::Streams) {
+        return Err(AdminError::StreamsUnsupported);
     }
     let schema = context
         .change_schema(|schema| Ok(update_service(schema, &name, &changes)?))

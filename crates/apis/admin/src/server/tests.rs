@@ -20,6 +20,7 @@ use abide_partition_client::fake::FakePartitions;
 use abide_partition_client::rows::{JournalPayload, StateSummary};
 use abide_partition_client::scan::ScanError;
 use abide_partition_client::schedules::{Change, Schedule};
+use abide_partition_client::streams::{Start, StreamChunk, StreamId, StreamPage};
 use abide_partition_client::summary::{Listed, StatusCount, Summary, SummaryFilter};
 use abide_schema::{Defaults, HttpVersion};
 use abide_service_protocol::replay::{Recording, Verdict};
@@ -205,6 +206,22 @@ impl Engine for FakeEngine {
     ) -> Result<Option<Bytes>, ScanError> {
         let known = id == known_id() && index == 1 && payload == JournalPayload::Input;
         Ok(known.then(|| PAYLOAD.into()))
+    }
+
+    async fn stream_page(&self, _: StreamId, _: Option<Start>) -> Result<StreamPage, RouteError> {
+        let chunk = StreamChunk {
+            data: r#"{"a": 1}, "b""#.into(),
+            ..Default::default()
+        };
+        Ok(StreamPage {
+            content_type: "application/json".to_owned(),
+            chunks: vec![chunk],
+            ..Default::default()
+        })
+    }
+
+    async fn complete_stream_page(&self, _: StreamId, _: &mut StreamPage) -> Result<(), ScanError> {
+        Ok(())
     }
 
     async fn state(&self, _: &str, _: &str) -> Result<StateSummary, ScanError> {

@@ -283,6 +283,7 @@ fn registry() -> Schema {
         metadata: BTreeMap::new(),
         overrides: Overrides::default(),
         state_limits: StateLimits::default(),
+        streams: abide_schema::StreamSettings::default(),
         handlers: BTreeMap::new(),
     };
     let deployment = Deployment {

@@ -144,6 +144,7 @@ impl<'a> Driver<'a> {
             Limits {
                 await_depth_max: shared.options.await_depth_max,
                 scopes: shared.options.scopes,
+                streams: attempt.has_streams,
             },
             shared.options.secret_headers.clone(),
         );

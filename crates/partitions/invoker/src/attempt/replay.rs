@@ -76,6 +76,7 @@ fn attempt_of(
         random_seed: recording.random_seed,
         scope: None,
         limit_key: None,
+        has_streams: true,
         trace: None,
         unanswered: None,
     })

@@ -11,7 +11,9 @@ use abide_service_protocol::{
     MessageType, Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code,
     proto,
 };
-use abide_types::{DeploymentId, HandlerKind, InvocationTarget, ServiceKind, Timestamp};
+use abide_types::{
+    DeploymentId, HandlerKind, InvocationTarget, STREAMS_SERVICE, ServiceKind, Timestamp,
+};
 use prost::Message;
 use tokio::sync::watch;
 
@@ -63,6 +65,8 @@ pub(crate) struct Limits {
     pub(crate) await_depth_max: usize,
     /// Whether calls can have scopes and limit keys.
     pub(crate) scopes: bool,
+    /// Whether calls can write to streams.
+    pub(crate) streams: bool,
 }
 
 /// The result of a proposal.
@@ -343,6 +347,10 @@ impl Session {
             }
             _ => return Ok(None),
         };
+        if service == STREAMS_SERVICE && self.limits.streams {
+            // The leader checks the call, because its handler has to get a result even if it is invalid.
+            return Ok(Some(ResolvedTarget::of_stream(key, handler)));
+        }
         self.check_scope(scope)?;
         let schema = self.schema.borrow();
         let resolved = schema

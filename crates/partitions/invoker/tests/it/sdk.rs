@@ -73,6 +73,7 @@ fn next_attempt(
         random_seed: 1,
         scope: None,
         limit_key: None,
+        has_streams: true,
         trace: None,
     }
 }

@@ -385,6 +385,7 @@ impl Leader {
             random_seed: 42,
             scope: None,
             limit_key: None,
+            has_streams: true,
             trace: None,
         }
     }

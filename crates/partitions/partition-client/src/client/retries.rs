@@ -18,7 +18,7 @@ use super::PartitionClient;
 use crate::api::RouteError;
 use crate::leaders::Leaders;
 use crate::metrics::AttemptResult;
-use crate::protocol::{Mode, Request, Response, WAIT_MAX};
+use crate::protocol::{Mode, Request, Response, STREAM_WAIT_MAX, WAIT_MAX};
 use crate::responder::Responder;
 
 /// Timeout of one attempt. Longer than a leader holds a waiting request: [`WAIT_MAX`].
@@ -109,6 +109,9 @@ impl PartitionClient {
             // Nodes follow instances all the time, so a check would keep idle partitions writing.
             Request::ChangeInstance(change) if matches!(change.kind, Some(Kind::Follow(_))) => {
                 sleep_until(deadline + WAIT_MAX).await
+            }
+            Request::ReadStream(read) if read.waits => {
+                sleep_until(deadline + STREAM_WAIT_MAX).await
             }
             _ => sleep_until(deadline).await,
         }

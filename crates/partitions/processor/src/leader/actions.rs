@@ -149,6 +149,11 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
             }
             (parts.registry.changes).add(&service, registered.as_deref(), removed);
         }
+        Action::StreamChanged { id } => parts.stream_readers.on_change(partition, id),
+        Action::StreamSendRejected { code } => {
+            metrics::counter!("abide_stream_sends_rejected_total", "code" => code.to_string())
+                .increment(1);
+        }
         Action::AckDelivery { to, position } => parts.inbound.acknowledge(to, position),
     }
 }
@@ -173,7 +178,9 @@ fn touched_by(action: &Action) -> Option<Deadline> {
         Action::Created { .. }
         | Action::StatusChanged { .. }
         | Action::TroubleChanged { .. }
-        | Action::StateExpired => None,
+        | Action::StateExpired
+        | Action::StreamChanged { .. }
+        | Action::StreamSendRejected { .. } => None,
     }
 }
 

@@ -23,6 +23,8 @@ pub(crate) enum Deadline {
     Acknowledgements,
     /// A node has waited long enough for changes of instances.
     InstanceFollowers,
+    /// A node has waited long enough for an append to a stream.
+    StreamReaders,
     /// Instances may be silent.
     Leases,
     /// The count of invocations continues.
@@ -49,6 +51,7 @@ impl Deadline {
         Self::Outbox,
         Self::Acknowledgements,
         Self::InstanceFollowers,
+        Self::StreamReaders,
         Self::Leases,
         Self::StatusIndex,
         Self::Retention,

@@ -324,10 +324,7 @@ impl<'a> Leader<'a> {
                 leases.on_commit(waited, self.machine.keeper_leases().into());
             }
             for (reply, callback) in applied.replies.into_iter().zip(record.callbacks) {
-                let Parts {
-                    attempts, waiters, ..
-                } = &mut self.parts;
-                replies::on_applied(&mut self.partition, attempts, waiters, reply, callback)?;
+                replies::on_applied(&mut self.partition, &mut self.parts, reply, callback)?;
             }
             if self.active {
                 for action in applied.actions {
@@ -458,6 +455,7 @@ impl<'a> Leader<'a> {
                 }
             }
             Deadline::InstanceFollowers => parts.registry.changes.expire(now),
+            Deadline::StreamReaders => parts.stream_readers.expire(partition, now),
             Deadline::Leases => {
                 for removal in parts.registry.leases.expire(now) {
                     let command = Kind::ChangeInstances(Box::new(removal));
@@ -521,6 +519,7 @@ impl<'a> Leader<'a> {
             Deadline::Acknowledgements => None,
             Deadline::Waiters => parts.waiters.next_expiry(),
             Deadline::InstanceFollowers => parts.registry.changes.next_expiry(),
+            Deadline::StreamReaders => parts.stream_readers.next_expiry(),
             Deadline::Leases => parts.registry.leases.next_check(),
             Deadline::StatusIndex => parts.index.next_step(),
             Deadline::Retention => Some(self.maintenance.next_purge()),

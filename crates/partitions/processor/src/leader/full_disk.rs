@@ -6,7 +6,7 @@
 //! command that refers to the deleted value.
 
 use abide_partition_client::protocol::Request;
-use abide_state_machine::proto::{Operation, command::Kind};
+use abide_state_machine::proto::{Operation, StreamOperation, command::Kind};
 
 use crate::event::Event;
 
@@ -25,6 +25,7 @@ fn request_adds_data(request: &Request) -> bool {
         Request::Attach(_)
         | Request::Output(_)
         | Request::Get(_)
+        | Request::ReadStream(_)
         | Request::Summarize(_)
         | Request::ConcurrencyState => false,
         // Without their heartbeats, instances would be removed.
@@ -42,6 +43,7 @@ fn deletes(command: &Kind) -> bool {
         ),
         Kind::MutateState(change) => change.entries.is_empty(),
         Kind::MutateEntry(change) => change.value.is_none(),
+        Kind::ChangeStream(change) => change.operation() == StreamOperation::Delete,
         _ => false,
     }
 }

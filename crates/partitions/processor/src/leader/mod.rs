@@ -20,6 +20,7 @@
 //! | `time` | timers and schedules |
 //! | `messages` | messages between partitions |
 //! | `registry` | instances of services |
+//! | `streams` | writes and reads of streams |
 //! | `maintenance` | snapshots, trimming, backups, and the deletion of what has expired |
 
 mod actions;
@@ -38,6 +39,7 @@ mod parts;
 mod proposals;
 mod registry;
 mod rows;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod time;

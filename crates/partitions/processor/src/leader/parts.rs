@@ -11,6 +11,7 @@ use super::messages::outbox::Outbox;
 use super::partition::Partition;
 use super::registry::instances::Registry;
 use super::registry::leases::Leases;
+use super::streams::{Readers, Writers};
 use super::time::timers::Timers;
 use crate::error::PartitionError;
 
@@ -25,6 +26,8 @@ pub(crate) struct Parts<'a> {
     pub(crate) waiters: Waiters,
     pub(crate) index: StatusIndex,
     pub(crate) registry: Registry,
+    pub(crate) stream_readers: Readers,
+    pub(crate) stream_writers: Writers,
     pub(crate) hot_spots: HotSpots,
 }
 
@@ -46,6 +49,8 @@ impl<'a> Parts<'a> {
             waiters: Waiters::new(options.waiters_max),
             index: StatusIndex::new(now),
             registry: Registry::new(epoch),
+            stream_readers: Readers::default(),
+            stream_writers: Writers::default(),
             hot_spots: HotSpots::new(now),
         }
     }

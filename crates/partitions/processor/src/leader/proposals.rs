@@ -18,6 +18,7 @@ use abide_probe::{self as probe, Probe};
 use abide_scheduler::Admitted;
 use abide_state_machine::encode_record;
 use abide_state_machine::proto::{self as state, command::Kind};
+use abide_state_machine::streams::StreamId;
 use abide_types::{InvocationId, InvocationTarget, Lsn, Timestamp};
 use prost::Message as _;
 use tokio::sync::OwnedSemaphorePermit;
@@ -53,6 +54,10 @@ pub(crate) enum Callback {
     Reply(Responder),
     /// Answer a query again, now that this leader is confirmed.
     Read(Box<Request>, Responder),
+    /// Return the reply to the change of a stream.
+    ChangeStream(StreamId, OwnedSemaphorePermit, Responder),
+    /// Read a stream, now that this leader is confirmed.
+    ReadStream(Box<state::ReadStream>, Responder),
     /// The journal of this invocation contains the effects of an attempt of this start.
     Effects(
         InvocationId,
@@ -74,6 +79,8 @@ impl Callback {
             Self::Invoke { responder, .. }
             | Self::Reply(responder)
             | Self::Read(_, responder)
+            | Self::ChangeStream(_, responder)
+            | Self::ReadStream(_, responder)
             | Self::Ingest {
                 responder: Some(responder),
                 ..

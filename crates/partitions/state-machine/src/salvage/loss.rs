@@ -31,6 +31,7 @@ pub enum LossKind {
     Schedule,
     Instance,
     Pause,
+    Stream,
 }
 
 impl LossKind {
@@ -50,6 +51,7 @@ impl LossKind {
             Self::Schedule => "schedule",
             Self::Instance => "instance",
             Self::Pause => "pause",
+            Self::Stream => "stream",
         }
     }
 
@@ -69,6 +71,7 @@ impl LossKind {
             Self::Schedule => "the schedule is deleted; create it again",
             Self::Instance => "the instance has to register again",
             Self::Pause => "the queue is no longer paused",
+            Self::Stream => "the stream is deleted",
         }
     }
 }
@@ -117,6 +120,7 @@ impl Loss {
                 (LossKind::Instance, format!("{service}: {id}"))
             }
             () if is(Table::Queue) => (LossKind::Pause, keys::parse_queue(key)?.to_string()),
+            () if is(Table::Stream) => (LossKind::Stream, "one whose path is lost too".to_owned()),
             () => return None,
         };
         Some(Self { kind, name })

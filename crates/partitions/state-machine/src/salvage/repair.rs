@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::invocations::{Findings, lost_outcome};
-use super::loss::Loss;
+use super::loss::{Loss, LossKind};
 use super::rows::{delete_rows, for_each_row};
 use crate::apply::{StateMachine, Transaction};
 use crate::keys::{self, Table, TimerKey, TimerKind};
@@ -15,6 +15,7 @@ use crate::mutations::Waiting;
 use crate::outbox::value_of_message;
 use crate::proto::{AnnounceLeader, Promise, Schedule, SharedValue};
 use crate::store::{Store, StoreError, decode_row};
+use crate::streams::{check, decode_stream};
 use crate::term::Term;
 
 /// The tables whose rows all follow from those of invocations. The next leader fills the last three again, in the same way as
@@ -62,6 +63,7 @@ pub fn salvage(
     findings.add_invocations(store)?;
     delete_orphans(store)?;
     arm_schedules(store)?;
+    check_streams(store, &mut findings)?;
     std::mem::take(&mut findings.references).store(store)?;
     for key in salvage.unreadable {
         // The places of invocations in inboxes exist again.
@@ -209,6 +211,33 @@ fn arm_schedules(store: &mut dyn Store) -> Result<(), StoreError> {
         }
         Ok(())
     })
+}
+
+/// Deletes the streams that lack a row, and the rows of all lost streams.
+fn check_streams(store: &mut dyn Store, findings: &mut Findings) -> Result<(), StoreError> {
+    for_each_row(store, Table::Stream, |store, key, row| {
+        let Some(id) = keys::parse_invocation(&key) else {
+            return Ok(());
+        };
+        let stream = decode_stream(&id, row)?;
+        if check::is_whole(store, &id, &stream)? {
+            store.put(check::expiry_key(&id, &stream), Bytes::new());
+        } else {
+            let (kind, name) = (
+                LossKind::Stream,
+                stream.path.unwrap_or_default().to_string(),
+            );
+            findings.losses.insert(Loss { kind, name });
+            store.delete(key);
+        }
+        Ok(())
+    })?;
+    for table in check::PARTS {
+        delete_rows(store, table, |store, key, _| {
+            Ok(!check::has_owner(store, key)?)
+        })?;
+    }
+    Ok(())
 }
 
 /// The service and the key of each inbox whose holder is lost.

@@ -30,9 +30,9 @@ fn the_history_costs_an_invocation_three_shared_rows() {
             "{service}"
         );
         // It reads and writes its tally, its page and that of its journal, which expires earlier here. It is listed while it
-        // is unfinished. The first records of a partition look for the heads of its queues.
+        // is unfinished. The first records of a partition look for the heads of its queues, with five reads.
         let now = operations(VERSION, service, key);
-        assert_eq!(now, (reads + 3 + 3 + 2, writes + 5), "{service}");
+        assert_eq!(now, (reads + 3 + 3 + 5, writes + 5), "{service}");
     }
 }
 

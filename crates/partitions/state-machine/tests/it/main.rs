@@ -35,6 +35,7 @@ mod retention;
 mod salvage;
 mod schedules;
 mod signals;
+mod streams;
 mod traces;
 mod values;
 mod waiting;

@@ -77,7 +77,7 @@ fn shop() -> Shop {
 }
 
 /// Removes rows, salvages the rest, and returns the losses.
-fn lose(store: &mut MapStore, unreadable: &BTreeSet<Bytes>) -> Vec<String> {
+pub fn lose(store: &mut MapStore, unreadable: &BTreeSet<Bytes>) -> Vec<String> {
     store.0.retain(|key, _| !unreadable.contains(key));
     let order = Salvage {
         unreadable,

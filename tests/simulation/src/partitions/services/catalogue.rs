@@ -82,7 +82,14 @@ pub(crate) fn schema(settings: &Settings) -> Schema {
         state_retention: Some(Some(RETENTION)),
         ..ServiceChanges::default()
     };
-    update_service(&schema, "Session", &changes).expect("it is a virtual object")
+    let schema = update_service(&schema, "Session", &changes).expect("it is a virtual object");
+    let changes = ServiceChanges {
+        streams: Some(true),
+        // A scenario can skip an hour in the middle of a job.
+        stream_retention: Some(Duration::ZERO),
+        ..ServiceChanges::default()
+    };
+    update_service(&schema, "Programs", &changes).expect("it is registered")
 }
 
 /// Adds a deployment with the services of the first one, at a path of the endpoint.
@@ -145,6 +152,7 @@ fn services() -> Value {
     json!([
         {"name": "Programs", "ty": "SERVICE", "handlers": [
             {"name": "run"}, {"name": "undoable"}, {"name": "complete"}, {"name": "tick"}, {"name": "scatter"},
+            {"name": "narrate"},
         ]},
         {"name": "List", "ty": "VIRTUAL_OBJECT", "handlers": [
             {"name": "append", "ty": "EXCLUSIVE"}, {"name": "items", "ty": "SHARED"},

@@ -14,6 +14,8 @@ use crate::partitions::visits::ATTEMPTS_MAX;
 
 /// The message of a cancelled handler that has sent its compensation.
 pub(crate) const UNDONE: &str = "undone";
+/// The messages of `Programs/narrate`.
+pub(crate) const NARRATED: usize = 4;
 /// Distinguishes the side effect of a handler from its result, which has the same token otherwise.
 const SIDE_EFFECT: Token = 1 << 31;
 /// The same for its random numbers, which all attempts must share.
@@ -32,6 +34,7 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Programs/complete" => complete_awakeable(context, token),
         "Programs/tick" => tick(context, token).await,
         "Programs/scatter" => scatter(context, token),
+        "Programs/narrate" => narrate(context, token).await,
         "Vote/run" => count_vote(context, token).await,
         "Vote/cast" => cast_vote(context, token).await,
         "Receipt/run" | "Session/touch" => swap(context, token).await,
@@ -46,6 +49,29 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Flaky/run" | "Doomed/run" | "Patient/run" => Err(Stop::Retry),
         other => unreachable!("{other} is not registered"),
     }
+}
+
+/// The path of the stream that belongs to a token.
+pub(crate) fn stream_of(token: Token) -> String {
+    format!("Programs/{token}/story")
+}
+
+/// Owns a stream and appends the numbers up to [`NARRATED`], around a step. With an even token, it then waits for its kill.
+async fn narrate(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    let stream = |handler| Target {
+        key: Some(stream_of(token)),
+        ..target(abide_types::STREAMS_SERVICE, handler)
+    };
+    context.send(stream("own"), Bytes::new(), None)?;
+    context.call(stream("append"), "0".into()).await?;
+    context.run(token | SIDE_EFFECT, 1).await?;
+    for number in 1..NARRATED {
+        context.send(stream("append"), number.to_string().into(), None)?;
+    }
+    if token.is_multiple_of(2) {
+        run_step(context, &Step::Forever).await?;
+    }
+    Ok(encode(token))
 }
 
 /// Appends the token to a list and returns its position. Some calls hold the lock for a while.

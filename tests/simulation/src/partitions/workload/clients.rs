@@ -46,6 +46,7 @@ struct Inner {
     tools: Tools,
     random: Random,
     has_all_jobs: bool,
+    has_streams: bool,
     state: Mutex<State>,
 }
 
@@ -79,6 +80,7 @@ impl Clients {
             },
             random: Random::new(settings.seed, "jobs"),
             has_all_jobs: settings.has_all_jobs(),
+            has_streams: settings.old_version.is_none(),
             state: Mutex::new(State {
                 pace: Pace::Paused,
                 runtime: None,
@@ -107,7 +109,11 @@ impl Clients {
             };
             if begins && state.running.len() < JOBS_MAX {
                 let next_token = &|| ledger.next_token();
-                let job = Job::random(&Author { random, next_token }, self.0.has_all_jobs);
+                let job = match random.index(32) {
+                    0 if self.0.has_streams => Job::Stream,
+                    1 if self.0.has_streams => Job::Narrate,
+                    _ => Job::random(&Author { random, next_token }, self.0.has_all_jobs),
+                };
                 state.jobs.push(Arc::new(job));
                 let index = state.jobs.len() - 1;
                 self.begin(&mut state, index);

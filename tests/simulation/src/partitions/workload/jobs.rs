@@ -68,6 +68,10 @@ pub(super) enum Job {
     Edit([Token; 4]),
     /// Creates a schedule, and waits for its runs. They have the tokens after this one.
     Schedule(Token, Overlap),
+    /// Lets writers race on a stream while readers follow it.
+    Stream,
+    /// Follows the stream of a handler until that returns or is killed.
+    Narrate,
 }
 
 impl Job {
@@ -177,6 +181,8 @@ impl Job {
             Self::Touch(tokens, pause) => tools.touch(*tokens, *pause).await,
             Self::Edit(tokens) => tools.edit(*tokens).await,
             Self::Schedule(token, overlap) => tools.schedule(*token, *overlap).await,
+            Self::Stream => tools.race_on_stream().await,
+            Self::Narrate => tools.follow_handler().await,
         }
     }
 }

@@ -5,3 +5,4 @@ mod api;
 pub(super) mod appends;
 pub(super) mod clients;
 mod jobs;
+mod streams;

@@ -3,6 +3,7 @@
 //! Start at [`on_effects`]. Journal entries become a command; a failure leads to a delayed retry, a pause or the end of the
 //! invocation, as the retry policy of the handler says.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_invoker::api::{AttemptFailure, Demand, Effect, Effects, Retry};
@@ -12,9 +13,9 @@ use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
 use abide_service_protocol::Await;
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, journal_event};
-use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
+use abide_types::{DeploymentId, Feature, InvocationId, STREAMS_SERVICE, Timestamp};
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::counts;
 use super::failures::{shorten_failure, stored_failure};
@@ -27,6 +28,7 @@ use crate::leader::deadlines::Deadline;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::leader::rows::read_invocation;
+use crate::leader::streams;
 
 /// Retries in a row that may start without a delay. The minimum delay of further ones doubles from a millisecond up to
 /// [`DELAY_MIN`], so that no endpoint or policy causes a busy loop.
@@ -68,7 +70,7 @@ pub(crate) fn on_effects(
             Effect::Suspended { .. } => replayed = running.replayed,
             _ => {}
         }
-        match into_stored(effect) {
+        match into_stored(effect, &partition.context.schema) {
             Ok(effect) => proposed.push(effect),
             Err(NotStored::Failure(failed)) => failure = Some(failed),
             Err(NotStored::Read(read)) => reads.push(read),
@@ -350,7 +352,10 @@ enum NotStored {
 }
 
 /// The stored form of an effect, if it has one.
-fn into_stored(effect: Effect) -> Result<state::AttemptEffect, NotStored> {
+fn into_stored(
+    effect: Effect,
+    schema: &watch::Receiver<Arc<Schema>>,
+) -> Result<state::AttemptEffect, NotStored> {
     use attempt_effect::Kind;
     let mut stored = state::AttemptEffect::default();
     stored.kind = Some(match effect {
@@ -364,6 +369,8 @@ fn into_stored(effect: Effect) -> Result<state::AttemptEffect, NotStored> {
                 target: Some(state::Target::from(&callee.target)),
                 completion_retention_ms: millis(callee.retention.completion),
                 journal_retention_ms: millis(callee.retention.journal),
+                stream: (callee.target.service == STREAMS_SERVICE)
+                    .then(|| Box::new(streams::check_call(&schema.borrow(), &entry))),
             });
             Kind::Command(state::Entry {
                 ty: entry.ty.into(),

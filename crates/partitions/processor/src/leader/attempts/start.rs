@@ -118,7 +118,6 @@ fn start(
         attempts.back_off(&id, READ_DAMAGED_AFTER, abide_clock::now());
         return Ok(());
     };
-    let state_limits = state_limits(&partition.context.schema.borrow(), &target.service);
     let number = attempts.next_attempt();
     let now = abide_clock::now();
     let handler = attempts.scheduler.began(&id, deployment);
@@ -130,7 +129,7 @@ fn start(
     counts::attempt_started(partition.context, running, &row, &target, deployment);
     running.last_awakeable = row.last_awakeable;
     running.replayed = row.journal_length;
-    running.state_limits = state_limits;
+    running.state_limits = state_limits(&schema.borrow(), &target.service);
     running.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
     let (awakeable_owner, run) = awakeable_owner(&id, &row);
     let (journal, large_values) = entries::for_replay(partition.store, journal);
@@ -151,6 +150,7 @@ fn start(
         random_seed: row.random_seed,
         scope: row.flow.as_ref().map(|flow| flow.scope.clone()),
         limit_key: row.flow.and_then(|flow| flow.limit_key),
+        has_streams: Feature::Streams.is_in(partition.version),
         trace,
         unanswered,
     };

@@ -12,18 +12,19 @@ use abide_types::{HandlerKind, InvocationId, InvocationTarget};
 use super::queries::{self, Leadership};
 use super::results::Answer;
 use super::waiters::Waiters;
-use crate::leader::attempts::invoked::Attempts;
 use crate::leader::partition::Partition;
+use crate::leader::parts::Parts;
 use crate::leader::proposals::Callback;
+use crate::leader::streams::Readers;
 
 /// Runs the callback of an applied command. `reply` is what the state machine returned for it.
 pub(crate) fn on_applied(
     partition: &mut Partition<'_>,
-    attempts: &mut Attempts,
-    waiters: &mut Waiters,
+    parts: &mut Parts<'_>,
     reply: Reply,
     callback: Callback,
 ) -> Result<(), StoreError> {
+    let (attempts, waiters) = (&mut parts.attempts, &mut parts.waiters);
     match (callback, reply) {
         (callback, Reply::Repeat(command)) => partition.proposals.propose(*command, callback),
         (
@@ -61,12 +62,14 @@ pub(crate) fn on_applied(
                 }));
             }
         }
-        (Callback::Reply(responder), reply) => responder.answer(match reply {
-            Reply::OperateOutcome(outcome) => Response::OperateOutcome(outcome),
-            Reply::RestartOutcome(outcome) => Response::RestartOutcome(outcome),
-            Reply::ScheduleOutcome(outcome) => Response::ScheduleOutcome(outcome),
-            Reply::None | Reply::Invoked(_) | Reply::Repeat(_) => Response::Done,
-        }),
+        (Callback::Reply(responder), reply) => responder.answer(response_to(reply)),
+        (Callback::ChangeStream(id, permit, responder), reply) => {
+            parts.stream_writers.release(id, permit);
+            responder.answer(response_to(reply));
+        }
+        (Callback::ReadStream(request, responder), _) => {
+            Readers::answer(partition, &request, responder)
+        }
         (Callback::Read(request, responder), _) => {
             queries::answer(
                 partition,
@@ -89,6 +92,16 @@ pub(crate) fn on_applied(
         (Callback::None, _) => {}
     }
     Ok(())
+}
+
+fn response_to(reply: Reply) -> Response {
+    match reply {
+        Reply::OperateOutcome(outcome) => Response::OperateOutcome(outcome),
+        Reply::RestartOutcome(outcome) => Response::RestartOutcome(outcome),
+        Reply::ScheduleOutcome(outcome) => Response::ScheduleOutcome(outcome),
+        Reply::Stream(reply) => Response::StreamReply(reply),
+        Reply::None | Reply::Invoked(_) | Reply::Repeat(_) => Response::Done,
+    }
 }
 
 /// Answers a client that waits for the result of an invocation, now or when the invocation ends.

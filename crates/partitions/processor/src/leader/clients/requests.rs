@@ -41,6 +41,10 @@ pub(crate) fn on_request(
             return on_invoke(partition, scheduler, invoke, mode, responder);
         }
         Request::Ingest(invokes) => ingest(&mut partition.proposals, invokes, responder),
+        Request::Propose(Kind::ChangeStream(change)) => {
+            parts.stream_writers.propose(partition, change, responder)
+        }
+        Request::ReadStream(request) => parts.stream_readers.read(partition, request, responder),
         Request::Propose(mut command) => match prepare(partition, &parts.attempts, &mut command) {
             true => (partition.proposals).propose(command, Callback::Reply(responder)),
             false => responder.answer(Response::Stopped("invalid command".to_owned())),

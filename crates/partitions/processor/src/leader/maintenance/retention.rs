@@ -62,7 +62,12 @@ impl<'a> Retention<'a> {
             let purge = search(&mut self.unindexed, partition.store, time, now)?;
             self.next_step = self.unindexed.next_step();
             purge
-        } else if upkeep.has_other_work || upkeep.expires_at.is_some_and(|at| at <= time) {
+        } else if upkeep.has_other_work
+            || [upkeep.expires_at, upkeep.streams_due]
+                .into_iter()
+                .flatten()
+                .any(|at| at <= time)
+        {
             // Most invocations have two rows.
             let rows_max =
                 (2 * options.cleanup_rows_max as u32).min(options.cleanup_deleted_rows_max);

@@ -110,6 +110,7 @@ pub fn call(
             target: Some(state::Target::from(&target(service, key, handler))),
             completion_retention_ms: 1000,
             journal_retention_ms: 1000,
+            stream: None,
         }),
         ..command(MessageType::Call, &message)
     }
@@ -150,6 +151,7 @@ pub fn send(
             target: Some(state::Target::from(&target(service, key, handler))),
             completion_retention_ms: 1000,
             journal_retention_ms: 1000,
+            stream: None,
         }),
         ..command(MessageType::OneWayCall, &message)
     }

@@ -37,6 +37,7 @@ const COMMANDS: &[(Propose, u32, usize)] = &[
     (defer, 6, 8),
     (move_to, 6, 3),
     (mutate_entry, 7, 4),
+    (change_stream, 8, 4),
 ];
 
 pub fn random(leader: &Proposer) -> Option<Kind> {
@@ -424,6 +425,33 @@ fn change_instances(leader: &Proposer) -> Option<Kind> {
         }),
         remove: Vec::from_iter(removed),
     })))
+}
+
+fn change_stream(leader: &Proposer) -> Option<Kind> {
+    use state::StreamOperation::{Append, Create, Delete, Renew};
+    let name = format!("Svc/{}/{}", leader.name(), leader.name());
+    let path = state::StreamPath::parse(None, &name).unwrap();
+    let operation = leader.one_of([Create, Create, Append, Append, Renew, Delete]);
+    leader.owns(&path.id()).then(|| {
+        Kind::ChangeStream(Box::new(state::ChangeStream {
+            id: Bytes::from(path.id()),
+            operation: operation as i32,
+            path: (operation == Create).then_some(path),
+            content_type: "text/plain".to_owned(),
+            // The largest has a row of its own.
+            data: vec![b'x'; leader.one_of([1, 100, 100_000])].into(),
+            closes: leader.one_in(8),
+            limits: Some(state::StreamLimits {
+                retention_ms: leader.retention(),
+                size_max: 0,
+            }),
+            request: Some(state::StreamRequest {
+                id: leader.request_id(),
+                deadline: leader.later(),
+            }),
+            ..Default::default()
+        }))
+    })
 }
 
 fn expire_state(leader: &Proposer) -> Option<Kind> {

@@ -1,0 +1,111 @@
+//! Converts between bodies and the data of appends.
+//!
+//! A stream of JSON keeps its messages apart. An append stores them as an array without its brackets, so that a read only has to
+//! join appends with commas.
+
+use abide_partition_client::streams::{
+    ChangeStream, JSON, StreamOperation, StreamPage, is_same_type,
+};
+use bytes::Bytes;
+use serde::de::IgnoredAny;
+
+use crate::error::StreamError;
+
+/// Adds the body of a request to its command.
+pub(crate) fn add_body(change: &mut ChangeStream, body: &Bytes) -> Result<(), StreamError> {
+    let invalid = |reason: &str| Err(StreamError::Invalid(format!("cannot append: {reason}")));
+    let is_append = change.operation() == StreamOperation::Append;
+    if body.is_empty() || change.operation() == StreamOperation::Delete {
+        return if is_append && !change.closes {
+            invalid("the body is empty")
+        } else {
+            Ok(())
+        };
+    }
+    if change.content_type.is_empty() {
+        return invalid("the header Content-Type is missing");
+    }
+    if !is_same_type(&change.content_type, JSON) {
+        (change.data, change.messages) = (body.clone(), 1);
+        return Ok(());
+    }
+    let Ok(text) = std::str::from_utf8(body.trim_ascii()) else {
+        return invalid("the body is not UTF-8");
+    };
+    let parsed = match text.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        Some(messages) => {
+            serde_json::from_str(text).map(|it: Vec<IgnoredAny>| (messages.trim_ascii(), it.len()))
+        }
+        None => serde_json::from_str(text).map(|_: IgnoredAny| (text, 1)),
+    };
+    match parsed {
+        Ok((_, 0)) if is_append => invalid("the array has no messages"),
+        Ok((messages, count)) => {
+            (change.data, change.messages) = (body.slice_ref(messages.as_bytes()), count as u32);
+            Ok(())
+        }
+        Err(error) => invalid(&format!("the body is not JSON: {error}")),
+    }
+}
+
+/// The body of a page.
+pub(crate) fn body_of(page: &StreamPage) -> Bytes {
+    let chunks = Vec::from_iter(page.chunks.iter().map(|it| &it.data[..]));
+    match is_same_type(&page.content_type, JSON) {
+        true => [b"[", &chunks.join(&b',')[..], b"]"].concat().into(),
+        false => chunks.concat().into(),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use abide_partition_client::streams::StreamChunk;
+    use proptest::prelude::*;
+    use serde_json::Value;
+
+    use super::*;
+
+    fn append(body: &str) -> Result<ChangeStream, StreamError> {
+        let mut change = ChangeStream {
+            content_type: JSON.to_owned(),
+            ..ChangeStream::default()
+        };
+        add_body(&mut change, &Bytes::copy_from_slice(body.as_bytes())).map(|()| change)
+    }
+
+    #[test]
+    fn a_body_cannot_break_the_array_of_a_later_read() {
+        for body in [
+            "1,2",
+            "[1],[2]",
+            "[1,]",
+            "]",
+            "[",
+            " ",
+            "[ ]",
+            "\u{feff}1",
+            "{\"a\":",
+        ] {
+            assert!(append(body).is_err(), "{body}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_page_has_the_messages_of_all_accepted_bodies(bodies in prop::collection::vec(r#"[\[\]1", \n]{1,6}"#, 0..40)) {
+            let (mut page, mut expected) = (StreamPage { content_type: JSON.to_owned(), ..StreamPage::default() }, Vec::new());
+            for body in bodies {
+                let Ok(change) = append(&body) else { continue };
+                let messages = match serde_json::from_str(&body).unwrap() {
+                    Value::Array(messages) => messages,
+                    message => vec![message],
+                };
+                prop_assert_eq!(change.messages as usize, messages.len());
+                expected.extend(messages);
+                page.chunks.push(StreamChunk { data: change.data, ..StreamChunk::default() });
+            }
+            prop_assert_eq!(serde_json::from_slice::<Vec<Value>>(&body_of(&page)).unwrap(), expected);
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The latest appends of the streams that the readers of this node follow.
+//!
+//! A thousand readers must not send a thousand requests for each append. One task for each stream therefore waits at its leader,
+//! and keeps what it gets for a while. Start at [`Tails::follow`].
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_clock::Instant;
+use abide_clock::random::HashMap;
+use abide_state_machine::streams::{PAGE_BYTES, fits_page};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::{ReadStream, Start, StreamChunk, StreamId, StreamOffset, StreamPage, StreamStatus};
+use crate::PartitionClient;
+
+/// A tail outlives its last reader by this time, so that a client finds it again with its next long poll.
+const LINGER: Duration = Duration::from_secs(2);
+/// The data and the number of the appends in a tail. A reader that is further behind asks the leader.
+const BYTES_MAX: usize = 2 * PAGE_BYTES;
+const CHUNKS_MAX: usize = 256;
+
+/// The tails of one node. Cheap to clone.
+#[derive(Clone)]
+pub struct Tails {
+    pub(super) partitions: PartitionClient,
+    tails: Arc<Mutex<HashMap<StreamId, watch::Sender<Tail>>>>,
+}
+
+/// The end of one stream, as this node knows it.
+pub(super) struct Tail {
+    /// The last answer of the leader, without its chunks.
+    last: StreamPage,
+    /// Without gaps, up to `end`.
+    chunks: VecDeque<StreamChunk>,
+    bytes: usize,
+    end: StreamOffset,
+    pub(super) answered_at: Instant,
+    /// Set when nothing follows the stream any longer, for example because it is gone. The leader knows why.
+    is_abandoned: bool,
+}
+
+/// What a tail has for a reader.
+pub(super) enum Found {
+    /// The page that begins at the reader's offset. It can be idle.
+    Page(StreamPage),
+    /// The tail has not reached the offset yet.
+    Behind,
+    Nothing,
+}
+
+impl Tails {
+    /// Creates the tails of a node that follows nothing yet.
+    pub fn new(partitions: PartitionClient) -> Self {
+        let tails = Arc::default();
+        Self { partitions, tails }
+    }
+
+    /// The tail of a stream that is being followed.
+    pub(super) fn find(&self, id: &StreamId) -> Option<watch::Receiver<Tail>> {
+        self.tails.lock().get(id).map(watch::Sender::subscribe)
+    }
+
+    /// The tail of a stream, which begins after `page` unless it exists.
+    pub(super) fn follow(&self, id: StreamId, page: &StreamPage) -> watch::Receiver<Tail> {
+        let mut tails = self.tails.lock();
+        let end = page.end();
+        if let Some(tail) = tails
+            .get(&id)
+            .filter(|it| it.borrow().end.incarnation == end.incarnation)
+        {
+            return tail.subscribe();
+        }
+        let (tail, receiver) = watch::channel(Tail {
+            last: StreamPage {
+                content_type: page.content_type.clone(),
+                is_up_to_date: true,
+                ..StreamPage::default()
+            },
+            chunks: VecDeque::new(),
+            bytes: 0,
+            end,
+            answered_at: abide_clock::now(),
+            is_abandoned: false,
+        });
+        tails.insert(id, tail.clone());
+        tokio::spawn(self.clone().run(id, tail));
+        receiver
+    }
+
+    async fn run(self, id: StreamId, tail: watch::Sender<Tail>) {
+        let unused = async {
+            while 0 < tail.receiver_count() {
+                tail.closed().await;
+                abide_clock::sleep(LINGER).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.receive(id, &tail) => {}
+            () = unused => {}
+        }
+        let mut tails = self.tails.lock();
+        if tails.get(&id).is_some_and(|it| it.same_channel(&tail)) {
+            tails.remove(&id);
+        }
+        drop(tails);
+        tail.send_modify(|it| it.is_abandoned = true);
+    }
+
+    /// Adds the appends of a stream to its tail, until the stream is closed or cannot be read.
+    async fn receive(&self, id: StreamId, tail: &watch::Sender<Tail>) {
+        while !tail.borrow().last.is_closed {
+            let read = ReadStream {
+                from: Some(Start::Offset(tail.borrow().end)),
+                waits: true,
+                ..ReadStream::default()
+            };
+            match self.partitions.read_stream(id, read).await {
+                Ok(page) if page.status() == StreamStatus::Done => {
+                    tail.send_modify(|it| it.add(page))
+                }
+                _ => return,
+            }
+        }
+        // Readers that use long polls are about to ask for the close.
+        abide_clock::sleep(LINGER).await;
+    }
+}
+
+impl Tail {
+    fn add(&mut self, mut page: StreamPage) {
+        (self.end, self.answered_at) = (page.end(), abide_clock::now());
+        for chunk in std::mem::take(&mut page.chunks) {
+            self.bytes += chunk.data.len();
+            self.chunks.push_back(chunk);
+        }
+        self.last = page;
+        while (BYTES_MAX < self.bytes || CHUNKS_MAX < self.chunks.len())
+            && let Some(oldest) = self.chunks.pop_front()
+        {
+            self.bytes -= oldest.data.len();
+        }
+    }
+
+    pub(super) fn after(&self, offset: StreamOffset) -> Found {
+        let is_earlier =
+            |chunk: &StreamChunk| chunk.start.unwrap_or_default().messages < offset.messages;
+        let later = self.chunks.range(self.chunks.partition_point(is_earlier)..);
+        let start = later
+            .clone()
+            .next()
+            .and_then(|it| it.start)
+            .unwrap_or(self.end);
+        if self.is_abandoned || start != offset {
+            let is_behind =
+                self.end.incarnation == offset.incarnation && self.end.messages < offset.messages;
+            return if is_behind && !self.is_abandoned {
+                Found::Behind
+            } else {
+                Found::Nothing
+            };
+        }
+        let (count, mut bytes) = (later.len(), 0);
+        let chunks = Vec::from_iter(later.take_while(|it| fits_page(&mut bytes, it)).cloned());
+        let has_all = chunks.len() == count;
+        Found::Page(StreamPage {
+            start: Some(offset),
+            chunks,
+            is_up_to_date: has_all && self.last.is_up_to_date,
+            is_closed: has_all && self.last.is_closed,
+            ..self.last.clone()
+        })
+    }
+}

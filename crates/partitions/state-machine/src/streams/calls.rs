@@ -1,0 +1,110 @@
+//! Lets handlers write to streams between their steps. Start at [`Transaction::call_stream`].
+//!
+//! A call of the built-in object is an entry of the caller's journal, so it happens once. It creates no invocation, and becomes a
+//! message to the stream's partition instead. The end of an owner follows its appends through the same outbox.
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use abide_types::InvocationId;
+
+use super::{JSON, StreamId};
+use crate::action::Action;
+use crate::apply::Transaction;
+use crate::proto::{
+    ChangeStream, Invocation, Outcome, Sink, SinkKind, StreamCall, StreamHandler, StreamOwner,
+    StreamPath, message, outcome,
+};
+use crate::store::StoreError;
+
+impl Transaction<'_> {
+    /// Sends a handler's call to its stream. `sink` receives the reply.
+    pub(crate) fn call_stream(
+        &mut self,
+        (caller_id, caller): (&InvocationId, &mut Invocation),
+        call: StreamCall,
+        parameter: Bytes,
+        sink: Option<Sink>,
+    ) -> Result<(), StoreError> {
+        if let Some(rejection) = &call.rejection {
+            return self.reject_call(sink, rejection.code, &rejection.message);
+        }
+        let handler = call.handler();
+        let path = StreamPath {
+            scope: caller.flow.as_ref().map(|flow| flow.scope.clone()),
+            ..call.path.unwrap_or_default()
+        };
+        let id = path.id();
+        let mut change = ChangeStream {
+            id: Bytes::from(id),
+            path: Some(path),
+            content_type: JSON.to_owned(),
+            limits: call.limits,
+            sink,
+            ..ChangeStream::default()
+        };
+        match handler {
+            StreamHandler::AppendMessage => (change.data, change.messages) = (parameter, 1),
+            StreamHandler::Close => change.closes = true,
+            StreamHandler::Own => {
+                let token = xxh3_64_with_seed(&caller_id.to_bytes(), caller.incarnation);
+                let invocation = Bytes::from(caller_id);
+                change.owner = Some(StreamOwner { invocation, token });
+                let end = Sink {
+                    invocation: change.id.clone(),
+                    completion_id: 0,
+                    kind: SinkKind::Stream as i32,
+                    incarnation: token,
+                };
+                self.add_sink(caller_id, caller, end);
+            }
+        }
+        self.send(&id, message::Kind::ChangeStream(Box::new(change)));
+        Ok(())
+    }
+
+    /// Applies a handler's call in the stream's partition. The result of an awaited one is the end of the stream, as JSON.
+    pub(crate) fn on_stream_message(&mut self, mut change: ChangeStream) -> Result<(), StoreError> {
+        let sink = change.sink.take();
+        let reply = self.change_stream(change)?;
+        match (reply.status().error(), sink) {
+            (Some((code, message)), sink) => self.reject_call(sink, code.into(), message),
+            (None, Some(sink)) => {
+                let end = format!("\"{}\"", reply.end.unwrap_or_default());
+                let outcome = Some(outcome::Outcome::Success(end.into()));
+                self.respond(sink, Some(Outcome { outcome }.into()))
+            }
+            (None, None) => Ok(()),
+        }
+    }
+
+    fn reject_call(
+        &mut self,
+        sink: Option<Sink>,
+        code: u32,
+        message: &str,
+    ) -> Result<(), StoreError> {
+        match sink {
+            Some(sink) => self.respond(sink, Some(Outcome::failed(code, message).into())),
+            None => {
+                self.actions.push(Action::StreamSendRejected { code });
+                Ok(())
+            }
+        }
+    }
+
+    /// An invocation has ended that has called `own`. Another one can have taken the stream over since.
+    pub(crate) fn close_for_owner(&mut self, id: &StreamId, token: u64) -> Result<(), StoreError> {
+        if let Some(mut stream) = self.load_stream(id)?
+            && !stream.is_closed
+            && stream
+                .owner
+                .as_ref()
+                .is_some_and(|owner| owner.token == token)
+        {
+            stream.is_closed = true;
+            self.save_changed_stream(id, &mut stream);
+        }
+        Ok(())
+    }
+}

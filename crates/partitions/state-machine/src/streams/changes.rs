@@ -1,0 +1,246 @@
+//! Creates, extends, closes and deletes streams. Start at [`Transaction::change_stream`].
+//!
+//! An ingress repeats a command after a failover, and the first try may have been committed. The sequence numbers of a producer
+//! expose such a retry. Other commands carry the id of their request, and its reply is stored until the ingress has given up.
+
+use abide_types::Feature;
+use bytes::Bytes;
+use prost::Message as _;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::pages::PAGE_BYTES;
+use super::rows::{self, Incarnation};
+use super::{StreamId, is_same_type};
+use crate::action::Action;
+use crate::apply::Transaction;
+use crate::proto::{
+    ChangeStream, Stream, StreamChunk, StreamOffset, StreamOperation, StreamProducer, StreamReply,
+    StreamStatus,
+};
+use crate::store::{StoreError, decode_row};
+
+/// The most producers of one stream. Each has a row until the stream is deleted.
+pub(super) const PRODUCERS_MAX: u32 = 10_000;
+
+impl Transaction<'_> {
+    /// Applies a command, unless it is the retry of one that was applied.
+    pub(crate) fn change_stream(
+        &mut self,
+        change: ChangeStream,
+    ) -> Result<StreamReply, StoreError> {
+        let Some(id) = StreamId::from_bytes(&change.id).filter(|_| self.has(Feature::Streams))
+        else {
+            return Ok(reply(StreamStatus::Unsupported, None));
+        };
+        let Some(request) = &change.request else {
+            return self.change_once(&id, &change);
+        };
+        let key = rows::request_key(request);
+        if let Some(row) = self.store.get(&key)? {
+            return decode_row("decode the reply of a stream", &id, row);
+        }
+        // The reply of an earlier try can be deleted by now.
+        if request.deadline <= self.at.0 {
+            return Ok(reply(StreamStatus::Late, None));
+        }
+        let reply = self.change_once(&id, &change)?;
+        self.heads.stream_requests.note(&key);
+        self.store.create(key, reply.encode_to_vec().into());
+        self.earn_upkeep();
+        Ok(reply)
+    }
+
+    fn change_once(
+        &mut self,
+        id: &StreamId,
+        change: &ChangeStream,
+    ) -> Result<StreamReply, StoreError> {
+        let Some(mut stream) = self.load_stream(id)? else {
+            return match change.path {
+                Some(_) => self.create_stream(id, change),
+                None => Ok(reply(StreamStatus::UnknownStream, None)),
+            };
+        };
+        let status = match change.operation() {
+            StreamOperation::Append => return self.append_to_stream(id, stream, change),
+            StreamOperation::Create
+                if is_same_type(&stream.content_type, &change.content_type)
+                    && (stream.expiry, stream.is_closed) == (change.expiry, change.closes) =>
+            {
+                self.renew_stream(id, &mut stream);
+                StreamStatus::Repeated
+            }
+            StreamOperation::Create => StreamStatus::OtherSettings,
+            StreamOperation::Delete => {
+                self.retire_stream(id, &stream);
+                StreamStatus::Done
+            }
+            StreamOperation::Renew => {
+                self.renew_stream(id, &mut stream);
+                StreamStatus::Done
+            }
+        };
+        Ok(reply(status, Some(&stream)))
+    }
+
+    fn create_stream(
+        &mut self,
+        id: &StreamId,
+        change: &ChangeStream,
+    ) -> Result<StreamReply, StoreError> {
+        let (id, number) = (*id, self.incarnation());
+        let mut incarnation = Incarnation { id, number };
+        // One record can delete a stream and create it again.
+        while self.store.get(&incarnation.expiry(0))?.is_some() {
+            incarnation.number += 1;
+        }
+        let end = StreamOffset {
+            incarnation: incarnation.number,
+            messages: 0,
+            // The time distinguishes clusters, whose incarnations can be equal.
+            hash: xxh3_64_with_seed(&change.id, self.at.0 ^ u64::from(self.unique().1) << 48),
+        };
+        let stream = Stream {
+            path: change.path.clone(),
+            content_type: change.content_type.clone(),
+            end: Some(end),
+            created_at: self.at.0,
+            expiry: change.expiry,
+            ..Stream::default()
+        };
+        self.append_to_stream(&id, stream, change)
+    }
+
+    /// Stores nothing unless the whole command is accepted, not even a new `stream`.
+    fn append_to_stream(
+        &mut self,
+        id: &StreamId,
+        mut stream: Stream,
+        change: &ChangeStream,
+    ) -> Result<StreamReply, StoreError> {
+        let incarnation = Incarnation::of(id, &stream);
+        let key = (change.producer.as_ref()).map(|it| incarnation.producer(&it.id));
+        let row = key
+            .as_ref()
+            .map(|key| self.store.get(key))
+            .transpose()?
+            .flatten();
+        let mut last = row
+            .map(|row| decode_row("decode a producer", id, row))
+            .transpose()?;
+        let status = judge(&stream, change, last.as_ref());
+        if status == StreamStatus::Done {
+            if let Some((key, producer)) = key.zip(change.producer.as_ref()) {
+                let accepted = StreamProducer {
+                    id: String::new(),
+                    ..*producer
+                };
+                self.store.put(key, accepted.encode_to_vec().into());
+                if last.replace(accepted).is_none() {
+                    stream.producers += 1;
+                    self.earn_upkeep();
+                }
+            }
+            if !change.data.is_empty() {
+                self.add_chunk(incarnation, &mut stream, change);
+            }
+            stream.seq = change.seq.clone().or(stream.seq);
+            stream.owner = change.owner.clone().or(stream.owner);
+            (stream.is_closed, stream.limits) = (change.closes, change.limits);
+            self.save_changed_stream(id, &mut stream);
+        }
+        Ok(StreamReply {
+            producer: last,
+            ..reply(status, Some(&stream).filter(|it| 0 < it.due))
+        })
+    }
+
+    fn add_chunk(&mut self, incarnation: Incarnation, stream: &mut Stream, change: &ChangeStream) {
+        let start = stream.end.unwrap_or_default();
+        let end = StreamOffset {
+            messages: start.messages + u64::from(change.messages.max(1)),
+            hash: xxh3_64_with_seed(&change.data, start.hash),
+            ..start
+        };
+        let key = incarnation.chunk(end.messages);
+        let mut chunk = StreamChunk {
+            start: Some(start),
+            end: Some(end),
+            size: change.data.len() as u32,
+            data: change.data.clone(),
+        };
+        if PAGE_BYTES < chunk.data.len() {
+            // Neither the leader nor a deletion reads this row.
+            let data = Bytes::copy_from_slice(&std::mem::take(&mut chunk.data));
+            self.store.create(rows::data_of(&key), data);
+        }
+        self.store.create(key, chunk.encode_to_vec().into());
+        self.earn_stream_upkeep(chunk.data.len());
+        stream.end = Some(end);
+        stream.size += u64::from(chunk.size);
+    }
+
+    /// Stores a stream whose readers have to learn something.
+    pub(super) fn save_changed_stream(&mut self, id: &StreamId, stream: &mut Stream) {
+        stream.modified_at = self.at.0;
+        self.save_used_stream(id, stream);
+        self.actions.push(Action::StreamChanged { id: *id });
+    }
+}
+
+/// Whether to accept an append. `last` is the last accepted one of its producer.
+///
+/// A repeated append is recognized first, also after a close. Its writer must not hear that it has failed.
+fn judge(stream: &Stream, change: &ChangeStream, last: Option<&StreamProducer>) -> StreamStatus {
+    let of_producer = (change.producer.as_ref())
+        .map_or(StreamStatus::Done, |it| judge_producer(it, last, stream));
+    let only_closes = change.closes && change.data.is_empty();
+    let size_max = change.limits.unwrap_or_default().size_max;
+    match of_producer {
+        StreamStatus::Repeated => StreamStatus::Repeated,
+        _ if stream.is_closed && only_closes => StreamStatus::Repeated,
+        _ if stream.is_closed => StreamStatus::Closed,
+        _ if !change.data.is_empty()
+            && !is_same_type(&stream.content_type, &change.content_type) =>
+        {
+            StreamStatus::OtherContentType
+        }
+        StreamStatus::Done if change.seq.is_some() && change.seq <= stream.seq => {
+            StreamStatus::OldSeq
+        }
+        StreamStatus::Done
+            if !change.data.is_empty()
+                && (1..stream.size + change.data.len() as u64).contains(&size_max) =>
+        {
+            StreamStatus::Full
+        }
+        status => status,
+    }
+}
+
+fn judge_producer(
+    next: &StreamProducer,
+    last: Option<&StreamProducer>,
+    stream: &Stream,
+) -> StreamStatus {
+    match last {
+        None if 0 < next.seq => StreamStatus::ProducerGap,
+        None if PRODUCERS_MAX <= stream.producers => StreamStatus::TooManyProducers,
+        Some(last) if next.epoch < last.epoch => StreamStatus::OldEpoch,
+        Some(last) if last.epoch < next.epoch && 0 < next.seq => StreamStatus::EpochNotStarted,
+        Some(last) if last.epoch == next.epoch && next.seq <= last.seq => StreamStatus::Repeated,
+        Some(last) if last.epoch == next.epoch && last.seq < next.seq - 1 => {
+            StreamStatus::ProducerGap
+        }
+        _ => StreamStatus::Done,
+    }
+}
+
+fn reply(status: StreamStatus, stream: Option<&Stream>) -> StreamReply {
+    StreamReply {
+        status: status as i32,
+        end: stream.and_then(|it| it.end),
+        is_closed: stream.is_some_and(|it| it.is_closed),
+        producer: None,
+    }
+}

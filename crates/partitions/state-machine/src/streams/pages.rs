@@ -1,0 +1,130 @@
+//! Reads the appends of a stream, a page at a time. Start at [`read`].
+
+use std::ops::ControlFlow;
+
+use abide_types::Timestamp;
+
+use super::StreamId;
+use super::rows::{self, Incarnation};
+use crate::proto::{
+    ReadStream, Stream, StreamChunk, StreamOffset, StreamPage, StreamStatus, read_stream::From,
+};
+use crate::store::{Store, StoreError, decode_row};
+
+/// The size of a page. A larger append is alone on its page, without its data; see [`super::data_key`].
+pub const PAGE_BYTES: usize = 64 << 10;
+/// What a chunk costs besides its data.
+const CHUNK_BYTES: usize = 64;
+
+/// The result of a read.
+#[derive(Debug)]
+pub struct Read {
+    /// The answer to the request.
+    pub page: StreamPage,
+    /// The row of the stream, if it exists.
+    pub stream: Option<Stream>,
+}
+
+/// Whether a chunk fits on a page that has `bytes` already, to which this adds it. The first one always does.
+pub fn fits_page(bytes: &mut usize, chunk: &StreamChunk) -> bool {
+    let is_first = *bytes == 0;
+    *bytes += CHUNK_BYTES + chunk.size as usize;
+    is_first || *bytes <= PAGE_BYTES
+}
+
+/// Reads a page. Streams that expire until `time` do not exist.
+///
+/// # Errors
+/// A row cannot be read.
+pub fn read(
+    store: &dyn Store,
+    id: &StreamId,
+    request: &ReadStream,
+    time: Timestamp,
+) -> Result<Read, StoreError> {
+    let stream = rows::load(store, id)?.filter(|it| time.0 < it.expires_at);
+    let page = match &stream {
+        Some(stream) => page_of(store, id, stream, request.from)?,
+        None => failed(StreamStatus::UnknownStream),
+    };
+    Ok(Read { page, stream })
+}
+
+fn page_of(
+    store: &dyn Store,
+    id: &StreamId,
+    stream: &Stream,
+    from: Option<From>,
+) -> Result<StreamPage, StoreError> {
+    let end = stream.end.unwrap_or_default();
+    let message = match from {
+        None => 0,
+        Some(From::Offset(offset)) => offset.messages,
+        Some(From::Message(message)) => message,
+        Some(From::Now(_)) => end.messages,
+    };
+    let chunks = match message < end.messages {
+        true => chunks_from(store, Incarnation::of(id, stream), message)?,
+        false => Vec::new(),
+    };
+    let start = chunks.first().and_then(|it| it.start).unwrap_or(end);
+    if matches!(from, Some(From::Offset(offset)) if offset != start) {
+        return Ok(failed(StreamStatus::UnknownOffset));
+    }
+    let is_up_to_date = chunks.last().is_none_or(|it| it.end == Some(end));
+    Ok(StreamPage {
+        status: StreamStatus::Done as i32,
+        content_type: stream.content_type.clone(),
+        expiry: stream.expiry,
+        start: Some(start),
+        chunks,
+        is_up_to_date,
+        is_closed: is_up_to_date && stream.is_closed,
+    })
+}
+
+/// A page of chunks. The first one contains the message with this index.
+fn chunks_from(
+    store: &dyn Store,
+    incarnation: Incarnation,
+    message: u64,
+) -> Result<Vec<StreamChunk>, StoreError> {
+    let (mut chunks, mut bytes) = (Vec::new(), 0);
+    store.scan(
+        &incarnation.chunk(message + 1),
+        &incarnation.producer(""),
+        &mut |_, row| {
+            let chunk = decode_row("decode an append", &incarnation.id, row.clone());
+            if chunk.as_ref().is_ok_and(|it| !fits_page(&mut bytes, it)) {
+                return ControlFlow::Break(());
+            }
+            let is_damaged = chunk.is_err();
+            chunks.push(chunk);
+            if is_damaged {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        },
+    )?;
+    chunks.into_iter().collect()
+}
+
+fn failed(status: StreamStatus) -> StreamPage {
+    StreamPage {
+        status: status as i32,
+        ..StreamPage::default()
+    }
+}
+
+impl StreamPage {
+    /// The offset at which the next page begins.
+    pub fn end(&self) -> StreamOffset {
+        (self.chunks.last().map_or(self.start, |it| it.end)).unwrap_or_default()
+    }
+
+    /// Whether a reader at its start learns nothing from it, and can wait for more.
+    pub fn is_idle(&self) -> bool {
+        self.status() == StreamStatus::Done && self.chunks.is_empty() && !self.is_closed
+    }
+}
