@@ -9,6 +9,7 @@ mod run;
 mod schedules;
 mod services;
 mod state;
+mod streams;
 mod test;
 
 use std::path::PathBuf;
@@ -26,6 +27,7 @@ pub(crate) use self::run::Run;
 pub(crate) use self::schedules::{Apply, Schedules, SchedulesCommand, SetSchedule};
 pub(crate) use self::services::{Register, Services, ServicesCommand};
 pub(crate) use self::state::State;
+pub(crate) use self::streams::{Follow, Streams, StreamsCommand};
 pub(crate) use self::test::Test;
 
 /// Develop and operate services on Abide.
@@ -141,6 +143,9 @@ pub(crate) enum Command {
     /// Show and change the state of objects and workflows
     #[command(subcommand, after_help = examples::STATE)]
     State(State),
+    /// Enable, list and follow streams
+    #[command(after_help = examples::STREAMS)]
+    Streams(Streams),
     /// Query invocations, journals, state, services and the cluster with SQL
     #[command(after_help = examples::SQL)]
     Sql {

@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::server::Server;
 use crate::{
     call, deployments, incidents, init, invocations, limits, schedules, services, sql, state,
+    streams,
 };
 
 /// Runs a command that ends by itself. Returns the text for stdout.
@@ -24,6 +25,7 @@ pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure
         Command::Schedules(options) => schedules::run(server, options, cli).await,
         Command::Limits(options) => limits::run(server, options, cli).await,
         Command::State(command) => state::run(server, command, cli).await,
+        Command::Streams(options) => streams::run(server, options, cli.json).await,
         Command::Sql { query } => sql::run(server, query, cli.json).await,
     }
 }

@@ -27,6 +27,7 @@ mod server;
 mod services;
 mod sql;
 mod state;
+mod streams;
 mod test;
 
 use std::process::ExitCode;

@@ -4,6 +4,7 @@ select id, scheduled_start_at from sys_invocation where id in ('inv_1fRrKOs7UFeY
 select cast(partition_key as varchar) as key from sys_invocation_status where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
 select id, created_at from sys_invocation_status where partition_key = 11400714819323198485 and restarted_from = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
 select target_service_name as service, status, count(*) as count from sys_invocation group by target_service_name, status
+select path, scope, messages, size, closed, modified_at from sys_stream where service_name = 'Counter' order by modified_at desc limit 200
 select id, target, status, created_at, modified_at, retry_count, next_retry_at, scheduled_start_at, last_failure, completion_result, completion_failure from sys_invocation limit 200
 select id, target, status, created_at, modified_at, retry_count, next_retry_at, scheduled_start_at, last_failure, completion_result, completion_failure from sys_invocation where status in ('backing-off', 'paused') and target_service_name = 'Counter' limit 50
 select id, target, status, created_at, modified_at, retry_count, next_retry_at, scheduled_start_at, last_failure, completion_result, completion_failure from sys_invocation where created_at >= cast('1970-01-01T00:00:00.001Z' as timestamp) limit 50

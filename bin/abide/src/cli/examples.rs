@@ -98,6 +98,12 @@ Examples:
   abide state set Counter visits count 5
   abide state clear Counter visits";
 
+pub(super) const STREAMS: &str = "\
+Examples:
+  abide streams enable Chat --retention 7d
+  abide streams list Chat
+  abide streams follow Chat/ada/answer";
+
 pub(super) const SQL: &str = "\
 Examples:
   abide sql 'select target, status, last_failure from sys_invocation limit 10'

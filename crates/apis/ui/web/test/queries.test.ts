@@ -15,6 +15,7 @@ import { loadLimits } from "../src/data/limits";
 import { loadLog } from "../src/data/placement";
 import { loadTables } from "../src/data/sql";
 import { getStarts } from "../src/data/starts";
+import { listStreams } from "../src/data/streams";
 import { examples } from "../src/pages/sql/examples";
 
 const file = `${process.cwd()}/../queries.sql`;
@@ -61,6 +62,7 @@ test("the queries of the UI are recorded", async () => {
     await getStarts([id]);
     await getRestarts(id, signal);
     await countInvocations();
+    await listStreams("Counter");
     await searchInvocations({}, 200, 3);
     await searchInvocations({ statuses: ["backing-off", "paused"], service: "Counter" }, 50, 3);
     await searchInvocations({ since: 1 }, 50, 3);

@@ -98,7 +98,8 @@ function Guarded({ children }: { children: preact.ComponentChildren }) {
 function Sidebar({ onHelp }: { onHelp: () => void }) {
     const t = messages.value.frame;
     const current = findPage(segments.value)?.page.name;
-    const highlighted = current === "state" ? "services" : current === "instances" ? "deployments" : current;
+    const highlighted =
+        current === "state" || current === "streams" ? "services" : current === "instances" ? "deployments" : current;
     return (
         <nav class="sidebar" aria-label={t.navigation}>
             <Link class="brand" to={["overview"]} aria-label="Abide">

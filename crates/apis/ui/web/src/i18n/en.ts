@@ -1,5 +1,6 @@
 import { enIncidents } from "./incidents";
 import { enInstances } from "./instances";
+import { enStreams } from "./streams";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
 import { enSchedules } from "./schedules";
 
@@ -42,6 +43,7 @@ export const en = {
             sql: "SQL",
             state: "State",
             instances: "Instances",
+            streams: "Streams",
         },
         language: "Language",
         theme: "Theme",
@@ -255,6 +257,7 @@ export const en = {
     },
     schedules: enSchedules,
     instances: enInstances,
+    streams: enStreams,
     incidents: enIncidents,
     traffic: enTraffic,
     jobs: enJobs,

@@ -1,6 +1,7 @@
 import type { Messages } from "./en";
 import { zhIncidents } from "./incidents";
 import { zhInstances } from "./instances";
+import { zhStreams } from "./streams";
 import { zhProblems } from "./problems";
 import { zhFigures, zhJobs, zhRepair, zhTraffic } from "./releases";
 import { zhSchedules } from "./schedules";
@@ -43,6 +44,7 @@ export const zh: Messages = {
             sql: "SQL",
             state: "状态数据",
             instances: "实例",
+            streams: "流",
         },
         language: "语言",
         theme: "主题",
@@ -252,6 +254,7 @@ export const zh: Messages = {
     },
     schedules: zhSchedules,
     instances: zhInstances,
+    streams: zhStreams,
     incidents: zhIncidents,
     traffic: zhTraffic,
     jobs: zhJobs,

@@ -21,10 +21,21 @@ import { ServicePage } from "./service/service-page";
 import { ServicesPage } from "./services/services-page";
 import { KeysPage } from "./state/keys-page";
 import { StatePage } from "./state/state-page";
+import { StreamPage } from "./streams/stream-page";
+import { StreamsPage } from "./streams/streams-page";
 import { SqlPage } from "./sql/sql-page";
 
 export type PageName =
-    "overview" | "invocations" | "services" | "deployments" | "schedules" | "cluster" | "sql" | "state" | "instances";
+    | "overview"
+    | "invocations"
+    | "services"
+    | "deployments"
+    | "schedules"
+    | "cluster"
+    | "sql"
+    | "state"
+    | "instances"
+    | "streams";
 
 interface Page {
     path: string;
@@ -42,6 +53,8 @@ export const pages: Page[] = [
     { path: "services/:service", name: "services", component: ServicePage },
     { path: "state/:service", name: "state", component: KeysPage },
     { path: "state/:service/:object", name: "state", component: StatePage },
+    { path: "streams/:service", name: "streams", component: StreamsPage },
+    { path: "streams/:service/:path", name: "streams", component: StreamPage },
     { path: "deployments", name: "deployments", component: DeploymentsPage },
     { path: "deployments/:id", name: "deployments", component: DeploymentPage },
     { path: "instances", name: "instances", component: InstancesPage },

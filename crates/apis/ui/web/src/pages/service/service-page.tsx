@@ -49,6 +49,11 @@ function Details({ service }: { service: Service }) {
                             {t.service.browseState}
                         </Link>
                     )}
+                    {service.streams && (
+                        <Link class="button" to={["streams", service.name]}>
+                            {t.streams.title}
+                        </Link>
+                    )}
                     <Link class="button" to={["invocations"]} query={{ service: service.name }}>
                         {t.invocations.title}
                     </Link>

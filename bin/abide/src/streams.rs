@@ -1,0 +1,217 @@
+//! `abide streams`: enables, lists and follows streams.
+
+use std::time::Duration;
+
+use abide_admin_types::Time;
+use abide_admin_types::services::ServiceMetadata;
+use abide_admin_types::streams::StreamMessages;
+use abide_terminal::{inline, json_lines, note, or_dash, size, table};
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::cli::{Follow, Streams, StreamsCommand};
+use crate::failure::Failure;
+use crate::format::ago;
+use crate::json::WithJson;
+use crate::server::{Server, decode, parameters, quote, route};
+use crate::services::check_names;
+
+const LIMIT_DEFAULT: usize = 100;
+/// A reader that has lost its server tries again after this pause, for this many times.
+const RECONNECT_AFTER: Duration = Duration::from_millis(500);
+const RECONNECTS_MAX: u32 = 120;
+
+#[derive(Deserialize)]
+struct Listed {
+    scope: Option<String>,
+    path: String,
+    messages: u64,
+    size: u64,
+    closed: bool,
+    modified_at: Time,
+}
+
+/// Runs `abide streams`. `follow` prints while it runs.
+pub(crate) async fn run(server: &Server, options: &Streams, json: bool) -> Result<String, Failure> {
+    match &options.command {
+        None => list(server, [None, None], LIMIT_DEFAULT, json).await,
+        Some(StreamsCommand::List {
+            service,
+            key,
+            limit,
+        }) => {
+            list(
+                server,
+                [service.as_deref(), key.as_deref()],
+                limit.unwrap_or(LIMIT_DEFAULT),
+                json,
+            )
+            .await
+        }
+        Some(StreamsCommand::Follow(options)) => {
+            follow(server, options, json).await.map(|()| String::new())
+        }
+        Some(StreamsCommand::Enable {
+            service,
+            retention,
+            size_limit,
+        }) => {
+            let body = json!({ "streams": true, "stream_retention": retention, "stream_size_limit": size_limit });
+            configure(server, service, &body, json).await
+        }
+        Some(StreamsCommand::Disable { service }) => {
+            configure(server, service, &json!({ "streams": false }), json).await
+        }
+    }
+}
+
+async fn configure(
+    server: &Server,
+    service: &str,
+    body: &Value,
+    json: bool,
+) -> Result<String, Failure> {
+    let response = server
+        .admin(Method::PATCH, &route(&["services", service]), Some(body))
+        .await;
+    let response = response
+        .map_err(|failure| failure.advise(404, "run `abide services` to see all services"))?;
+    let changed: WithJson<ServiceMetadata> = decode(response).await?;
+    if changed.body.streams != body["streams"] {
+        return Err(Failure::NotFound {
+            what: "the setting 'streams'".to_owned(),
+            hint: "upgrade the server".to_owned(),
+        });
+    }
+    let ServiceMetadata {
+        stream_retention,
+        stream_size_limit,
+        ..
+    } = changed.body;
+    Ok(match stream_retention.zip(stream_size_limit) {
+        _ if json => json_lines([changed.json]),
+        Some((retention, limit)) => {
+            let retention = if retention == "0s" {
+                "forever".to_owned()
+            } else {
+                retention
+            };
+            let limit = if limit == 0 {
+                "none".to_owned()
+            } else {
+                size(limit)
+            };
+            table(
+                &["SERVICE", "RETENTION", "SIZE LIMIT"],
+                [vec![service.to_owned(), retention, limit]],
+            )
+        }
+        None => String::new(),
+    })
+}
+
+async fn list(
+    server: &Server,
+    [service, key]: [Option<&str>; 2],
+    limit: usize,
+    json: bool,
+) -> Result<String, Failure> {
+    check_names(server, service, None).await?;
+    let conditions = [("service_name", service), ("service_key", key)];
+    let conditions = conditions.map(|(column, value)| {
+        value
+            .map(|it| format!(" and {column} = {}", quote(it)))
+            .unwrap_or_default()
+    });
+    let query = format!(
+        "select * from sys_stream where true{} order by modified_at desc, path limit {limit}",
+        conditions.concat()
+    );
+    let rows: Vec<WithJson<Listed>> = server.rows(&query).await?;
+    if rows.len() == limit {
+        note!("there may be more streams; raise `--limit` to see them");
+    }
+    if json {
+        return Ok(json_lines(rows.into_iter().map(|it| it.json)));
+    }
+    if rows.is_empty() {
+        note!(
+            "there are no such streams; a service needs `abide streams enable SERVICE` before it can have any"
+        );
+        return Ok(String::new());
+    }
+    let rows = rows.into_iter().map(|WithJson { body: it, .. }| {
+        let state = if it.closed { "closed" } else { "open" };
+        vec![
+            it.path,
+            or_dash(it.scope),
+            state.to_owned(),
+            it.messages.to_string(),
+            size(it.size),
+            ago(it.modified_at.0),
+        ]
+    });
+    Ok(table(
+        &["STREAM", "SCOPE", "STATE", "MESSAGES", "SIZE", "CHANGED"],
+        rows,
+    ))
+}
+
+async fn follow(server: &Server, options: &Follow, json: bool) -> Result<(), Failure> {
+    let (mut offset, mut reconnects) = (None::<String>, 0);
+    loop {
+        let selection = [
+            ("path", Some(&*options.path)),
+            ("scope", options.scope.as_deref()),
+            ("offset", offset.as_deref()),
+        ];
+        let page: StreamMessages = match server
+            .get(&format!(
+                "/api/v1/stream-messages{}",
+                parameters(&selection)
+            ))
+            .await
+        {
+            Ok(page) => page,
+            Err(failure)
+                if offset.is_some()
+                    && reconnects < RECONNECTS_MAX
+                    && (failure.has_status(503)
+                        || matches!(
+                            failure,
+                            Failure::Unreachable { .. } | Failure::Response { .. }
+                        )) =>
+            {
+                reconnects += 1;
+                tokio::time::sleep(RECONNECT_AFTER).await;
+                continue;
+            }
+            Err(failure) => {
+                return Err(failure.advise(404, "run `abide streams` to see all streams"));
+            }
+        };
+        // A closed pipe, as with `head`, ends the wait too.
+        let is_read = abide_terminal::piece(&lines(&page, json)).map_err(Failure::Output)?;
+        if !is_read || page.is_closed || options.no_wait && page.is_up_to_date {
+            return Ok(());
+        }
+        (offset, reconnects) = (Some(page.next_offset), 0);
+    }
+}
+
+/// One line for each message.
+fn lines(page: &StreamMessages, json: bool) -> String {
+    let is_json = page
+        .content_type
+        .to_ascii_lowercase()
+        .starts_with("application/json");
+    let line = |message: &String| match (is_json, json) {
+        // JSON has these characters only between its values.
+        (true, _) => message.replace(['\r', '\n', '\t'], " ") + "\n",
+        (false, true) if page.is_base64 => json!({ "base64": message }).to_string() + "\n",
+        (false, true) => json!({ "text": message }).to_string() + "\n",
+        (false, false) => format!("{}\n", inline(message)),
+    };
+    page.messages.iter().map(line).collect()
+}

@@ -1,0 +1,36 @@
+/** Texts about streams. */
+export const enStreams = {
+    title: "Streams",
+    of: (service: string) => `Streams of ${service}`,
+    text: (count: string) => `The ${count} streams that have changed last.`,
+    none: "No streams yet",
+    noneText: "A service needs this setting. The first write then creates a stream:",
+    stream: "Stream",
+    scope: "Scope",
+    messages: "Messages",
+    size: "Size",
+    changed: "Last change",
+    open: "Open",
+    closed: "Closed",
+    live: "Live",
+    empty: "The stream has no messages yet.",
+    omitted: (count: string) => `${count} earlier messages are not shown.`,
+};
+
+export const zhStreams: typeof enStreams = {
+    title: "流",
+    of: (service) => `${service} 的流`,
+    text: (count) => `最近有变化的 ${count} 个流。`,
+    none: "还没有流",
+    noneText: "服务需要先启用此设置，之后首次写入即会创建流：",
+    stream: "流",
+    scope: "作用域",
+    messages: "消息",
+    size: "大小",
+    changed: "最近变化",
+    open: "未关闭",
+    closed: "已关闭",
+    live: "实时",
+    empty: "这个流还没有消息。",
+    omitted: (count) => `未显示较早的 ${count} 条消息。`,
+};
