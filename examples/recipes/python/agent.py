@@ -1,33 +1,21 @@
-import os
-from datetime import timedelta
+import json
+from urllib.parse import quote
 
 import restate
 from model import Message, generate, look_up_stock
+from tokens import attempt
 
 WINDOW = 20
 MAX_TURNS = 5
-INGRESS = os.environ.get("ABIDE_INGRESS_URL", "http://localhost:8080")
 
-# The text that the model has written so far. Clients read it while the agent works.
-draft = restate.VirtualObject("Draft", idempotency_retention=timedelta(minutes=1))
 # Abide sends only the entries that a handler reads.
 agent = restate.VirtualObject("Agent", state_preload=False)
 
 
-@draft.handler()
-async def write(ctx: restate.ObjectContext, text: str) -> None:
-    ctx.set("text", text)
-
-
-@draft.handler(kind="shared")
-async def read(ctx: restate.ObjectSharedContext) -> str:
-    return await ctx.get("text", type_hint=str) or ""
-
-
-# A step must not use the context, so it writes the draft as a client.
-async def ask_model(key: str, messages: list[Message]) -> Message:
-    async with restate.create_client(INGRESS) as ingress:
-        return await generate(messages, lambda text: ingress.object_call(write, key, text))
+# A step must not use the context, so it writes its tokens as a client.
+async def ask_model(stream: str, invocation: str, index: int, messages: list[Message]) -> Message:
+    async with attempt(stream, invocation, {"index": index, "begins": True}) as write:
+        return await generate(messages, lambda token: write({"index": index, "token": token}))
 
 
 @agent.handler()
@@ -35,20 +23,25 @@ async def ask(ctx: restate.ObjectContext, question: str) -> str:
     count = await ctx.get("count", type_hint=int) or 0
     stored = [await ctx.get(f"message-{index}", type_hint=Message) for index in range(max(0, count - WINDOW), count)]
     messages = [message for message in stored if message]
+    stream = f"Agent/{quote(ctx.key(), safe='')}/chat"
 
-    def remember(message: Message) -> None:
+    async def remember(message: Message) -> None:
         nonlocal count
         messages.append(message)
         ctx.set(f"message-{count}", message)
+        # The built-in object through which handlers write to streams.
+        await ctx.generic_call("restate.streams", "append", json.dumps({"index": count, **message}).encode(), key=stream)
         count += 1
         ctx.set("count", count)
 
-    remember({"role": "user", "text": question})
+    await remember({"role": "user", "text": question})
     for _ in range(MAX_TURNS):
-        reply = await ctx.run_typed("ask the model", ask_model, key=ctx.key(), messages=messages)
-        remember(reply)
+        reply = await ctx.run_typed(
+            "ask the model", ask_model, stream=stream, invocation=ctx.request().id, index=count, messages=messages
+        )
+        await remember(reply)
         if reply["role"] == "assistant":
             return reply["text"]
         stock = await ctx.run_typed("look up the stock", look_up_stock, item=reply["text"])
-        remember({"role": "tool-result", "text": stock})
+        await remember({"role": "tool-result", "text": stock})
     raise restate.TerminalError(f"no answer after {MAX_TURNS} turns")

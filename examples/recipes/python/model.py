@@ -1,9 +1,13 @@
 """Stands in for a language model with one tool. It needs no network and no API key."""
 
 import asyncio
+import os
 import re
 from collections.abc import Awaitable, Callable
 from typing import Literal, TypedDict
+
+# The time for each word, in milliseconds. Raise it to have time for a kill in the middle of an answer.
+WORD_MS = int(os.environ.get("WORD_MS", "100"))
 
 
 class Message(TypedDict):
@@ -11,20 +15,18 @@ class Message(TypedDict):
     text: str
 
 
-async def generate(messages: list[Message], on_text: Callable[[str], Awaitable[None]]) -> Message:
-    """Calls the tool for a question about the "stock of" an item. Otherwise it answers word by word, and passes the
-    text so far to `on_text`."""
-    await on_text("")
+async def generate(messages: list[Message], on_token: Callable[[str], Awaitable[None]]) -> Message:
+    """Calls the tool for a question about the "stock of" an item. Otherwise it answers word by word, and passes each
+    word to `on_token`."""
     last = messages[-1]
     if last["role"] == "user" and (item := re.search(r"stock of (\w+)", last["text"])):
         return {"role": "tool-call", "text": item[1]}
 
     is_result = last["role"] == "tool-result"
     answer = f"We have {last['text']}." if is_result else f"I have read {len(messages)} of our messages."
-    words = answer.split(" ")
-    for count in range(1, len(words) + 1):
-        await asyncio.sleep(0.1)
-        await on_text(" ".join(words[:count]))
+    for word in re.split(r"(?= )", answer):
+        await asyncio.sleep(WORD_MS / 1000)
+        await on_token(word)
     return {"role": "assistant", "text": answer}
 
 

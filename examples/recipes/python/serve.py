@@ -6,7 +6,7 @@ import os
 import hypercorn.asyncio
 import hypercorn.config
 import restate
-from agent import agent, draft
+from agent import agent
 from approval import order
 from compensation import checkout
 from fan_out import campaign, parcel
@@ -15,7 +15,7 @@ from retries import billing
 from state import cart
 from webhook import contracts
 
-app = restate.app([cart, order, contracts, checkout, billing, campaign, parcel, agent, draft, providers])
+app = restate.app([cart, order, contracts, checkout, billing, campaign, parcel, agent, providers])
 
 if __name__ == "__main__":
     config = hypercorn.config.Config()

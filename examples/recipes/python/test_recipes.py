@@ -7,7 +7,7 @@ from collections.abc import Awaitable
 
 import httpx2
 import restate
-from agent import ask, read
+from agent import ask
 from approval import decide, run, status
 from compensation import Purchase, buy
 from fan_out import launch
@@ -17,6 +17,10 @@ from state import add, clear, items
 from webhook import sign
 
 INGRESS = os.environ["ABIDE_INGRESS_URL"]
+
+
+def setUpModule() -> None:
+    httpx2.patch(f"{os.environ['ABIDE_ADMIN_URL']}/services/Agent", json={"streams": True}).raise_for_status()
 
 
 class Recipes(unittest.IsolatedAsyncioTestCase):
@@ -92,15 +96,16 @@ class Recipes(unittest.IsolatedAsyncioTestCase):
         self.assertCountEqual(await self.effects("house-"), [f"ship {house}" for house in houses])
         self.assertEqual(await self.ingress.service_call(launch, list[str]()), [])
 
-    async def test_an_agent_shows_its_answer_while_it_writes(self) -> None:
-        answer = asyncio.create_task(self.ingress.object_call(ask, "live", "What is the stock of cups?"))
-        drafts = set()
-        while not answer.done():
-            drafts.add(await self.ingress.object_call(read, "live", None))
-        text = await answer
+    async def test_the_tokens_of_the_last_attempt_of_an_agent_are_its_answer(self) -> None:
+        text = await self.ingress.object_call(ask, "live", "What is the stock of cups?")
         self.assertEqual(text, "We have 7 cups in stock.")
-        self.assertTrue(all(text.startswith(part) for part in drafts), drafts)
-        self.assertTrue(drafts - {"", text}, drafts)
+        async with httpx2.AsyncClient() as client:
+            events = (await client.get(f"{INGRESS}/api/v1/streams/Agent/live/chat")).json()
+        self.assertEqual([it["role"] for it in events if "role" in it], ["user", "tool-call", "tool-result", "assistant"])
+        draft = ""
+        for event in events:
+            draft = "" if "begins" in event else draft + event.get("token", "")
+        self.assertEqual(draft, text)
 
     async def test_an_agent_reads_only_the_end_of_a_long_history(self) -> None:
         # Each of these questions adds four messages.

@@ -1,22 +1,14 @@
 import * as restate from "@restatedev/restate-sdk";
-import { connect } from "@restatedev/restate-sdk-clients";
 import { generate, lookUpStock, type Message } from "./model.ts";
+import { beginAttempt } from "./tokens.ts";
 
 const WINDOW = 20;
 const MAX_TURNS = 5;
-const ingress = connect({ url: process.env.ABIDE_INGRESS_URL ?? "http://localhost:8080" });
-
-// The text that the model has written so far. Clients read it while the agent works.
-export const draft = restate.object({
-  name: "Draft",
-  handlers: {
-    write: async (ctx: restate.ObjectContext, text: string): Promise<void> => ctx.set("text", text),
-    read: restate.handlers.object.shared(async (ctx: restate.ObjectSharedContext): Promise<string> => {
-      return (await ctx.get<string>("text")) ?? "";
-    }),
-  },
-  options: { idempotencyRetention: { minutes: 1 } },
-});
+// The built-in object through which handlers write to streams.
+const streams = { name: "restate.streams" } as restate.VirtualObjectDefinition<
+  "restate.streams",
+  { append: (ctx: restate.ObjectContext, message: unknown) => Promise<string> }
+>;
 
 export const agent = restate.object({
   name: "Agent",
@@ -27,20 +19,25 @@ export const agent = restate.object({
       for (let index = Math.max(0, count - WINDOW); index < count; index++) {
         messages.push((await ctx.get<Message>(`message-${index}`))!);
       }
-      const remember = (message: Message): void => {
+      const stream = `Agent/${encodeURIComponent(ctx.key)}/chat`;
+      const remember = async (message: Message): Promise<void> => {
         messages.push(message);
         ctx.set(`message-${count}`, message);
+        await ctx.objectClient(streams, stream).append({ index: count, ...message });
         ctx.set("count", ++count);
       };
 
-      remember({ role: "user", text: question });
-      // A step must not use the context, so it writes the draft as a client.
-      const { write } = ingress.objectClient(draft, ctx.key);
+      await remember({ role: "user", text: question });
       for (let turn = 0; turn < MAX_TURNS; turn++) {
-        const reply = await ctx.run("ask the model", () => generate(messages, write));
-        remember(reply);
+        // A step must not use the context, so it writes its tokens as a client.
+        const [index, invocation] = [count, ctx.request().id];
+        const reply = await ctx.run("ask the model", async () => {
+          const write = await beginAttempt(stream, invocation, { index, begins: true });
+          return generate(messages, (token) => write({ index, token }));
+        });
+        await remember(reply);
         if (reply.role === "assistant") return reply.text;
-        remember({ role: "tool-result", text: await ctx.run("look up the stock", () => lookUpStock(reply.text)) });
+        await remember({ role: "tool-result", text: await ctx.run("look up the stock", () => lookUpStock(reply.text)) });
       }
       throw new restate.TerminalError(`no answer after ${MAX_TURNS} turns`);
     },

@@ -3,19 +3,20 @@ import { setTimeout } from "node:timers/promises";
 
 export type Message = { role: "user" | "assistant" | "tool-call" | "tool-result"; text: string };
 
-// Calls the tool for a question about the "stock of" an item. Otherwise it answers word by word, and passes the text
-// so far to `onText`.
-export async function generate(messages: Message[], onText: (text: string) => PromiseLike<void>): Promise<Message> {
-  await onText("");
+// The time for each word, in milliseconds. Raise it to have time for a kill in the middle of an answer.
+const WORD_MS = Number(process.env.WORD_MS ?? 100);
+
+// Calls the tool for a question about the "stock of" an item. Otherwise it answers word by word, and passes each word
+// to `onToken`.
+export async function generate(messages: Message[], onToken: (token: string) => Promise<void>): Promise<Message> {
   const last = messages[messages.length - 1];
   const item = /stock of (\w+)/.exec(last.text)?.[1];
   if (last.role === "user" && item) return { role: "tool-call", text: item };
 
   const answer = last.role === "tool-result" ? `We have ${last.text}.` : `I have read ${messages.length} of our messages.`;
-  const words = answer.split(" ");
-  for (let count = 1; count <= words.length; count++) {
-    await setTimeout(100);
-    await onText(words.slice(0, count).join(" "));
+  for (const word of answer.split(/(?= )/)) {
+    await setTimeout(WORD_MS);
+    await onToken(word);
   }
   return { role: "assistant", text: answer };
 }

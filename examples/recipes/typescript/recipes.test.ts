@@ -1,9 +1,9 @@
 // Run with `abide test --repeat-steps --skip-sleeps -- npm test`.
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { connect } from "@restatedev/restate-sdk-clients";
-import { agent, draft } from "./agent.ts";
+import { agent } from "./agent.ts";
 import { order } from "./approval.ts";
 import { checkout } from "./compensation.ts";
 import { campaign } from "./fan-out.ts";
@@ -91,16 +91,19 @@ test("a campaign ships each parcel once, and reports the failures", async () => 
   assert.deepEqual(await launch([]), []);
 });
 
-test("an agent shows its answer while it writes", async () => {
-  const drafts = new Set<string>();
-  let finished = false;
-  const asked = ingress.objectClient(agent, "live").ask("What is the stock of cups?");
-  const answer = Promise.resolve(asked).finally(() => (finished = true));
-  while (!finished) drafts.add(await ingress.objectClient(draft, "live").read());
-  const text = await answer;
+before(async () => {
+  const settings = { method: "PATCH", headers: { "content-type": "application/json" }, body: '{"streams": true}' };
+  assert.ok((await fetch(`${process.env.ABIDE_ADMIN_URL}/services/Agent`, settings)).ok);
+});
+
+test("the tokens of an agent's last attempt are its answer", async () => {
+  const text = await ingress.objectClient(agent, "live").ask("What is the stock of cups?");
   assert.equal(text, "We have 7 cups in stock.");
-  assert.ok([...drafts].every((part) => text.startsWith(part)));
-  assert.ok([...drafts].some((part) => part !== "" && part !== text));
+  const events = (await (await fetch(`${url}/api/v1/streams/Agent/live/chat`)).json()) as Record<string, string>[];
+  const roles = events.flatMap(({ role }) => role ?? []);
+  assert.deepEqual(roles, ["user", "tool-call", "tool-result", "assistant"]);
+  const draft = events.reduce((sum, { begins, token }) => (begins ? "" : sum + (token ?? "")), "");
+  assert.equal(draft, text);
 });
 
 test("an agent reads only the end of a long history", async () => {

@@ -1,7 +1,7 @@
 // Serves all recipes.
 import "./polyfill.ts";
 import * as restate from "@restatedev/restate-sdk";
-import { agent, draft } from "./agent.ts";
+import { agent } from "./agent.ts";
 import { order } from "./approval.ts";
 import { checkout } from "./compensation.ts";
 import { campaign, parcel } from "./fan-out.ts";
@@ -11,6 +11,6 @@ import { cart } from "./state.ts";
 import { contracts } from "./webhook.ts";
 
 restate.serve({
-  services: [cart, order, contracts, checkout, billing, campaign, parcel, agent, draft, providers],
+  services: [cart, order, contracts, checkout, billing, campaign, parcel, agent, providers],
   port: Number(process.env.PORT ?? 9080),
 });
