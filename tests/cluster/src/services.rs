@@ -29,6 +29,8 @@ pub enum Language {
     Lifecycle,
     /// The services of `tests/it/releases.rs`, in TypeScript.
     Orders,
+    /// The services of `tests/it/streams`, in TypeScript.
+    Streams,
     /// The services of `tests/it/tenants`, in TypeScript.
     Tenants,
 }
@@ -46,6 +48,7 @@ impl Language {
                     Language::Interventions => "interventions.js",
                     Language::Lifecycle => "lifecycle.js",
                     Language::Orders => "orders.js",
+                    Language::Streams => "streams.js",
                     Language::Tenants => "tenants.js",
                     _ => "ingress.js",
                 }));

@@ -44,6 +44,7 @@ mod shortages;
 mod sizing;
 mod snapshots;
 mod storage;
+mod streams;
 mod supervision;
 mod surroundings;
 mod tenants;

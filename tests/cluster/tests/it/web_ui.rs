@@ -22,6 +22,11 @@ fn all_pages_show_a_sample_in_a_browser() {
     run_scenarios("test/cluster/pages.mjs");
 }
 
+#[test]
+fn a_chat_survives_a_reload_and_kills_in_a_browser() {
+    run_scenarios("test/cluster/chat.mjs");
+}
+
 fn run_scenarios(file: &str) {
     let browser = chromium().expect("Chromium is missing; run `scripts/bootstrap browser`");
     let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/apis/ui/web");

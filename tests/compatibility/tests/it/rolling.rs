@@ -5,6 +5,7 @@ use std::path::Path;
 use abide_test_cluster::drill::{self, wait_until_known};
 use abide_test_cluster::{Api, Clients, Cluster, Load, Options, large_values, observe};
 use abide_test_compatibility::{Draws, Programs, Release, compare_replicas};
+use http::Method;
 use serde_json::{Value, json};
 
 const NODES: usize = 3;
@@ -40,6 +41,7 @@ async fn a_rolling_upgrade_with_a_downgrade_fails_no_request() {
 async fn roll(first: &Path, steps: &[(usize, &Path)]) {
     let (mut cluster, users) = start(first).await;
     let mut draws = Draws::default();
+    let (mut servers, mut streamed) = ([first; NODES], 0);
     for &(node, server) in steps {
         draws.add(&cluster).await;
         users.take_longest_wait();
@@ -49,6 +51,27 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
         cluster.start_node(node);
         cluster.wait_until_node_serves(node).await;
         users.wait_for_progress("with the node restarted").await;
+        servers[node] = server;
+        let current = Programs::current().path("abide-server");
+        if servers.iter().all(|server| *server == current) {
+            append_to_stream(&cluster, node, streamed).await;
+            streamed += 1;
+        } else if server == current {
+            let refused = cluster
+                .ask(
+                    node,
+                    Method::PATCH,
+                    "/services/Dice",
+                    &json!({"streams": true}),
+                )
+                .await;
+            refused.expect_status(501);
+            cluster
+                .api()
+                .get(&stream_url(&cluster, node))
+                .await
+                .expect_status(503);
+        }
         println!(
             "{} runs {}: the slowest request took {:?}, {} failed so far",
             cluster.name(node),
@@ -60,9 +83,42 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
             .pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS))
             .await;
     }
+    assert!(1 < streamed, "a stream must survive a restart");
     draws.finish(&cluster).await;
     users.stop_and_audit().await;
     cluster.assert_running();
+}
+
+fn stream_url(cluster: &Cluster, node: usize) -> String {
+    format!("{}/api/v1/streams/Dice/a/b", cluster.ingress(node))
+}
+
+/// Appends a number to a stream that must have all lower ones.
+async fn append_to_stream(cluster: &Cluster, node: usize, number: u64) {
+    let (api, url) = (cluster.api(), stream_url(cluster, node));
+    observe::eventually("the stream exists", async || {
+        let enable = json!({"streams": true});
+        cluster
+            .ask(node, Method::PATCH, "/services/Dice", &enable)
+            .await
+            .success()?;
+        let created = api
+            .request(
+                Method::PUT,
+                &url,
+                &[("content-type", "application/json")],
+                "",
+            )
+            .await;
+        let status = created.map(|it| it.status);
+        observe::require(status.as_ref().is_ok_and(|it| it.is_success()), status)
+    })
+    .await;
+    api.post(&url, &json!(number)).await.expect_status(204);
+    assert_eq!(
+        api.get(&url).await.json(),
+        json!(Vec::from_iter(0..=number))
+    );
 }
 
 async fn start(server: &Path) -> (Cluster, Clients) {

@@ -16,6 +16,7 @@ mod lifecycle;
 mod replays;
 mod signals;
 mod state;
+mod streams;
 mod timers;
 mod workflows;
 
@@ -94,6 +95,7 @@ pub fn all() -> Vec<Case> {
     [
         basics::cases(),
         state::cases(),
+        streams::cases(),
         calls::cases(),
         timers::cases(),
         failures::cases(),
