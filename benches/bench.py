@@ -11,7 +11,7 @@ import tempfile
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -97,14 +97,17 @@ class Round:
             raise
         shutil.rmtree(folder)
 
-    @contextmanager
-    def start_load(self, workload: str, options: list[str], seconds: float, warmup: float) -> Iterator[subprocess.Popen[bytes]]:
+    def start_load(self, workload: str, options: list[str], seconds: float, warmup: float) -> AbstractContextManager[subprocess.Popen[bytes]]:
         command: list[str | Path] = [self.programs.load, "--workload", workload, *options]
         command += ["--duration", str(seconds), "--warmup", str(warmup)]
-        if self.arguments.apart:
-            command = ["taskset", "--cpu-list", str(LOAD_CORE), *command]
         if self.arguments.idempotent and workload != "workflow":
             command.append("--idempotent")
+        return self.start_generator(command)
+
+    @contextmanager
+    def start_generator(self, command: list[str | Path]) -> Iterator[subprocess.Popen[bytes]]:
+        if self.arguments.apart:
+            command = ["taskset", "--cpu-list", str(LOAD_CORE), *command]
         with subprocess.Popen(command, stdout=subprocess.PIPE) as load:
             try:
                 yield load
@@ -183,7 +186,7 @@ def service(command: list[str | Path], environment: dict[str, str]) -> Iterator[
 def result_of(load: subprocess.Popen[bytes]) -> Line:
     output, _ = load.communicate()
     if load.returncode != 0:
-        raise Failure(f"abide-load exited with status {load.returncode}")
+        raise Failure(f"the load generator exited with status {load.returncode}")
     line: Line = json.loads(output)
     return line
 

@@ -32,7 +32,7 @@ class Side(NamedTuple):
 
     @property
     def is_abide(self) -> bool:
-        return self.name not in ("peer", "dbos")
+        return self.name not in ("peer", "dbos", "ursula")
 
 
 class Cluster:

@@ -18,13 +18,14 @@ class Programs:
     def __init__(self, needs_server: bool):
         target = Path(os.environ.get("ABIDE_BENCH_TARGET") or build(needs_server)).resolve()
         self.load = target / "abide-load"
+        self.stream_load = target / "abide-stream-load"
         self.endpoint = target / "abide-bench-endpoint"
         self.abide = target / "abide-server"
         self.ctl = target / "abidectl"
 
 
 def build(needs_server: bool) -> Path:
-    binaries = ["abide-load", "abide-bench-endpoint"] + (["abide-server", "abidectl"] if needs_server else [])
+    binaries = ["abide-load", "abide-stream-load", "abide-bench-endpoint"] + (["abide-server", "abidectl"] if needs_server else [])
     flags = " ".join(f"--bin {binary}" for binary in binaries)
     script = f"scripts/bootstrap && source scripts/env.sh && cargo build --workspace --release --locked {flags} && echo $abide_target"
     done = subprocess.run(["bash", "-c", script], cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True)
