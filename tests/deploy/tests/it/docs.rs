@@ -14,12 +14,13 @@ use regex::Regex;
 use crate::repository::{pages_in, root};
 
 /// Pages whose commands are run, in this order.
-const RUN: [&str; 12] = [
+const RUN: [&str; 13] = [
     "README.md",
     "docs/quickstart.md",
     "docs/abide.md",
     "docs/guarantees.md",
     "docs/schedules.md",
+    "docs/streams.md",
     "docs/limits.md",
     "docs/registry.md",
     "docs/configuration.md",
