@@ -5,7 +5,7 @@ use std::time::Duration;
 use abide_admin_types::Time;
 use abide_admin_types::services::ServiceMetadata;
 use abide_admin_types::streams::StreamMessages;
-use abide_terminal::{inline, json_lines, note, or_dash, size, table};
+use abide_terminal::{escape, json_lines, note, or_dash, size, table};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -191,7 +191,7 @@ async fn follow(server: &Server, options: &Follow, json: bool) -> Result<(), Fai
                 return Err(failure.advise(404, "run `abide streams` to see all streams"));
             }
         };
-        // A closed pipe, as with `head`, ends the wait too.
+        // A closed pipe, as with `head`, ends the command at its next message.
         let is_read = abide_terminal::piece(&lines(&page, json)).map_err(Failure::Output)?;
         if !is_read || page.is_closed || options.no_wait && page.is_up_to_date {
             return Ok(());
@@ -200,18 +200,20 @@ async fn follow(server: &Server, options: &Follow, json: bool) -> Result<(), Fai
     }
 }
 
-/// One line for each message.
+/// One line for each message, or the lines of a text.
 fn lines(page: &StreamMessages, json: bool) -> String {
-    let is_json = page
-        .content_type
-        .to_ascii_lowercase()
-        .starts_with("application/json");
+    let media_type = page.content_type.split(';').next().unwrap_or_default();
+    let is_json = media_type.trim().eq_ignore_ascii_case("application/json");
     let line = |message: &String| match (is_json, json) {
         // JSON has these characters only between its values.
         (true, _) => message.replace(['\r', '\n', '\t'], " ") + "\n",
         (false, true) if page.is_base64 => json!({ "base64": message }).to_string() + "\n",
         (false, true) => json!({ "text": message }).to_string() + "\n",
-        (false, false) => format!("{}\n", inline(message)),
+        (false, false) if page.is_base64 => format!("base64:{message}\n"),
+        (false, false) => format!(
+            "{}\n",
+            escape(message.strip_suffix('\n').unwrap_or(message))
+        ),
     };
     page.messages.iter().map(line).collect()
 }

@@ -26,6 +26,9 @@ pub enum StreamError {
     /// The body exceeds the limit of an append.
     #[error("cannot append: the body is larger than 4 MiB")]
     TooLarge,
+    /// Readers would get the compressed bytes.
+    #[error("cannot store a body with a Content-Encoding: send it uncompressed")]
+    Compressed,
     /// The request uses an optional part of the protocol.
     #[error("forks and subscriptions of streams are not supported")]
     Unsupported,
@@ -49,6 +52,7 @@ impl StreamError {
             Self::NotEnabled(_) => StatusCode::NOT_FOUND,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Compressed => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Flooded => StatusCode::TOO_MANY_REQUESTS,
             Self::Unsupported => StatusCode::NOT_IMPLEMENTED,
             Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use abide_input::duration;
 use abide_partition_client::streams::{
-    ChangeStream, Empty, ExpiryKind, Start, StreamExpiry, StreamOffset, StreamOperation,
+    ChangeStream, Empty, ExpiryKind, PathError, Start, StreamExpiry, StreamOffset, StreamOperation,
     StreamPath, StreamProducer, without_parameters,
 };
 use bytes::Bytes;
@@ -78,10 +78,7 @@ pub fn route(path: &str) -> Option<Result<StreamPath, StreamError>> {
         return None;
     }
     Some(match StreamPath::parse(scope, rest) {
-        // The protocol reserves this name for subscriptions.
-        Ok(path) if path.name.split('/').any(|part| part == "__ds") => {
-            Err(StreamError::Unsupported)
-        }
+        Err(PathError::Reserved) => Err(StreamError::Unsupported),
         path => path.map_err(StreamError::Path),
     })
 }
@@ -94,6 +91,10 @@ impl Request {
     pub fn parse(parts: &Parts, path: &StreamPath) -> Result<Self, StreamError> {
         let (headers, query) = (&parts.headers, Query(parts.uri.query().unwrap_or_default()));
         let mut link = query.get("link")?.map(Cow::into_owned);
+        let encoding = text(headers, &header::CONTENT_ENCODING)?;
+        if encoding.is_some_and(|it| !it.eq_ignore_ascii_case("identity")) {
+            return Err(StreamError::Compressed);
+        }
         let change = |change| Operation::Change(Box::new(change));
         let operation = match parts.method {
             Method::GET => read(headers, query)?,
@@ -111,6 +112,11 @@ impl Request {
             _ => return Err(StreamError::Method),
         };
         Ok(Self { operation, link })
+    }
+
+    /// Whether it deletes the stream.
+    pub fn is_deletion(&self) -> bool {
+        matches!(&self.operation, Operation::Change(it) if it.operation() == StreamOperation::Delete)
     }
 
     /// Whether it can stay open until the stream grows.
@@ -321,6 +327,8 @@ mod tests {
         );
         let status = |path| route(path).unwrap().unwrap_err().status().as_u16();
         assert_eq!(status("/api/v1/streams/Chat/ada"), 400);
+        assert_eq!(status("/api/v1/streams/Chat/%2E%2E/a"), 400);
+        assert_eq!(status("/api/v1/streams/Chat/ada/a/./b"), 400);
         assert_eq!(status("/api/v1/streams/Chat/ada/__ds/subscriptions/a"), 501);
     }
 

@@ -18,7 +18,7 @@ pub(super) fn cases() -> Vec<Case> {
 async fn new_stream(world: &World) -> String {
     let settings = json!({"streams": true});
     (world
-        .admin(Method::PATCH, "services/Relay", Some(&settings))
+        .admin(Method::PATCH, "/services/Relay", Some(&settings))
         .await)
         .expect_success();
     format!("Relay/{}/out", world.key())

@@ -116,8 +116,11 @@ impl IngressService {
                 scope: path.scope.as_deref(),
             }))?;
         }
-        let limits = self.stream_limits(&path.service).await?;
-        *series = self.metrics.of_streams(&path.service);
+        let limits = match self.stream_limits(&path.service).await {
+            // A stream that never expires can outlive its service.
+            Err(StreamError::NotEnabled(_)) if request.is_deletion() => StreamLimits::default(),
+            limits => limits.inspect(|_| *series = self.metrics.of_streams(&path.service))?,
+        };
         let kind = if request.is_live() {
             Kind::Follow
         } else {

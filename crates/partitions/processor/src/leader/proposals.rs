@@ -79,7 +79,7 @@ impl Callback {
             Self::Invoke { responder, .. }
             | Self::Reply(responder)
             | Self::Read(_, responder)
-            | Self::ChangeStream(_, responder)
+            | Self::ChangeStream(_, _, responder)
             | Self::ReadStream(_, responder)
             | Self::Ingest {
                 responder: Some(responder),

@@ -33,6 +33,8 @@ impl Stream {
         match self.expiry.and_then(|it| it.kind) {
             Some(stream_expiry::Kind::IdleMs(idle)) => Some(idle),
             Some(stream_expiry::Kind::At(_)) => None,
+            // Its owner can wait for days between two appends.
+            None if self.owner.is_some() && !self.is_closed => None,
             None => self
                 .limits
                 .map(|it| it.retention_ms)

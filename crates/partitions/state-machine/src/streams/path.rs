@@ -35,6 +35,12 @@ pub enum PathError {
     /// Its percent-encoded bytes are not text.
     #[error("invalid path of a stream: it is not UTF-8")]
     Encoding,
+    /// Clients would remove the segment `.` or `..` from its URL.
+    #[error("invalid path of a stream: a URL cannot have the segment '.' or '..'")]
+    Dots,
+    /// The protocol reserves the segment `__ds` for subscriptions.
+    #[error("invalid path of a stream: the segment '__ds' is reserved")]
+    Reserved,
     /// Its scope is invalid.
     #[error("invalid scope of a stream: {0}")]
     Scope(NameError),
@@ -61,6 +67,16 @@ impl StreamPath {
         };
         if PATH_BYTES_MAX < path.service.len() + path.key.len() + path.name.len() + 2 {
             return Err(PathError::TooLong);
+        }
+        let name = || path.name.split('/');
+        if name()
+            .chain([&*path.key])
+            .any(|it| matches!(it, "." | ".."))
+        {
+            return Err(PathError::Dots);
+        }
+        if name().any(|it| it == "__ds") {
+            return Err(PathError::Reserved);
         }
         (path.scope.as_deref())
             .map_or(Ok(()), check_name)

@@ -45,6 +45,13 @@ async fn each_limit_has_its_error_and_loses_nothing() {
             404,
             "abide streams enable Other",
         ),
+        (
+            Method::POST,
+            PATH,
+            &[("content-encoding", "gzip")],
+            415,
+            "uncompressed",
+        ),
         (Method::PATCH, PATH, &[], 405, "PUT, POST"),
         (Method::GET, &lost, &[], 410, "read from -1"),
         (
@@ -171,11 +178,6 @@ async fn abide_enables_lists_and_follows_streams() {
         [json!({"a": 1}), json!(2)]
     );
     abide.rejects("streams follow Chat/bob/a", 1, "does not exist");
-    abide.prints("streams disable Other");
-    world
-        .request(Method::GET, "Other/a%2Fb/log", &[], "")
-        .await
-        .expect_status(404);
 
     let following = tokio::task::spawn_blocking(move || abide.json(&["streams", "follow", PATH]));
     world
@@ -183,6 +185,38 @@ async fn abide_enables_lists_and_follows_streams() {
         .await
         .expect_status(204);
     assert_eq!(following.await.unwrap().len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disabled_stream_can_be_printed_whole_and_deleted() {
+    let world = World::start(1, Options::small()).await;
+    let abide = Abide::at(&world.cluster, 0);
+    let headers = [
+        ("content-type", "application/jsonl"),
+        ("stream-closed", "true"),
+    ];
+    let text = "{\"a\":1}\n".repeat(100);
+    let created = world
+        .request(Method::PUT, PATH, &headers, text.clone())
+        .await;
+    created.expect_status(201);
+    abide.prints("streams disable Chat");
+    assert_eq!(abide.prints(&["streams", "follow", PATH]), text.trim_end());
+    assert_eq!(
+        abide.json(&["streams", "follow", PATH]),
+        [json!({ "text": text })]
+    );
+    for (method, status) in [
+        (Method::GET, 404),
+        (Method::DELETE, 204),
+        (Method::DELETE, 404),
+    ] {
+        world
+            .request(method, PATH, &[], "")
+            .await
+            .expect_status(status);
+    }
+    assert!(abide.json("streams list").is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
