@@ -420,12 +420,12 @@ fn the_retention_of_an_owned_stream_begins_when_its_owner_ends() {
     let mut world = World::new(1);
     let owner = world.invoke("Svc", None, "go");
     world.effects(&owner, vec![call(StreamHandler::Own, "", None)]);
-    world.pass_time(100 * LIMITS.retention_ms);
+    world.now += 100 * LIMITS.retention_ms;
     apply(&mut world, append("1"));
     world.effects(&owner, vec![output("1"), end()]);
     let page = read(&world, None);
     assert_eq!((texts(&page), page.is_closed), (vec!["1"], true));
-    world.pass_time(2 * LIMITS.retention_ms);
+    world.now += 2 * LIMITS.retention_ms;
     let late = apply(&mut world, append("2"));
     assert_eq!(late.status(), Status::UnknownStream);
 }
