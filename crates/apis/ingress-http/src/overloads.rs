@@ -297,10 +297,12 @@ mod tests {
 
     #[test]
     fn an_overloaded_service_stays_busy_and_its_queue_short() {
+        // The service gives 1,000 answers in a second, and the second itself earns credit too.
+        let earned = (1000.0 * CREDIT_IF_QUICK + CREDIT_A_SECOND) as usize;
         for seconds in [10, 31, 60] {
             let (passed, longest) = run(30, 10, TICK, seconds);
             assert!(
-                (500..=1250).contains(&passed) && longest < 3 * QUICK,
+                (500..=earned).contains(&passed) && longest < 3 * QUICK,
                 "{passed} {longest:?}"
             );
         }
