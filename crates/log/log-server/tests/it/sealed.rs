@@ -479,8 +479,11 @@ fn no_record_is_written_to_a_spare_file_that_was_deleted() {
     let node = Node::new();
     let server = node.start();
     node.fill(&server, 1..5);
-    wait_until(|| node.files("journal").len() == 2);
-    fs::remove_file(&node.oldest_first("journal")[0]).unwrap();
+    // The first file is used again. If its flush is slow, the server also prepares a new one.
+    let mut spare = node.oldest_first("journal");
+    spare.pop();
+    assert!(!spare.is_empty());
+    spare.iter().for_each(|it| fs::remove_file(it).unwrap());
     node.fill(&server, 5..8);
     drop(server);
     assert_readable(&node.start(), LOG, 1, 8);

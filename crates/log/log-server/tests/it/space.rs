@@ -83,10 +83,11 @@ pub fn size_of(directory: &Path) -> u64 {
 }
 
 /// Polls, because a task of the server deletes the files.
+#[track_caller]
 pub fn wait_until(is_done: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !is_done() {
-        assert!(Instant::now() < deadline, "the files were not deleted");
+        assert!(Instant::now() < deadline, "the files are not as expected");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
