@@ -191,7 +191,15 @@ mod tests {
         #[test]
         fn a_path_is_read_as_it_was_written(service in ".{1,9}", key in ".{1,9}", name in ".{1,9}") {
             let path = StreamPath { scope: None, service, key, name };
-            prop_assert_eq!(StreamPath::parse(None, &path.to_string()), Ok(path));
+            let segments: Vec<&str> = path.name.split('/').collect();
+            let expected = if [".", ".."].iter().any(|dots| path.key == *dots || segments.contains(dots)) {
+                Err(PathError::Dots)
+            } else if segments.contains(&"__ds") {
+                Err(PathError::Reserved)
+            } else {
+                Ok(path.clone())
+            };
+            prop_assert_eq!(StreamPath::parse(None, &path.to_string()), expected);
         }
 
         #[test]
