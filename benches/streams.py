@@ -26,11 +26,19 @@ def measure_tokens(measuring: Round) -> None:
     with measuring.bench() as bench:
         urls = enable_streams(bench)
         for readers in (1, 1000):
-            before = bench.cluster.metrics()
-            tokens = run_load(measuring, urls, "delay", "--readers", str(readers))["appends"]
-            after = bench.cluster.metrics()
-            for what, _, counter in COSTS:
-                bench.note(f"{what} with {readers} readers", "per append", quotient(after.since(before, counter), tokens))
+            # A reader also costs a record when it connects, so only the difference between a short and a long run counts.
+            short, long = (costs_of_tokens(measuring, bench, urls, readers, seconds) for seconds in (1, 11))
+            for what, unit, _ in COSTS:
+                cost = quotient(long[what] - short[what], long["appends"] - short["appends"])
+                bench.note(f"{what} with {readers} readers", unit.replace("call", "append"), cost)
+
+
+def costs_of_tokens(measuring: Round, bench: Bench, urls: list[str], readers: int, seconds: int) -> dict[str, float]:
+    before = bench.cluster.metrics()
+    with start_load(measuring, urls, seconds, "delay", "--readers", str(readers)) as running:
+        appends = result_of(running)["appends"]
+    after = bench.cluster.metrics()
+    return {"appends": appends} | {what: after.since(before, counter) for what, _, counter in COSTS}
 
 
 def measure_flood(measuring: Round) -> None:
@@ -38,7 +46,7 @@ def measure_flood(measuring: Round) -> None:
     with measuring.bench() as bench:
         urls, seconds = enable_streams(bench), measuring.arguments.duration
         usual = bench.load("echo", LOW_RATE, seconds, WARMUP)
-        with start_load(measuring, urls, "appends", "--writers", "256", "--streams", "1") as flood:
+        with start_load(measuring, urls, seconds, "appends", "--writers", "256", "--streams", "1") as flood:
             beside = bench.load("echo", LOW_RATE, seconds, WARMUP)
             bench.note("appends to a flooded stream", "per second", result_of(flood)["rate"])
         bench.note("small calls beside a flooded stream: median / usual median", "", quotient(beside["p50_ms"], usual["p50_ms"]))
@@ -62,12 +70,12 @@ def enable_streams(bench: Bench) -> list[str]:
 
 
 def run_load(measuring: Round, urls: list[str], *load: str) -> Line:
-    with start_load(measuring, urls, *load) as running:
+    with start_load(measuring, urls, measuring.arguments.duration, *load) as running:
         return result_of(running)
 
 
 @contextmanager
-def start_load(measuring: Round, urls: list[str], *load: str) -> Iterator[subprocess.Popen[bytes]]:
-    options = ["--urls", ",".join(urls), "--seconds", str(int(measuring.arguments.duration))]
+def start_load(measuring: Round, urls: list[str], seconds: float, *load: str) -> Iterator[subprocess.Popen[bytes]]:
+    options = ["--urls", ",".join(urls), "--seconds", str(int(seconds))]
     with measuring.start_generator([measuring.programs.stream_load, *options, *load]) as running:
         yield running

@@ -4,8 +4,10 @@ import os
 import subprocess
 import urllib.request
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
+from http import HTTPStatus
 from pathlib import Path
+from urllib.error import HTTPError
 
 from bench import service, wait_for
 from cluster import free_ports, opener
@@ -13,7 +15,8 @@ from programs import WORK
 
 VERSION = "0.11.5"
 NODES = [1, 2, 3]
-GROUPS = 4
+# Of 1, 2, 4, 16, 32 and 64 Raft groups, this number gives the highest rate on two cores.
+GROUPS = 16
 
 
 def ursula_server() -> Path:
@@ -35,6 +38,9 @@ def ursula_cluster(server: Path, folder: Path) -> Iterator[list[str]]:
             running.enter_context(service([server, "server", "--config", file], {"PATH": os.environ["PATH"]}))
         buckets = [f"http://127.0.0.1:{port}/bench" for port in ports.values()]
         wait_for("Ursula", lambda: all(is_created(bucket) for bucket in buckets), 60)
+        # Each group elects its leader by itself, and refuses streams until then.
+        probes = [f"{buckets[0]}/probe-{number}" for number in range(16 * GROUPS)]
+        wait_for("the groups of Ursula", lambda: all(is_created(probe) for probe in probes), 60)
         yield buckets
 
 
@@ -53,7 +59,12 @@ def configuration(node: int, ports: dict[int, int], data: Path) -> str:
     """
 
 
-def is_created(bucket: str) -> bool:
-    with suppress(OSError), opener(None).open(urllib.request.Request(bucket, method="PUT"), timeout=5):
-        return True
-    return False
+def is_created(url: str) -> bool:
+    """Creates a bucket or a stream, at the node to which the request is redirected."""
+    try:
+        with opener(None).open(urllib.request.Request(url, method="PUT"), timeout=5):
+            return True
+    except HTTPError as error:
+        return error.code == HTTPStatus.TEMPORARY_REDIRECT and is_created(error.headers["location"])
+    except OSError:
+        return False
