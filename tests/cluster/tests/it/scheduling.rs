@@ -115,7 +115,7 @@ async fn a_burst_is_accepted_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_thousand_calls_at_once_are_accepted_whole() {
-    let (cluster, _) = start(3).await;
+    let (cluster, _) = start_nodes(3, 3).await;
     let call = async |number: usize| {
         let target = format!("Stock/{}/reserve", number % 100);
         cluster
