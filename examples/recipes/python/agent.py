@@ -3,6 +3,7 @@ from urllib.parse import quote
 
 import restate
 from model import Message, generate, look_up_stock
+from restate.context import Request
 from tokens import attempt
 
 WINDOW = 20
@@ -13,8 +14,8 @@ agent = restate.VirtualObject("Agent", state_preload=False)
 
 
 # A step must not use the context, so it writes its tokens as a client.
-async def ask_model(stream: str, invocation: str, index: int, messages: list[Message]) -> Message:
-    async with attempt(stream, invocation, {"index": index, "begins": True}) as write:
+async def ask_model(stream: str, request: Request, index: int, messages: list[Message]) -> Message:
+    async with attempt(stream, request, {"index": index, "begins": True}) as write:
         return await generate(messages, lambda token: write({"index": index, "token": token}))
 
 
@@ -37,7 +38,7 @@ async def ask(ctx: restate.ObjectContext, question: str) -> str:
     await remember({"role": "user", "text": question})
     for _ in range(MAX_TURNS):
         reply = await ctx.run_typed(
-            "ask the model", ask_model, stream=stream, invocation=ctx.request().id, index=count, messages=messages
+            "ask the model", ask_model, stream=stream, request=ctx.request(), index=count, messages=messages
         )
         await remember(reply)
         if reply["role"] == "assistant":

@@ -30,9 +30,9 @@ export const agent = restate.object({
       await remember({ role: "user", text: question });
       for (let turn = 0; turn < MAX_TURNS; turn++) {
         // A step must not use the context, so it writes its tokens as a client.
-        const [index, invocation] = [count, ctx.request().id];
+        const [index, request] = [count, ctx.request()];
         const reply = await ctx.run("ask the model", async () => {
-          const write = await beginAttempt(stream, invocation, { index, begins: true });
+          const write = await beginAttempt(stream, request, { index, begins: true });
           return generate(messages, (token) => write({ index, token }));
         });
         await remember(reply);

@@ -41,6 +41,9 @@ pub enum StreamError {
     /// The node or the partition cannot serve it at the moment.
     #[error("cannot use the stream now: {0}")]
     Unavailable(String),
+    /// The partition has not answered, but can have received the change.
+    #[error("cannot confirm the request, which may still take effect: {0}")]
+    Unconfirmed(String),
 }
 
 impl StreamError {
@@ -55,7 +58,7 @@ impl StreamError {
             Self::Compressed => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Flooded => StatusCode::TOO_MANY_REQUESTS,
             Self::Unsupported => StatusCode::NOT_IMPLEMENTED,
-            Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Unavailable(_) | Self::Unconfirmed(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Rejected(status) => (status.error())
                 .and_then(|(code, _)| StatusCode::from_u16(code).ok())
                 .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_listener::{ByteBudget, Parties};
+use abide_listener::{ByteBudget, Parties, Reservation};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::HeldMemory;
 use abide_partition_client::streams::{
-    ChangeStream, Empty, ReadStream, Reader, Start, StreamId, StreamLimits, StreamOperation,
-    StreamPage, StreamStatus, Tails,
+    ChangeStream, Empty, PAGE_BYTES, ReadStream, Reader, Start, StreamId, StreamLimits,
+    StreamOperation, StreamPage, StreamStatus, Tails,
 };
 use abide_sealing::HeaderSealer;
 use abide_types::Timestamp;
@@ -26,11 +26,13 @@ use crate::request::{Live, Operation, Read, Request};
 use crate::response::{self, Response, Sent};
 use crate::{content, events, headers, links};
 
-/// A long poll ends after this time, and a response with events after that one. Proxies end longer ones.
+/// A long poll ends after this time, and a response with events after that one. Proxies end a response that is silent for a minute.
 const LONG_POLL_FOR: Duration = Duration::from_secs(20);
-const EVENTS_FOR: Duration = Duration::from_secs(60);
+const EVENTS_FOR: Duration = Duration::from_secs(55);
 /// The copies of a large append that exist until its response is ready.
 const COPIES: usize = 3;
+/// A read that is not live joins this many pages, because some clients take its first response for the whole stream.
+const JOINED_PAGES: usize = 64;
 
 /// The streams of the cluster, as one ingress serves them. Cheap to clone.
 #[derive(Clone)]
@@ -154,7 +156,11 @@ impl Streams {
         };
         let created_type =
             (sent.operation == StreamOperation::Create).then(|| change.content_type.clone());
-        let reply = self.partitions.change_stream(exchange.id, change).await?;
+        let reply = self.partitions.change_stream(exchange.id, change).await;
+        let reply = reply.map_err(|error| match StreamError::from(error) {
+            StreamError::Unavailable(cause) => StreamError::Unconfirmed(cause),
+            error => error,
+        })?;
         let mut response = response::of_reply(&sent, &reply);
         if let Some(content_type) = created_type.filter(|_| response.status().is_success()) {
             let headers = response.headers_mut();
@@ -194,16 +200,15 @@ impl Streams {
                     .await;
             }
             Some(Live::LongPoll) => reader().wait_until(pages.ended()).await?,
-            None => {
-                let from = read.from;
-                let read = ReadStream {
-                    from,
-                    ..ReadStream::default()
-                };
-                self.partitions.read_stream(exchange.id, read).await?
-            }
+            None => pages.read(read.from).await?,
         };
-        let (page, memory) = pages.complete(page, |bytes| bytes).await?;
+        let (page, memory) =
+            if read.live.is_none() && !page.is_up_to_date && large_append(&page).is_none() {
+                pages.join(found(page)?).await?
+            } else {
+                pages.complete(page, |bytes| bytes).await?
+            };
+        let memory = HeldMemory::new(memory);
         Ok(response::of_page(&read, &page, memory))
     }
 }
@@ -217,27 +222,54 @@ impl Pages {
         }
     }
 
+    async fn read(&self, from: Option<Start>) -> Result<StreamPage, StreamError> {
+        let read = ReadStream {
+            from,
+            ..ReadStream::default()
+        };
+        Ok(self.streams.partitions.read_stream(self.id, read).await?)
+    }
+
+    async fn reserve(&self, bytes: usize) -> Result<Reservation, StreamError> {
+        let reserved = self.streams.budget.reserve(bytes, self.parties).await;
+        reserved.map_err(|error| StreamError::Unavailable(error.to_string()))
+    }
+
+    /// Adds the following pages, up to the end of the stream or a large append.
+    async fn join(&self, mut page: StreamPage) -> Result<(StreamPage, Reservation), StreamError> {
+        let mut reserved = self.reserve(COPIES * JOINED_PAGES * PAGE_BYTES).await?;
+        for _ in 1..JOINED_PAGES {
+            let mut next = found(self.read(Some(Start::Offset(page.end()))).await?)?;
+            if large_append(&next).is_some() {
+                break;
+            }
+            page.chunks.append(&mut next.chunks);
+            (page.is_up_to_date, page.is_closed) = (next.is_up_to_date, next.is_closed);
+            if page.is_up_to_date {
+                break;
+            }
+        }
+        let bytes = page.chunks.iter().map(|it| it.data.len() + 1).sum();
+        reserved.shrink_to(&self.streams.budget, bytes, self.parties);
+        Ok((page, reserved))
+    }
+
     /// Adds the data of a large append, when there is memory for a response of `size_of` its bytes.
     async fn complete(
         &self,
         page: StreamPage,
         size_of: impl Fn(usize) -> usize,
-    ) -> Result<(StreamPage, HeldMemory), StreamError> {
+    ) -> Result<(StreamPage, Reservation), StreamError> {
         let mut page = found(page)?;
-        let Some(size) =
-            (page.chunks.iter().find(|it| it.data.is_empty())).map(|it| it.size as usize)
-        else {
-            return Ok((page, HeldMemory::default()));
+        let Some(size) = large_append(&page) else {
+            return Ok((page, Reservation::default()));
         };
-        let reserved = (self.streams.budget)
-            .reserve(size_of(size).max(COPIES * size), self.parties)
-            .await;
-        let reserved = reserved.map_err(|error| StreamError::Unavailable(error.to_string()))?;
+        let reserved = self.reserve(size_of(size).max(COPIES * size)).await?;
         self.streams
             .partitions
             .complete_page(self.id, &mut page)
             .await?;
-        Ok((found(page)?, HeldMemory::new(reserved)))
+        Ok((found(page)?, reserved))
     }
 
     async fn respond_with_events(
@@ -319,15 +351,26 @@ impl Feed {
                 unsent,
             ))
         };
-        let ((page, memory), unsent) = tokio::select! {
+        let ((page, mut memory), unsent) = tokio::select! {
             biased;
             () = self.pages.ended() => return None,
             next = next => next?,
         };
         self.is_closed = page.is_closed;
         events::encode(&page, self.cursor, &mut events);
+        // A reader that stalls keeps this memory, so it must not be that of the worst case.
+        events.shrink_to_fit();
+        memory.shrink_to(&self.pages.streams.budget, events.len(), self.pages.parties);
         Some(HeldMemory::new((memory, unsent)).attach_to(events.into()))
     }
+}
+
+/// The size of an append whose data is not part of its page.
+fn large_append(page: &StreamPage) -> Option<usize> {
+    page.chunks
+        .iter()
+        .find(|it| it.data.is_empty())
+        .map(|it| it.size as usize)
 }
 
 fn found(page: StreamPage) -> Result<StreamPage, StreamError> {

@@ -88,6 +88,16 @@ impl Reservation {
         self.0.is_none()
     }
 
+    /// Keeps only the memory for `bytes`, if that much is free to replace the reservation.
+    pub fn shrink_to(&mut self, budget: &ByteBudget, bytes: usize, parties: Parties) {
+        if let Some(reserved) = &mut self.0
+            && let Some(part) = budget.try_take(bytes.div_ceil(PAGE_BYTES), parties)
+        {
+            (reserved.parts, reserved.excess) = (vec![part], None);
+            reserved.freed.notify_waiters();
+        }
+    }
+
     /// Whether a body can grow to `bytes` without more memory.
     pub(crate) fn covers(&self, bytes: usize) -> bool {
         let suffices = |it: &Reserved| it.excess.is_some() || bytes <= it.pages() * PAGE_BYTES;
@@ -145,6 +155,7 @@ impl Drop for Reserved {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use futures::FutureExt as _;
 
@@ -163,6 +174,17 @@ mod tests {
             .now_or_never();
         assert!(small.is_some_and(|it| it.is_ok_and(|it| it.is_empty())));
         drop(first);
+        assert!(second.now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_reservation_that_shrinks_makes_room() {
+        let (budget, parties) = (ByteBudget::new(4 * MIB), Parties::only("a"));
+        let mut first = budget.reserve(8 * MIB, parties).await.unwrap();
+        let mut second = pin!(budget.reserve(8 * MIB, parties));
+        first.shrink_to(&budget, 6 * MIB, parties);
+        assert!(second.as_mut().now_or_never().is_none());
+        first.shrink_to(&budget, MIB, parties);
         assert!(second.now_or_never().is_some());
     }
 

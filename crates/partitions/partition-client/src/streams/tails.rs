@@ -58,9 +58,13 @@ impl Tails {
         Self { partitions, tails }
     }
 
-    /// The tail of a stream that is being followed.
+    /// The tail of a stream that is being followed. That ends with its close, after which a deletion would go unnoticed.
     pub(super) fn find(&self, id: &StreamId) -> Option<watch::Receiver<Tail>> {
-        self.tails.lock().get(id).map(watch::Sender::subscribe)
+        let tails = self.tails.lock();
+        tails
+            .get(id)
+            .filter(|it| !it.borrow().last.is_closed)
+            .map(watch::Sender::subscribe)
     }
 
     /// The tail of a stream, which begins after `page` unless it exists.
@@ -125,7 +129,7 @@ impl Tails {
                 _ => return,
             }
         }
-        // Readers that use long polls are about to ask for the close.
+        // The current readers still take their last pages.
         abide_clock::sleep(LINGER).await;
     }
 }

@@ -37,7 +37,7 @@ impl StreamStatus {
             ),
             Self::Late => (
                 503,
-                "the request has reached its partition too late, and had no effect: retry it",
+                "cannot confirm the request, which may have taken effect: it has reached its partition too late",
             ),
             Self::Unsupported => (
                 503,

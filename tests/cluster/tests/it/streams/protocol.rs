@@ -266,3 +266,54 @@ async fn a_backup_has_the_streams_and_exposes_the_offsets_that_it_lacks() {
         100_004
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plain_read_has_a_long_chat_in_one_response() {
+    let world = World::start(1, Options::small()).await;
+    let path = "Chat/ada/answer";
+    world.create(path).await;
+    let messages = Vec::from_iter((0..40).map(|index| json!(format!("{index:20000}"))));
+    for message in &messages {
+        world.append(path, message).await.expect_status(204);
+    }
+    let read = world.request(Method::GET, path, &[], "").await;
+    assert_eq!(header(&read, "stream-up-to-date"), "true");
+    assert_eq!(read.expect_success(), json!(messages));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_was_followed_to_its_close_is_gone_after_its_deletion() {
+    let world = World::start(1, Options::small()).await;
+    let path = "Chat/ada/answer";
+    world
+        .request(Method::PUT, path, &[JSON], "0")
+        .await
+        .expect_status(201);
+    // From this read on, the ingress follows the stream.
+    let first = world
+        .request(
+            Method::GET,
+            &format!("{path}?live=long-poll&offset=-1"),
+            &[],
+            "",
+        )
+        .await;
+    let poll = format!(
+        "{path}?live=long-poll&offset={}",
+        header(&first, "stream-next-offset")
+    );
+    world
+        .request(Method::POST, path, &[JSON, ("stream-closed", "true")], "1")
+        .await
+        .expect_status(204);
+    let read = world.request(Method::GET, &poll, &[], "").await;
+    assert_eq!(header(&read, "stream-closed"), "true");
+    world
+        .request(Method::DELETE, path, &[], "")
+        .await
+        .expect_status(204);
+    world
+        .request(Method::GET, &poll, &[], "")
+        .await
+        .expect_status(404);
+}
