@@ -8,9 +8,12 @@ use abide_config::{Config, LogFormat};
 use abide_input::names::closest;
 use abide_node::LogFilter;
 use abide_terminal::escape;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::{FormatEvent, FormatFields, Writer};
+use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 use tracing_subscriber::fmt::{FmtContext, format};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -34,9 +37,7 @@ const STYLES: [&str; 15] = [
 
 /// Starts logging. The result changes the filter at runtime.
 pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
-    let from_environment = std::env::var(FILTER_VARIABLE)
-        .ok()
-        .filter(|filter| !filter.is_empty());
+    let from_environment = filter_of_environment();
     let (origin, text) = match &from_environment {
         Some(filter) => (FILTER_VARIABLE, filter),
         None => ("log-filter", &config.log_filter),
@@ -55,7 +56,9 @@ pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
         colours,
     };
     let writer = stderr.with_max_level(Level::WARN).or_else(stdout);
+    let time = LogTime::of_environment();
     let layer = tracing_subscriber::fmt::layer::<Registry>()
+        .with_timer(time.clone())
         .with_writer(writer)
         .with_ansi(colours);
     let layer = match config.log_format {
@@ -66,7 +69,7 @@ pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
             .boxed(),
         LogFormat::Compact => layer.compact().boxed(),
         LogFormat::Json => {
-            let inner = format().json().flatten_event(true);
+            let inner = format().with_timer(time).json().flatten_event(true);
             let layer = layer.json().event_format(WithNode::new(config, inner));
             layer.boxed()
         }
@@ -83,6 +86,47 @@ pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
         handle.reload(filter).map_err(|error| error.to_string())
     };
     Ok(LogFilter::new(text.clone(), Box::new(apply)))
+}
+
+/// Replaces the configured filter by the one of the environment, if there is one.
+pub(crate) fn override_filter(config: &mut Config) {
+    if let Some(filter) = filter_of_environment() {
+        config.log_filter = filter;
+    }
+}
+
+fn filter_of_environment() -> Option<String> {
+    std::env::var(FILTER_VARIABLE)
+        .ok()
+        .filter(|filter| !filter.is_empty())
+}
+
+/// Writes the time of a message in the zone that the variable `TZ` names, or else in UTC.
+#[derive(Clone)]
+struct LogTime(Option<TimeZone>);
+
+impl LogTime {
+    fn of_environment() -> Self {
+        let zone = std::env::var("TZ")
+            .ok()
+            .and_then(|name| abide_input::time::zone(name.trim_start_matches(':')));
+        Self(zone)
+    }
+}
+
+impl FormatTime for LogTime {
+    fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
+        let now = Timestamp::now();
+        match self
+            .0
+            .as_ref()
+            .map(|zone| zone.to_offset(now))
+            .filter(|offset| !offset.is_zero())
+        {
+            Some(offset) => write!(writer, "{:.6}", now.display_with_offset(offset)),
+            None => write!(writer, "{now:.6}"),
+        }
+    }
 }
 
 fn filter(text: &str) -> Result<EnvFilter, String> {

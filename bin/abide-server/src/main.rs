@@ -12,7 +12,7 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use abide_config::Config;
-use abide_node::{LogFilter, NodeError};
+use abide_node::{LoadConfig, LogFilter, NodeError};
 use abide_types::error_chain;
 use clap::Parser as _;
 
@@ -29,7 +29,7 @@ const MISUSED: u8 = 2;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let (config, warnings) = match arguments.config() {
+    let (mut config, warnings) = match arguments.config() {
         Ok(loaded) => loaded,
         Err(error) => {
             complain(&*error);
@@ -46,6 +46,9 @@ fn main() -> ExitCode {
     let log_filter = match logging::start(&config) {
         Ok(log_filter) => log_filter,
         Err(error) => {
+            warnings
+                .iter()
+                .for_each(|warning| eprintln!("warning: {warning}"));
             complain(&*error);
             return ExitCode::from(MISUSED);
         }
@@ -55,7 +58,16 @@ fn main() -> ExitCode {
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    match run(config, log_filter) {
+    logging::override_filter(&mut config);
+    let load = move || {
+        let (mut config, warnings) = arguments.config().map_err(|error| error_chain(&*error))?;
+        warnings
+            .iter()
+            .for_each(|warning| tracing::warn!("{warning}"));
+        logging::override_filter(&mut config);
+        Ok(config)
+    };
+    match run(config, Box::new(load), log_filter) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // Report the error once: in the log or, if the log filter hides errors, on stderr.
@@ -69,7 +81,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(config: Config, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {
+fn run(config: Config, load: LoadConfig, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {
     // HTTP clients need a default provider. The call fails only if there already is one.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -78,6 +90,7 @@ fn run(config: Config, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {
         .build()?;
     let reason = runtime.block_on(abide_node::Node::run(
         config,
+        load,
         log_filter,
         abide_version::COMMIT,
     ));

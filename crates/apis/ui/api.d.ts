@@ -574,6 +574,7 @@ export type ScheduleResponse = {
     created_at: string;
     cron?: Array<string>;
     end?: string | null;
+    final_run_at?: string;
     handler: string;
     headers?: Record<string, string>;
     history?: Array<ScheduleRun>;
@@ -793,6 +794,7 @@ export type WaitingInvocation = {
     retries_limited?: boolean | null;
     rule?: string | null;
     target: string;
+    timeout_at?: string | null;
     until?: string | null;
     waits_for: string;
 };

@@ -21,6 +21,10 @@ pub struct ScheduleState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false, format = DateTime)]
     pub next_run_at: Option<Time>,
+    /// The last time before the `end` of the schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, nullable = false, format = DateTime)]
+    pub final_run_at: Option<Time>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub last_run: Option<Run>,

@@ -51,6 +51,10 @@ pub struct Link {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub until: Option<Time>,
+    /// When it stops waiting for the call, promise, signal or step, because it also awaits a sleep.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub timeout_at: Option<Time>,
     /// The first line of its last failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,

@@ -148,6 +148,8 @@ pub(crate) enum AdminError {
     StateLimitsUnsupported,
     #[error("streams need a newer version on some nodes: upgrade all nodes of the cluster")]
     StreamsUnsupported,
+    #[error("the admin API has no such path; to call a handler, use the ingress at {0}")]
+    UnknownRoute(String),
     #[error("the stream '{0}' does not exist")]
     StreamNotFound(String),
     #[error("cannot change the entry '{0}': it has changed since it was read")]
@@ -315,6 +317,7 @@ impl AdminError {
             )
             | Self::Subscription(SubscriptionError::NothingToRemove(_))
             | Self::UpdateDeployment(UpdateDeploymentError::NotFound(_))
+            | Self::UnknownRoute(_)
             | Self::UpdateService(UpdateServiceError::NotFound(_)) => StatusCode::NOT_FOUND,
             Self::Release(error) => error.status(),
             Self::Traffic(TrafficError::NotFound(_)) => StatusCode::NOT_FOUND,

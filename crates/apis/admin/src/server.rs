@@ -131,6 +131,7 @@ impl Admin {
             .route("/v1", any(version_1))
             .route("/v1/{*rest}", any(version_1))
             .merge(web_ui)
+            .fallback(unknown_route)
             .layer(from_fn(request::warn))
             .layer(from_fn_with_state(context.clone(), receive_body))
             .layer(from_fn_with_state(context.clone(), limit_concurrency))
@@ -210,6 +211,12 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(subscriptions::router())
         .merge(limits::router())
         .merge(schedules::router())
+}
+
+/// New users send calls to this port, because the web UI has it.
+async fn unknown_route(State(context): State<Arc<Context>>) -> AdminError {
+    let ingress = context.options.ingress_endpoint.as_deref();
+    AdminError::UnknownRoute(ingress.unwrap_or("another node").to_owned())
 }
 
 async fn version_1() -> (StatusCode, &'static str) {

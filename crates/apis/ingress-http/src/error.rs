@@ -38,6 +38,9 @@ impl Attempted {
 /// Why the ingress rejected or failed a request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum IngressError {
+    /// A path of the admin port, which is not that of a handler either.
+    #[error("{}; this is the ingress, and the web UI and the admin API are at port {port}", error.to_string().trim_end_matches('.'))]
+    AdminPath { error: Box<IngressError>, port: u16 },
     #[error("bad path: {0}")]
     BadPath(String),
     #[error(
@@ -166,6 +169,7 @@ impl IngressError {
     /// The HTTP status; the `code` of the body is the same.
     pub(crate) fn status(&self) -> StatusCode {
         match self {
+            Self::AdminPath { error, .. } => error.status(),
             Self::BadPath(_)
             | Self::ExpectedOldPath
             | Self::ExpectedNewPath

@@ -36,7 +36,6 @@ use crate::options::IngressOptions;
 use crate::overloads::Overloads;
 use crate::path::{self, Mode, NamedHandler, ReadMode};
 use crate::plan::{self, Arrival, Callee, Operation};
-use crate::rate::RateLimiter;
 use crate::registry::{self, Registry};
 use crate::response::{self, Response};
 use crate::status::NodeStatus;
@@ -56,7 +55,6 @@ pub(crate) struct IngressService {
     status: Arc<dyn NodeStatus>,
     /// One permit per concurrent request; `None` means no limit.
     permits: Option<Semaphore>,
-    rate: RateLimiter,
     admission: Admission,
     overloads: Overloads,
     pub(crate) budget: ByteBudget,
@@ -109,7 +107,6 @@ impl IngressService {
                 Arc::clone(options.secret_headers.sealer()),
                 budget.clone(),
             ),
-            rate: RateLimiter::new(options.rate),
             admission: Admission::new(
                 options.connections.connections.clone(),
                 options.waiting_streams_max,
@@ -166,7 +163,10 @@ impl IngressService {
     /// Rejects a request that arrives too early after others, or at a node that must not serve any.
     fn check_arrival(&self, parts: &Parts, client: &ClientInfo) -> Result<(), IngressError> {
         if !is_health_check(parts.uri.path()) {
-            let admitted = self.rate.admit(client.address.map(|address| address.ip()));
+            let admitted = self
+                .options
+                .rate
+                .admit(client.address.map(|address| address.ip()));
             admitted.map_err(|retry_after| IngressError::RateLimited { retry_after })?;
         }
         match self.options.is_in_second_cluster.load(Ordering::Relaxed) {
@@ -346,7 +346,8 @@ impl IngressService {
         let (schema, grants) = (self.schema(), self.grants(sender));
         grants.allow_path(parts.uri.path())?;
         let keys = self.partitions.service_keys();
-        match plan::operation(parts, &schema, keys)? {
+        let named = |error| path::name_admin_port(parts.uri.path(), error, self.options.admin_port);
+        match plan::operation(parts, &schema, keys).map_err(named)? {
             Operation::Invoke(callee) => {
                 grants.allow(&Target::Handler(callee.target()))?;
                 *series = self.metrics.of(&callee.handler.service, callee.mode);

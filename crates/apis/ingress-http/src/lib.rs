@@ -34,6 +34,6 @@ mod trace;
 mod turns;
 
 pub use options::IngressOptions;
-pub use rate::RateOptions;
+pub use rate::{RateLimiter, RateOptions};
 pub use serve::Ingress;
 pub use status::{NodeStatus, Refreshed, Stats};

@@ -10,7 +10,7 @@ use abide_listener::Limits;
 use abide_sealing::SecretHeaders;
 use abide_telemetry::Tracer;
 
-use crate::rate::RateOptions;
+use crate::rate::{RateLimiter, RateOptions};
 
 /// Limits and tracing of the ingress.
 #[derive(Clone)]
@@ -20,7 +20,9 @@ pub struct IngressOptions {
     /// Maximum number of concurrent requests. More are rejected with 429. `None` means no limit.
     pub concurrent_requests_max: Option<NonZeroUsize>,
     /// Maximum rate of requests. More are rejected with 429.
-    pub rate: RateOptions,
+    pub rate: Arc<RateLimiter>,
+    /// The admin port of this node, for clients that have confused the two.
+    pub admin_port: Option<u16>,
     /// Maximum number of concurrent streams per HTTP/2 connection. `None` uses the default of the
     /// library.
     pub http2_streams_max: Option<NonZeroU32>,
@@ -49,7 +51,8 @@ impl Default for IngressOptions {
         Self {
             request_bytes_max: 32 * 1024 * 1024,
             concurrent_requests_max: None,
-            rate: RateOptions::default(),
+            rate: Arc::new(RateLimiter::new(RateOptions::default())),
+            admin_port: None,
             http2_streams_max: None,
             waiting_streams_max: 65_536,
             turn_width: NonZeroUsize::MIN,

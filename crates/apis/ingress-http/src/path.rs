@@ -178,6 +178,24 @@ pub(crate) fn route<'a>(
     }
 }
 
+/// Adds the admin port to the error for a path that belongs there, such as `/ui/`.
+pub(crate) fn name_admin_port(path: &str, error: IngressError, port: Option<u16>) -> IngressError {
+    let first = trimmed(path).split('/').next().unwrap_or_default();
+    let is_of_admin = matches!(
+        first,
+        "" | "ui" | "deployments" | "services" | "invocations" | "schedules" | "query"
+    );
+    let is_unknown =
+        matches!(error, IngressError::BadPath(_)) || error.status() == http::StatusCode::NOT_FOUND;
+    match port.filter(|_| is_of_admin && is_unknown) {
+        Some(port) => IngressError::AdminPath {
+            error: Box::new(error),
+            port,
+        },
+        None => error,
+    }
+}
+
 type Segments<'a> = std::str::Split<'a, char>;
 
 fn restate<'a>(

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use abide_clock::Instant;
@@ -25,6 +26,12 @@ pub struct RateOptions {
     pub burst: Duration,
 }
 
+impl RateOptions {
+    fn is_limited(&self) -> bool {
+        self.total.is_some() || self.per_client.is_some()
+    }
+}
+
 impl Default for RateOptions {
     fn default() -> Self {
         Self {
@@ -35,9 +42,11 @@ impl Default for RateOptions {
     }
 }
 
-pub(crate) struct RateLimiter {
-    /// `None` without limits.
-    buckets: Option<Mutex<Buckets>>,
+/// The rate limits of an ingress, which can change while it serves.
+pub struct RateLimiter {
+    /// Not under the lock, because each request reads it, and most ingresses have no limits.
+    is_limited: AtomicBool,
+    buckets: Mutex<Buckets>,
 }
 
 struct Buckets {
@@ -56,18 +65,27 @@ struct Clients {
 }
 
 impl RateLimiter {
-    pub(crate) fn new(options: RateOptions) -> Self {
-        let is_limited = options.total.is_some() || options.per_client.is_some();
-        let buckets = is_limited.then(|| Mutex::new(Buckets::new(options, abide_clock::now())));
-        Self { buckets }
+    /// Creates full buckets.
+    pub fn new(options: RateOptions) -> Self {
+        Self {
+            is_limited: AtomicBool::new(options.is_limited()),
+            buckets: Mutex::new(Buckets::new(options, abide_clock::now())),
+        }
+    }
+
+    /// Replaces the limits. Earlier requests no longer count.
+    pub fn set(&self, options: RateOptions) {
+        *self.buckets.lock() = Buckets::new(options, abide_clock::now());
+        self.is_limited
+            .store(options.is_limited(), Ordering::Relaxed);
     }
 
     /// Counts a request, or returns the time after which it will be admitted if no other request arrives.
     pub(crate) fn admit(&self, client: Option<IpAddr>) -> Result<(), Duration> {
-        match &self.buckets {
-            Some(buckets) => buckets.lock().admit(client, abide_clock::now()),
-            None => Ok(()),
+        if !self.is_limited.load(Ordering::Relaxed) {
+            return Ok(());
         }
+        self.buckets.lock().admit(client, abide_clock::now())
     }
 }
 

@@ -109,6 +109,23 @@ impl Calendar {
         (next <= self.end).then_some(Timestamp(next))
     }
 
+    /// The last nominal time after `after`. `None` if the schedule has no end, or has ended.
+    pub fn last(&self, after: Timestamp) -> Option<Timestamp> {
+        if self.end == u64::MAX {
+            return None;
+        }
+        // A binary search: `found` is a nominal time, and none is later than `limit`.
+        let (mut found, mut limit) = (self.next(after)?, self.end);
+        while found.0 < limit {
+            let middle = found.0 + (limit - found.0) / 2;
+            match self.next(Timestamp(middle)) {
+                Some(later) => found = later,
+                None => limit = middle,
+            }
+        }
+        Some(found)
+    }
+
     /// When the run of a nominal time starts. Every leader comes to the same result.
     pub fn due(&self, nominal: Timestamp) -> Timestamp {
         let random = xxh3_64_with_seed(&nominal.0.to_le_bytes(), self.seed);

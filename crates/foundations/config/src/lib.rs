@@ -7,6 +7,7 @@
 //! defaults that depend on the machine.
 
 mod cgroup;
+mod differences;
 mod invocations;
 mod kubernetes;
 mod listening;

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use abide_input::text::{decode, line_of};
+use abide_input::text::{decode, line_of, parse_toml};
 use config::{ConfigError as SourceError, File, FileFormat};
 use toml::Table;
 
@@ -65,9 +65,9 @@ impl Config {
         let file = path.map(read_file).transpose()?;
         let (mut tables, mut errors) = (Vec::new(), Vec::new());
         if let Some((path, text)) = &file {
-            let mut file = text.parse::<Table>().map_err(|error| ConfigError::Syntax {
+            let mut file = parse_toml(text).map_err(|problem| ConfigError::Syntax {
                 path: path.to_path_buf(),
-                problem: error.to_string(),
+                problem,
             })?;
             let origin = path.display().to_string();
             let obsolete = obsolete::upgrade(&mut file).into_iter();
@@ -199,7 +199,10 @@ impl Origin<'_> {
             reading,
         };
         let doubts = spelling::doubts(&written, &stored);
-        doubts.into_iter().map(warning).collect()
+        let commented = self.variables.iter().filter(|(_, it)| it.has_comment());
+        let commented =
+            commented.map(|(key, _)| (key.clone(), "is read with that comment".to_owned()));
+        doubts.into_iter().chain(commented).map(warning).collect()
     }
 
     /// The variable that sets `key`, or else its place in the file.
@@ -211,7 +214,7 @@ impl Origin<'_> {
             .iter()
             .find(|(set, _)| is_related(set.as_str()))
         {
-            return Some(variable.name.clone());
+            return Some(variable.origin());
         }
         let (path, text) = self.file.as_ref()?;
         Some(format!("{}:{}", path.display(), line_of(text, parts(key))?))

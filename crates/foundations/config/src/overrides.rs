@@ -16,6 +16,9 @@ use crate::validate::DATABASE_FILES_MIN;
 /// The share of scarce memory for databases that the partitions get from the log server. Most records never reach its database,
 /// while small flushes of partitions cause many compactions.
 const SCARCE_RATIO_MOVED: f64 = 0.25;
+/// The least that a node takes of a machine that it shares.
+const SHARED_CORES_MIN: usize = 2;
+const SHARED_MEMORY_MIN: ByteCount = ByteCount::mib(512);
 const DATABASES_KEY: &str = "rocksdb-total-memory-size";
 const RATIO_KEYS: [&str; 3] = [
     "worker.storage.rocksdb-memory-ratio",
@@ -68,7 +71,7 @@ impl Config {
     /// The memory of this node: `memory-limit`, or else what the system allows.
     #[must_use]
     pub fn memory(&self) -> Option<ByteCount> {
-        (self.memory_limit).or_else(|| available_memory(Path::new("/")))
+        self.memory_share(available_memory(Path::new("/")))
     }
 
     /// Sets the budgets whose key `is_set` does not know to their defaults for `machine`.
@@ -136,12 +139,20 @@ impl Config {
         self.log_server.rocksdb_memory_ratio = percents(log - moved);
     }
 
-    /// The machine with the values of `cpu-limit` and `memory-limit`.
+    /// The part of the machine that this node may use.
     fn share_of(&self, machine: Machine) -> Machine {
+        let nodes = self.nodes_per_machine.get() as usize;
+        let cores = (machine.cores / nodes).max(SHARED_CORES_MIN.min(machine.cores));
         Machine {
-            cores: (self.cpu_limit).map_or(machine.cores, |cores| cores.get() as usize),
-            memory: self.memory_limit.or(machine.memory),
+            cores: self.cpu_limit.map_or(cores, |cores| cores.get() as usize),
+            memory: self.memory_share(machine.memory),
             ..machine
         }
+    }
+
+    fn memory_share(&self, available: Option<ByteCount>) -> Option<ByteCount> {
+        let nodes = u64::from(self.nodes_per_machine.get());
+        let share = |all: ByteCount| ByteCount(all.0 / nodes).max(SHARED_MEMORY_MIN.min(all));
+        self.memory_limit.or(available.map(share))
     }
 }

@@ -85,12 +85,15 @@ pub struct Config {
     /// is a specific one, otherwise the host name]
     pub advertised_address: Option<String>,
     /// Number of CPU cores from which this node derives its threads and the upper limits of its memory
-    /// budgets. Set it if several nodes share a machine. [default: the quota of the cgroup, or the cores
+    /// budgets. [default: the quota of the cgroup, or the cores
     /// that the process can run on]
     pub cpu_limit: Option<NonZeroU32>,
     /// Memory that this node may use. The defaults of the other options for memory are shares of it.
     /// [default: the limit of the cgroup, or the memory of the machine]
     pub memory_limit: Option<ByteCount>,
+    /// Number of nodes that share this machine. Each takes an equal part of its memory and its cores, but at least
+    /// 512 MiB and two cores. `cpu-limit` and `memory-limit` have priority.
+    pub nodes_per_machine: NonZeroU32,
     /// Memory for all databases of this node. Higher values reduce disk reads and compactions.
     /// Lower values leave memory for invocations and queries.
     /// The default depends on the memory and the cores of the node.
@@ -188,6 +191,7 @@ impl Default for Config {
             bind_address: None,
             advertised_address: None,
             cpu_limit: None,
+            nodes_per_machine: NonZeroU32::MIN,
             memory_limit: None,
             rocksdb_total_memory_size: ByteCount::mib(1024),
             default_retry_policy: RetryPolicy::default(),

@@ -93,6 +93,12 @@ pub(crate) fn doubts(written: &Table, stored: &Table) -> Vec<Remark> {
                 let doubt = format!("is {stored}, because it takes only whole numbers");
                 found.push((key.clone(), doubt));
             }
+            (_, Some(Value::String(path))) if is_path(key) && path.contains('$') => {
+                let doubt = format!(
+                    "is the path {path}, because variables are not replaced; write the whole path, or begin it with ~/"
+                );
+                found.push((key.clone(), doubt));
+            }
             (_, Some(Value::String(stored))) => {
                 found.extend(doubt(&text_of(value), stored).map(|doubt| (key.clone(), doubt)));
             }
@@ -100,6 +106,10 @@ pub(crate) fn doubts(written: &Table, stored: &Table) -> Vec<Remark> {
         }
     }
     found
+}
+
+fn is_path(key: &str) -> bool {
+    key.ends_with("-dir") || key.ends_with("-file")
 }
 
 fn doubt(written: &str, stored: &str) -> Option<String> {

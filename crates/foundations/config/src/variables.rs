@@ -22,6 +22,24 @@ pub(crate) struct Variable {
     value: String,
 }
 
+impl Variable {
+    /// Whether its value seems to end with a comment. `docker run --env-file` and systemd take that for a part of the value.
+    pub(crate) fn has_comment(&self) -> bool {
+        !self.value.starts_with(['[', '{'])
+            && [" #", "\t#"].iter().any(|start| self.value.contains(start))
+    }
+
+    /// Its name, for a message about its value.
+    pub(crate) fn origin(&self) -> String {
+        let remark = " (its value includes the comment after '#', which needs a line of its own)";
+        format!(
+            "{}{}",
+            self.name,
+            if self.has_comment() { remark } else { "" }
+        )
+    }
+}
+
 /// The variables by the key that they set.
 pub(crate) type Variables = BTreeMap<String, Variable>;
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use serde::de::DeserializeOwned;
 use toml::de::DeTable;
 
 const EXCERPT_CHARACTERS_MAX: usize = 100;
@@ -70,6 +71,31 @@ pub fn token(text: &str) -> &str {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
         _ => text,
     }
+}
+
+/// Parses TOML. The error also names an invisible character in its line, which text from a web page often has.
+pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    toml::from_str(text).map_err(|error| {
+        let before = text
+            .get(..error.span().map_or(0, |span| span.start))
+            .unwrap_or_default();
+        let line = text
+            .lines()
+            .nth(before.matches('\n').count())
+            .unwrap_or_default();
+        let is_invisible = |it: &char| {
+            !it.is_ascii() && it.is_whitespace() || matches!(it, '\u{200b}' | '\u{feff}')
+        };
+        match line.chars().find(is_invisible).map(u32::from) {
+            Some(0xA0) => format!(
+                "{error}this line has a no-break space (U+00A0): replace it with a normal one"
+            ),
+            Some(code) => format!(
+                "{error}this line has the invisible character U+{code:04X}: replace it with a space"
+            ),
+            None => error.to_string(),
+        }
+    })
 }
 
 /// The line of a key in a TOML file, or else of the last table on its `path`. `None` if the file lacks the first part.

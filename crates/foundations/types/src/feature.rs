@@ -90,6 +90,8 @@ features! {
     CompressedRecords = Version(8),
     /// A partition has streams, and handlers can write to them.
     Streams = Version(8),
+    /// The run of a schedule has a header with its time.
+    ScheduledTime = Version(8),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The journals of log servers have salted checksums.

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::background::hand_over;
 use crate::error::{ExitReason, FatalSender, NodeError};
+use crate::reload::{LoadConfig, Reloader};
 use crate::signals::{SignalAction, Signals};
 use crate::start::running::Running;
 use crate::start::start;
@@ -38,17 +39,19 @@ const HAND_OVER_SHARE: f64 = 0.5;
 pub struct Node;
 
 impl Node {
-    /// Runs a node until a signal stops it. `commit` identifies the program in the status.
+    /// Runs a node until a signal stops it. `load` reads `config` again, and `commit` identifies the program in the status.
     ///
     /// # Errors
     /// The node cannot start, its storage fails, or it cannot stay in the cluster.
     pub async fn run(
         mut config: Config,
+        load: LoadConfig,
         log_filter: LogFilter,
         commit: &'static str,
     ) -> Result<ExitReason, NodeError> {
         // First, because the first process of a container ignores signals for which it has no handler.
         let signals = Signals::listen().map_err(NodeError::Signals)?;
+        let reloader = Reloader::new(config.clone(), load);
         let _held = data_dir::hold(&config.node_dir())?;
         node_name::log_empty_start(&config);
         data_dir::prepare(&config.node_dir(), &config.cluster_name, &config.node_name)?;
@@ -56,7 +59,9 @@ impl Node {
             config.location = Box::pin(location::of_this_pod(&config.node_dir())).await;
         }
         let config = Arc::new(config);
-        let ended = Self::run_until_stopped(Arc::clone(&config), signals, log_filter, commit).await;
+        let ended =
+            Self::run_until_stopped(Arc::clone(&config), signals, reloader, log_filter, commit)
+                .await;
         match ended {
             // The StatefulSet has grown again, and has kept the volume.
             Err(NodeError::Removed { node } | NodeError::Join(JoinError::Removed { node }))
@@ -72,6 +77,7 @@ impl Node {
     async fn run_until_stopped(
         config: Arc<Config>,
         signals: Signals,
+        reloader: Reloader,
         log_filter: LogFilter,
         commit: &'static str,
     ) -> Result<ExitReason, NodeError> {
@@ -79,14 +85,15 @@ impl Node {
         let mut events = Events {
             signals,
             failures,
-            config: Arc::clone(&config),
+            reloader,
+            is_reload_due: false,
         };
         let running = tokio::select! {
             running = start(Arc::clone(&config), log_filter, commit, fatal) => running?,
             // The node does not lead any partition yet, so there is nothing to hand over.
-            signal = events.stop_signal() => return Ok(ExitReason::Signal(signal?)),
+            signal = events.stop_signal(None) => return Ok(ExitReason::Signal(signal?)),
         };
-        let signal = match events.stop_signal().await {
+        let signal = match events.stop_signal(Some(&running)).await {
             Ok(signal) => signal,
             Err(failure) => {
                 if matches!(failure, NodeError::Removed { .. }) {
@@ -101,7 +108,7 @@ impl Node {
         tracing::info!(signal, "stopping");
         tokio::select! {
             () = stop(running, config.shutdown_timeout) => Ok(ExitReason::Signal(signal)),
-            second = events.stop_signal() => second.map(|_| ExitReason::SecondSignal),
+            second = events.stop_signal(None) => second.map(|_| ExitReason::SecondSignal),
         }
     }
 }
@@ -110,20 +117,28 @@ impl Node {
 struct Events {
     signals: Signals,
     failures: mpsc::Receiver<NodeError>,
-    config: Arc<Config>,
+    reloader: Reloader,
+    /// A reload that is requested during the start waits for its end.
+    is_reload_due: bool,
 }
 
 impl Events {
     /// Waits for a signal to stop and returns its name. Fails when a part of the node fails.
-    async fn stop_signal(&mut self) -> Result<&'static str, NodeError> {
+    async fn stop_signal(&mut self, running: Option<&Running>) -> Result<&'static str, NodeError> {
         loop {
+            if let Some(running) = running
+                && mem::take(&mut self.is_reload_due)
+            {
+                self.reloader.reload(running);
+            }
             tokio::select! {
                 // First the failures with a specific cause, because they can end tasks.
                 biased;
                 Some(failure) = self.failures.recv() => return Err(exit_soon(failure)),
                 failure = abide_supervisor::failed() => return Err(exit_soon(failure.into())),
                 action = self.signals.next() => match action {
-                    SignalAction::DumpConfig => eprint!("{}", self.config.to_toml()),
+                    SignalAction::DumpConfig => eprint!("{}", self.reloader.current().to_toml()),
+                    SignalAction::Reload => self.is_reload_due = true,
                     SignalAction::Stop(signal) => return Ok(signal),
                 },
             }

@@ -183,6 +183,15 @@ pub(crate) fn controller(config: &Config) -> ControllerOptions {
     options
 }
 
+pub(crate) fn rate(config: &Config) -> RateOptions {
+    let limit = &config.ingress.rate_limit;
+    RateOptions {
+        total: limit.requests_per_second,
+        per_client: limit.client_requests_per_second,
+        burst: limit.burst,
+    }
+}
+
 pub(crate) fn ingress(config: &Config) -> IngressOptions {
     let ingress = &config.ingress;
     IngressOptions {
@@ -190,11 +199,6 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
         concurrent_requests_max: ingress
             .concurrent_api_requests_limit
             .and_then(|limit| NonZeroUsize::try_from(limit).ok()),
-        rate: RateOptions {
-            total: ingress.rate_limit.requests_per_second,
-            per_client: ingress.rate_limit.client_requests_per_second,
-            burst: ingress.rate_limit.burst,
-        },
         http2_streams_max: ingress.http2_max_concurrent_streams,
         // A low limit on connections, or on files, says nothing about memory.
         waiting_streams_max: (Sizing::of(sizing(config).machine).files.clients)

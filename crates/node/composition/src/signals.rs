@@ -1,6 +1,6 @@
 //! The signals that a node handles.
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -9,6 +9,9 @@ pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
     dump: Signal,
+    hangup: Signal,
+    /// Whether the node was started in a terminal. Closing the terminal also sends SIGHUP, and must stop the node.
+    had_terminal: bool,
 }
 
 /// The action that a signal requests.
@@ -18,6 +21,8 @@ pub(crate) enum SignalAction {
     Stop(&'static str),
     /// Print the effective configuration.
     DumpConfig,
+    /// Read the configuration again.
+    Reload,
 }
 
 impl Signals {
@@ -27,6 +32,8 @@ impl Signals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             dump: signal(SignalKind::user_defined1())?,
+            hangup: signal(SignalKind::hangup())?,
+            had_terminal: io::stdout().is_terminal(),
         })
     }
 
@@ -35,6 +42,10 @@ impl Signals {
             _ = self.terminate.recv() => SignalAction::Stop("SIGTERM"),
             _ = self.interrupt.recv() => SignalAction::Stop("SIGINT"),
             _ = self.dump.recv() => SignalAction::DumpConfig,
+            _ = self.hangup.recv() => {
+                let is_closed = self.had_terminal && !io::stdout().is_terminal();
+                if is_closed { SignalAction::Stop("SIGHUP") } else { SignalAction::Reload }
+            }
         }
     }
 }

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 
 use abide_audit::AuditLog;
 use abide_config::Config;
+use abide_ingress_http::RateLimiter;
 use abide_node_operations::backups;
 use abide_node_operations::kubernetes::{StatefulSet, departed};
 use abide_node_status::exposure;
@@ -72,6 +73,7 @@ pub(crate) async fn start(
         client_tasks: TaskTracker::new(),
         background,
         node_port: CancellationToken::new(),
+        rate: Arc::new(RateLimiter::new(options::rate(&state.config))),
         tracer,
         exporting: Mutex::new(exporting),
     };
@@ -113,12 +115,8 @@ pub(crate) async fn start(
     };
     servers.start(access, listeners.ingress.listen()?, listeners.admin);
     state.enter(Phase::Alive);
-    tracing::info!(
-        node = %member.incarnation(),
-        name = state.config.node_name,
-        took = ?state.started.elapsed(),
-        "node started"
-    );
+    let (node, took) = (member.incarnation(), state.started.elapsed());
+    tracing::info!(%node, name = state.config.node_name, ?took, "node started");
     Ok(running)
 }
 

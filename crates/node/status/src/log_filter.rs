@@ -9,43 +9,62 @@ pub type ApplyFilter = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
 /// The current filter and the function that replaces it.
 pub struct LogFilter {
-    configured: String,
-    current: Mutex<String>,
+    texts: Mutex<Texts>,
     apply: ApplyFilter,
+}
+
+struct Texts {
+    configured: String,
+    current: String,
 }
 
 impl LogFilter {
     /// `configured` must be the filter that the process already uses.
     pub fn new(configured: String, apply: ApplyFilter) -> Self {
+        let current = configured.clone();
         Self {
-            current: Mutex::new(configured.clone()),
-            configured,
+            texts: Mutex::new(Texts {
+                configured,
+                current,
+            }),
             apply,
         }
     }
 
     /// Sets or resets the filter and returns the current state. An invalid filter changes nothing.
     pub fn change(&self, change: &LogFilterChange) -> LogFilterState {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        let requested = match change {
-            LogFilterChange { reset: true, .. } => Some(&self.configured),
-            LogFilterChange { filter, .. } => filter.as_ref(),
+        let mut texts = self.texts.lock().unwrap_or_else(PoisonError::into_inner);
+        let requested = if change.reset {
+            Some(texts.configured.clone())
+        } else {
+            change.filter.clone()
         };
-        let mut refused = String::new();
-        if let Some(requested) = requested {
-            match (self.apply)(requested) {
-                Ok(()) => {
-                    tracing::info!(before = *current, now = requested, "log filter changed");
-                    current.clone_from(requested);
-                }
-                Err(reason) => refused = reason,
-            }
-        }
+        let result = requested.map_or(Ok(()), |filter| self.replace(&mut texts, filter));
         LogFilterState {
-            filter: current.clone(),
-            configured: self.configured.clone(),
-            refused,
+            filter: texts.current.clone(),
+            configured: texts.configured.clone(),
+            refused: result.err().unwrap_or_default(),
         }
+    }
+
+    /// Uses the filter of a reloaded configuration. If that has not changed, a filter that an operator has set stays.
+    ///
+    /// # Errors
+    /// The filter is invalid.
+    pub fn configure(&self, filter: &str) -> Result<(), String> {
+        let mut texts = self.texts.lock().unwrap_or_else(PoisonError::into_inner);
+        if texts.configured != filter {
+            self.replace(&mut texts, filter.to_owned())?;
+            filter.clone_into(&mut texts.configured);
+        }
+        Ok(())
+    }
+
+    fn replace(&self, texts: &mut Texts, filter: String) -> Result<(), String> {
+        (self.apply)(&filter)?;
+        tracing::info!(before = texts.current, now = filter, "log filter changed");
+        texts.current = filter;
+        Ok(())
     }
 }
 

@@ -236,6 +236,12 @@ impl Inspected {
             })
     }
 
+    /// The end of the first sleep that its handler awaits. Beside another step, such a sleep is the timeout of that step.
+    pub fn timeout(&self) -> Option<Timestamp> {
+        let timer = self.next_timer()?;
+        (timer.kind != TimerKind::Start).then_some(timer.due)
+    }
+
     fn next_timer(&self) -> Option<TimerKey> {
         let Stored { info, row, .. } = &self.stored;
         let timer = |kind, due, completion_id| TimerKey {

@@ -39,6 +39,20 @@ pub fn schedule_id(name: &str) -> InvocationId {
     InvocationId::new(PartitionKey::of_key(name), uuid)
 }
 
+/// The header that tells a run for which time it was started. In a backfill, that time can be months ago.
+const TIME_HEADER: &str = "x-abide-scheduled-at";
+
+impl proto::ScheduleDefinition {
+    /// The headers of the schedule, and the `time` of one of its runs.
+    pub fn headers_of_run(&self, time: Option<String>) -> Vec<(String, String)> {
+        let is_replaced = |name: &str| time.is_some() && name.eq_ignore_ascii_case(TIME_HEADER);
+        let own = self.headers.iter().filter(|it| !is_replaced(&it.key));
+        let mut headers: Vec<_> = own.map(|it| (it.key.clone(), it.value.clone())).collect();
+        headers.extend(time.map(|time| (TIME_HEADER.to_owned(), time)));
+        headers
+    }
+}
+
 impl Transaction<'_> {
     /// Applies a change by a client.
     pub(crate) fn change_schedule(
@@ -243,8 +257,8 @@ impl Transaction<'_> {
             return;
         };
         let definition = schedule.definition.clone().unwrap_or_default();
-        let headers = definition.headers.into_iter();
-        let headers = headers.map(|header| (header.key, header.value)).collect();
+        let time = Some(run.time).filter(|it| self.has(Feature::ScheduledTime) && !it.is_empty());
+        let headers = definition.headers_of_run(time);
         let invoke = proto::Invoke {
             id: run.id.clone(),
             target: run.target,

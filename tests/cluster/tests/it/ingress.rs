@@ -28,3 +28,29 @@ async fn print_the_responses_of_another_server() {
     let address = std::env::var("ABIDE_TEST_OTHER_INGRESS").unwrap();
     println!("{}", requests::transcript(REQUESTS, &address).await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_port_names_the_other_and_logs_follow_the_time_zone() {
+    let mut cluster = Cluster::prepare(1, Options::small());
+    cluster.set_environment(0, vec![("TZ".to_owned(), "Asia/Kathmandu".to_owned())]);
+    cluster.start_nodes().await;
+    let (admin, ingress) = (cluster.admin(0), cluster.ingress(0));
+    for (wrong, path, status, right) in [
+        (&admin, "/Greeter/greet", 404, &ingress),
+        (&ingress, "/ui/", 400, &admin),
+        (&ingress, "/ui/cluster", 404, &admin),
+        (&ingress, "/deployments", 400, &admin),
+    ] {
+        let text = cluster
+            .api()
+            .get(&format!("{wrong}{path}"))
+            .await
+            .expect_status(status)
+            .text();
+        assert!(
+            text.contains(right.rsplit(':').next().unwrap()),
+            "{path}: {text}"
+        );
+    }
+    assert!(cluster.output(0).contains("+05:45"));
+}

@@ -36,6 +36,7 @@ mod recovery;
 mod registration;
 mod registry;
 mod releases;
+mod reload;
 mod scaling;
 mod schedules;
 mod scheduling;

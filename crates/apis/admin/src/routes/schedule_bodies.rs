@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use abide_admin_types::Time;
 use abide_admin_types::schedules::{Run, RunStatus, ScheduleBackfill, ScheduleState, Skip};
+use abide_calendar::Calendar;
 use abide_input::cron::{self, Expression};
 use abide_input::time::{Direction, zone};
 use abide_partition_client::millis;
@@ -265,8 +266,15 @@ impl ScheduleBody {
             done_until: time_of(Timestamp(backfill.done_until)),
             until: time_of(Timestamp(backfill.until)),
         };
+        let times = schedule
+            .definition
+            .as_ref()
+            .and_then(|it| it.times.as_ref());
+        let calendar = times.and_then(|times| Calendar::new(&schedule.name, times).ok());
+        let now = Timestamp::from_system(abide_clock::time_of_day());
         Self {
             state: ScheduleState {
+                final_run_at: calendar.and_then(|it| it.last(now)).map(time_of),
                 last_run: schedule.last_run().map(run),
                 last_skipped: schedule.last_skipped().map(run),
                 backfill: schedule.backfill.as_ref().map(backfill),

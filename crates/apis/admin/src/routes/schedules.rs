@@ -368,24 +368,23 @@ async fn trigger(
         .await?
         .definition
         .unwrap_or_default();
-    let unique = ulid::Ulid::generate();
+    let (time, unique) = (text_of(now()), ulid::Ulid::generate());
     let run = Run::new(
         &context.schema(),
         context.engine.service_keys(),
         &name,
         &definition,
-        &format!("{}-{unique}", text_of(now())),
+        &format!("{time}-{unique}"),
     );
     let run = run.map_err(|error| ScheduleError::Invalid {
         name: name.clone(),
         reason: error.to_string(),
     })?;
-    let headers = definition.headers.into_iter();
     let invocation = NewInvocation {
         id: run.id,
         target: run.target,
         flow: None,
-        headers: headers.map(|header| (header.key, header.value)).collect(),
+        headers: definition.headers_of_run(Some(time)),
         input: definition.payload,
         idempotency_key: run.idempotency_key,
         execute_at: None,

@@ -112,6 +112,12 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         }
         _ => {}
     }
+    if matches!(
+        cause,
+        Cause::Callee(_) | Cause::Promise(_) | Cause::Signal | Cause::Step(_) | Cause::Working(_)
+    ) {
+        link.timeout_at = inspected.timeout().map(time_of);
+    }
     if let (Cause::Retry { .. } | Cause::Paused, Some((code, message, _))) =
         (cause, &info.last_failure)
     {

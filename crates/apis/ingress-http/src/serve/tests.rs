@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::fixture::schema;
-use crate::rate::RateOptions;
+use crate::rate::{RateLimiter, RateOptions};
 use crate::status::{Refreshed, Stats};
 
 /// Longer than a successful test takes.
@@ -332,10 +332,10 @@ async fn health_checks_return_the_state_of_the_node_and_the_cluster() {
 #[tokio::test]
 async fn a_client_above_its_rate_is_told_when_to_retry() {
     let options = IngressOptions {
-        rate: RateOptions {
+        rate: Arc::new(RateLimiter::new(RateOptions {
             per_client: NonZeroU32::new(1),
             ..Default::default()
-        },
+        })),
         ..Default::default()
     };
     let running = start(&FakePartitions::new(4), options).await;

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { type ClusterEvent, failoversIn, toHappenings } from "../src/data/history";
 import { parseProperties } from "../src/data/kafka";
 import type { Load, Problem, Replica } from "../src/data/cluster";
-import { describeProblem, sortProblems, withNames } from "../src/data/problems";
+import { describeProblem, withNames } from "../src/data/problems";
 import { ratesBetween } from "../src/data/rates";
 import { type Result, columnsOf, locate } from "../src/data/sql";
 import { ApiError } from "../src/lib/api";
@@ -191,26 +191,5 @@ test("every error code of an attempt is explained", () => {
     assert.deepEqual(
         [...found].filter((code) => !(code in en.invocation.codes && code in zh.invocation.codes)),
         [],
-    );
-});
-
-test("the failed node comes before what follows from its failure", () => {
-    const problem = (severity: Problem["severity"], code: string): Problem => ({
-        severity,
-        code,
-        subjects: [],
-        values: {},
-        message: "",
-        advice: "",
-    });
-    const sorted = sortProblems([
-        problem("notice", "versions-mixed"),
-        problem("warning", "metadata-at-risk"),
-        problem("warning", "node-dead"),
-        problem("critical", "partitions-without-quorum"),
-    ]);
-    assert.deepEqual(
-        sorted.map(({ code }) => code),
-        ["partitions-without-quorum", "node-dead", "metadata-at-risk", "versions-mixed"],
     );
 });

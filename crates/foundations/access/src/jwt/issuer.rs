@@ -63,7 +63,7 @@ pub struct Issuer {
 /// A valid token.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Verified {
-    /// The claim `sub`.
+    /// The claim `sub`, or else the id of the client.
     pub subject: String,
     /// When it stops being valid, in milliseconds since the epoch.
     pub expires_at_ms: u64,
@@ -79,14 +79,8 @@ struct Header {
     crit: Option<IgnoredAny>,
 }
 
-#[derive(Deserialize)]
-struct Claims {
-    sub: String,
-    /// Can have a fraction.
-    exp: f64,
-    #[serde(flatten)]
-    others: Map<String, Value>,
-}
+/// The claims that can name the holder of a token. Some providers give programs no `sub`.
+const SUBJECT_CLAIMS: [&str; 3] = ["sub", "client_id", "azp"];
 
 /// The issuer that a token names. `None` if it is not a signed JSON Web Token. The token is not verified.
 pub fn issuer_of(token: &str) -> Option<String> {
@@ -162,13 +156,15 @@ impl Issuer {
     }
 
     /// Checks the registered claims of RFC 7519, 4.1.
-    fn check(&self, claims: Claims) -> Result<Verified, InvalidJwt> {
+    fn check(&self, claims: Map<String, Value>) -> Result<Verified, InvalidJwt> {
         let invalid = |claim: &str| InvalidJwt::Claim(claim.to_owned());
-        let claim = |name: &str| claims.others.get(name).unwrap_or(&Value::Null);
+        let claim = |name: &str| claims.get(name).unwrap_or(&Value::Null);
         if claim("iss").as_str() != Some(self.issuer.as_str()) {
             return Err(invalid("iss"));
         }
-        let expires_at_ms = millis(claims.exp).saturating_add(LEEWAY_MS);
+        // A time can have a fraction.
+        let expiry = claim("exp").as_f64().ok_or_else(|| invalid("exp"))?;
+        let expires_at_ms = millis(expiry).saturating_add(LEEWAY_MS);
         if expires_at_ms <= now() {
             return Err(InvalidJwt::Expired);
         }
@@ -187,10 +183,11 @@ impl Issuer {
         if !is_for_this_cluster {
             return Err(InvalidJwt::Audience(self.audience.clone()));
         }
+        let subject = SUBJECT_CLAIMS.iter().find_map(|name| claim(name).as_str());
         Ok(Verified {
-            subject: claims.sub,
+            subject: subject.ok_or_else(|| invalid("sub"))?.to_owned(),
             expires_at_ms,
-            claims: claims.others,
+            claims,
         })
     }
 }

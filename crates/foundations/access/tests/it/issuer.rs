@@ -284,7 +284,10 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
         (json!({"aud": ["shop"]}), Some(audience())),
         (json!({"aud": "shop"}), Some(audience())),
         (json!({"aud": null}), Some(claim("aud"))),
-        (json!({"exp": null}), Some(InvalidJwt::Malformed)),
+        (json!({"exp": null}), Some(claim("exp"))),
+        (json!({"sub": null}), Some(claim("sub"))),
+        (json!({"sub": null, "client_id": "billing"}), None),
+        (json!({"sub": null, "azp": "billing"}), None),
         (
             json!({"iss": "https://evil.example.com"}),
             Some(claim("iss")),

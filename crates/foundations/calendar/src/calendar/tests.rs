@@ -206,3 +206,18 @@ fn errors_name_the_field_and_a_valid_value() {
         "the offset must be shorter than the interval"
     );
 }
+
+#[test]
+fn the_last_time_is_the_latest_one_until_the_end() {
+    let mut monthly = calendar("0 9 1 * *", "Europe/Berlin");
+    let now = millis("2027-01-15T00:00:00Z");
+    assert_eq!(monthly.last(now), None);
+    for (end, last) in [
+        ("2027-12-01T00:00:00Z", Some("2027-11-01T08:00:00Z")),
+        ("2027-12-01T08:00:00Z", Some("2027-12-01T08:00:00Z")),
+        ("2027-01-31T00:00:00Z", None),
+    ] {
+        monthly.end = millis(end).0;
+        assert_eq!(monthly.last(now), last.map(millis), "{end}");
+    }
+}

@@ -512,3 +512,42 @@ fn a_missing_file_is_named() {
         "cannot read configuration file /nowhere/abide.toml"
     );
 }
+
+#[test]
+fn messages_name_invisible_characters_comments_and_variables_in_paths() {
+    let error = error_message("node-name = 'a'\r\ncluster-name\u{a0}= 'shop'", &[]);
+    assert!(
+        error.contains("line 2") && error.contains("no-break space"),
+        "{error}"
+    );
+    let error = error_message("", &[("ABIDE_DEFAULT_NUM_PARTITIONS", "24 # for now")]);
+    assert!(error.contains("includes the comment after '#'"), "{error}");
+    for (file, variables, words) in [
+        (
+            "",
+            &[("ABIDE_CLUSTER_NAME", "shop # ours")][..],
+            "includes the comment after '#'",
+        ),
+        (
+            "base-dir = '$HOME/abide'",
+            &[],
+            "variables are not replaced",
+        ),
+    ] {
+        let text = match load_with_warnings(file, variables) {
+            Ok((_, warnings)) => warnings.concat(),
+            Err(error) => error.to_string(),
+        };
+        assert!(text.contains(words), "{text}");
+    }
+}
+
+#[test]
+fn two_configurations_differ_in_their_keys() {
+    let (one, other) = (
+        load("", &[]).unwrap(),
+        load("cpu-limit = 2\ningress.bind-port = 1", &[]).unwrap(),
+    );
+    assert_eq!(one.differences(&other), ["cpu-limit", "ingress.bind-port"]);
+    assert!(one.differences(&one).is_empty());
+}

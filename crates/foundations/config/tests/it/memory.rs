@@ -125,3 +125,44 @@ fn options_that_are_set_do_not_change() {
     ];
     assert_eq!(budgets(&within(512, &variables)), [1024, 200, 48, 24, 6]);
 }
+
+#[test]
+fn the_limit_of_an_invisible_parent_applies_in_cgroup_1() {
+    let stat = format!("cache 0\nhierarchical_memory_limit {MIB_512}\nhierarchical_memsw_limit 1");
+    let files = [
+        ("memory/memory.limit_in_bytes", "9223372036854771712"),
+        ("memory/memory.stat", &*stat),
+    ];
+    assert_eq!(available("4:memory:/ecs/task/container", &files), 512);
+}
+
+#[test]
+fn nodes_divide_their_machine() {
+    let share = |variables: &[(&str, &str)]| {
+        let machine = Machine {
+            cores: 16,
+            memory: Some(ByteCount::mib(12_288)),
+            ..Machine::default()
+        };
+        let variables = variables
+            .iter()
+            .map(|(name, value)| (format!("ABIDE_{name}"), (*value).to_owned()));
+        let share = Config::load_within(machine, None, variables)
+            .unwrap()
+            .0
+            .sizing(machine)
+            .machine;
+        (share.cores, share.memory.unwrap().0 >> 20)
+    };
+    assert_eq!(share(&[]), (16, 12_288));
+    assert_eq!(share(&[("NODES_PER_MACHINE", "3")]), (5, 4096));
+    assert_eq!(share(&[("NODES_PER_MACHINE", "99")]), (2, 512));
+    assert_eq!(
+        share(&[
+            ("NODES_PER_MACHINE", "3"),
+            ("CPU_LIMIT", "1"),
+            ("MEMORY_LIMIT", "1GiB")
+        ]),
+        (1, 1024)
+    );
+}

@@ -38,6 +38,16 @@ To print the effective configuration:
 $ abide-server --config-file deploy/config/abide.toml --dump-config
 ```
 
+## Reload
+
+On SIGHUP, a node reads its configuration again. Use `kill -HUP PID` or `systemctl reload abide`.
+
+- `log-filter` and the options in `[ingress.rate-limit]` take effect at once.
+- A warning in the log names the other options that have changed. These need a restart.
+- If the file is invalid, the node logs the error and changes nothing.
+
+Variables and command-line options still override the file. A node in a terminal stops when the terminal is closed.
+
 ## Syntax
 
 | source | example |

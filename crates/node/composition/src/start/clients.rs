@@ -9,6 +9,7 @@ use abide_ingress_kafka::KafkaIngress;
 use abide_listener::ByteBudget;
 use abide_node_operations::services::admin_operator::AdminOperator;
 use abide_node_status::observer::AdminObserver;
+use abide_node_status::ports::Port;
 use abide_node_status::state::Member;
 use abide_query::{QueryEngine, Sources};
 use abide_sealing::SecretHeaders;
@@ -81,7 +82,12 @@ impl ClientServers<'_> {
         observer: Arc<AdminObserver>,
         limits: ClientLimits,
     ) {
+        let mut ports = self.running.state.ports.iter();
+        let admin = ports.find(|bound| bound.port == Port::Admin);
+        let admin = admin.and_then(|bound| bound.advertised.parse::<http::Uri>().ok());
         let options = IngressOptions {
+            rate: Arc::clone(&self.running.rate),
+            admin_port: admin.and_then(|url| url.port_u16()),
             tracer: self.running.tracer.clone(),
             secret_headers: limits.secret_headers,
             access: limits.access,

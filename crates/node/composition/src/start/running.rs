@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use abide_ingress_http::RateLimiter;
 use abide_node_status::state::{Member, NodeState};
 use abide_telemetry::{Exporting, Tracer};
 use tokio_util::sync::CancellationToken;
@@ -16,6 +17,8 @@ pub(crate) struct Running {
     /// Stops the tasks of [`crate::background`].
     pub(crate) background: CancellationToken,
     pub(crate) node_port: CancellationToken,
+    /// The rate limits of the ingress, which a reload of the configuration changes.
+    pub(crate) rate: Arc<RateLimiter>,
     pub(crate) tracer: Tracer,
     /// The task that exports spans. Taken when the node stops.
     pub(crate) exporting: Mutex<Option<Exporting>>,

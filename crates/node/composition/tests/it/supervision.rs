@@ -24,7 +24,12 @@ async fn a_panic_in_a_supervised_task_stops_the_node() {
     config.ingress.bind_address = Some(ingress);
     config.admin.bind_address = Some(any);
     let log_filter = LogFilter::new(String::new(), Box::new(|_| Ok(())));
-    let node = tokio::spawn(Node::run(config, log_filter, "test"));
+    let node = tokio::spawn(Node::run(
+        config,
+        Box::new(|| unreachable!()),
+        log_filter,
+        "test",
+    ));
 
     let stop = CancellationToken::new();
     abide_supervisor::spawn("example", &stop, async move {

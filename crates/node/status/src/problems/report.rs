@@ -71,9 +71,11 @@ impl Report {
         }
     }
 
-    /// The most severe first.
+    /// The most severe first. Of the same severity, a missing node comes first, because other problems follow from it.
     pub(super) fn into_problems(mut self) -> Vec<Problem> {
-        self.0.sort_by_key(|(severity, _)| *severity);
+        let is_cause = |code: &str| matches!(code, "node-dead" | "node-unreachable");
+        self.0
+            .sort_by_key(|(severity, problem)| (*severity, !is_cause(&problem.code)));
         self.0.into_iter().map(|(_, problem)| problem).collect()
     }
 }

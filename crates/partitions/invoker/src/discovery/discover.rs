@@ -114,6 +114,14 @@ pub enum DiscoverError {
         /// The start of the body.
         body: String,
     },
+    /// The endpoint has moved. Invocations do not follow redirects, so a discovery must not either.
+    #[error("the endpoint {uri} redirects to {location}: register that address instead")]
+    Redirected {
+        /// The address of the endpoint.
+        uri: String,
+        /// The target, without the path of the discovery.
+        location: String,
+    },
     /// The body exceeds the limit.
     #[error("the endpoint {uri} answered the discovery with more than {max} bytes")]
     TooLong {
@@ -131,9 +139,10 @@ impl DiscoverError {
     /// The documented error code, if there is one.
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Unreachable { .. } | Self::NoInstance(_) | Self::Status { .. } => {
-                Some(ErrorCode::Meta0003)
-            }
+            Self::Unreachable { .. }
+            | Self::NoInstance(_)
+            | Self::Status { .. }
+            | Self::Redirected { .. } => Some(ErrorCode::Meta0003),
             Self::Http11Only { .. } => Some(ErrorCode::Meta0014),
             Self::TooLong { .. } => Some(ErrorCode::Meta0013),
             Self::Manifest(error) => error.code(),
@@ -150,6 +159,7 @@ impl DiscoverError {
             Self::Address(_)
             | Self::NoInstance(_)
             | Self::Http11Only { .. }
+            | Self::Redirected { .. }
             | Self::TooLong { .. }
             | Self::Manifest(_) => false,
         }
@@ -237,6 +247,16 @@ impl EndpointRequest<'_> {
 
     async fn discover(&self) -> Result<DiscoveredEndpoint, DiscoverError> {
         let response = self.send().await?;
+        let text = |name: &str| response.headers.get(name)?.to_str().ok();
+        if let Some(location) = text("location").filter(|_| response.status.is_redirection()) {
+            return Err(DiscoverError::Redirected {
+                uri: self.uri.to_owned(),
+                location: location
+                    .strip_suffix("/discover")
+                    .unwrap_or(location)
+                    .to_owned(),
+            });
+        }
         if !response.status.is_success() {
             let shown = &response.body[..response.body.len().min(BODY_SHOWN_MAX)];
             return Err(DiscoverError::Status {
@@ -245,7 +265,6 @@ impl EndpointRequest<'_> {
                 body: String::from_utf8_lossy(shown).into_owned(),
             });
         }
-        let text = |name: &str| response.headers.get(name)?.to_str().ok();
         let server = text("x-restate-server");
         let manifest = manifest::read(manifest::Response {
             content_type: text(header::CONTENT_TYPE.as_str()),

@@ -158,3 +158,23 @@ async fn an_endpoint_encodes_with_the_selected_serializer() {
     let unknown = encode("greet").await;
     assert!(matches!(unknown, Err(SerdesError::Status { status, .. }) if status == 404));
 }
+
+#[tokio::test]
+async fn a_redirect_names_its_target() {
+    let uri = endpoint(|mut stream| async move {
+        let head = Response::builder()
+            .status(308)
+            .header("location", "https://shop/moved/discover");
+        stream.answer(head.body(()).unwrap(), true);
+    })
+    .await;
+    let error = invoker()
+        .discover(&request(&uri, false))
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.ends_with("redirects to https://shop/moved: register that address instead"),
+        "{error}"
+    );
+}

@@ -31,11 +31,18 @@ function blockedText(reason: WaitingLink["blocked_by"]): string {
     return texts[reason ?? ""] ?? t.concurrency;
 }
 
+const timeUntil = (at: WaitingLink["until"]) => formatRelative(Math.max(parseTime(at) ?? 0, now.value), now.value);
+
 function textOf(link: WaitingLink): string {
+    const text = causeText(link);
+    return link.timeout_at && !link.next ? messages.value.why.orTimeout(text, timeUntil(link.timeout_at)) : text;
+}
+
+function causeText(link: WaitingLink): string {
     const t = messages.value.why;
     const cause = link.waits_for;
     const [key, name] = [shorten(link.key ?? ""), shorten(link.name ?? "")];
-    const when = formatRelative(Math.max(parseTime(link.until) ?? 0, now.value), now.value);
+    const when = timeUntil(link.until);
     switch (cause) {
         case "key":
             return t.holder(key);
@@ -44,7 +51,7 @@ function textOf(link: WaitingLink): string {
         case "limit":
             return link.rule ? t.rule(link.rule) : blockedText(link.blocked_by);
         case "call":
-            return t.callee;
+            return link.timeout_at ? t.calleeOrTimeout(timeUntil(link.timeout_at)) : t.callee;
         case "sleep":
             return t.sleep(when);
         case "schedule":

@@ -14,16 +14,6 @@ export function withNames(text: string, members: readonly Pick<Member, "node" | 
     return startsWithName ? named : named.charAt(0).toUpperCase() + named.slice(1);
 }
 
-const severities = ["critical", "warning", "notice"];
-/** Other problems follow from these. */
-const causes = ["node-dead", "node-unreachable"];
-
-/** The worst first, and a cause before its effects. */
-export function sortProblems(problems: readonly Problem[]): Problem[] {
-    const rank = ({ severity, code }: Problem) => 2 * severities.indexOf(severity) + (causes.includes(code) ? 0 : 1);
-    return [...problems].sort((a, b) => rank(a) - rank(b));
-}
-
 /** `advice` is missing in the history of the cluster. */
 export function describeProblem(
     problem: Pick<Problem, "code" | "subjects" | "values" | "message"> & { advice?: string },

@@ -752,6 +752,8 @@ export const en = {
         callee: "waits for the result of ",
         sleep: (when: string) => `sleeps and wakes up ${when}.`,
         promise: (name: string) => `waits for promise ${name} to be resolved.`,
+        orTimeout: (wait: string, when: string) => `${wait.replace(/\.$/, "")}, or times out ${when}.`,
+        calleeOrTimeout: (when: string) => `times out ${when}, unless it gets the result of `,
         awakeable: "waits for an awakeable that another program has to complete.",
         signal: "waits for a signal from another program.",
         step: (name: string) => `waits for the result of ${name}.`,

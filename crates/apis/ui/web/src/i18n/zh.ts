@@ -730,6 +730,8 @@ export const zh: Messages = {
         callee: "正在等待以下调用的结果：",
         sleep: (when) => `正在休眠，${when}唤醒。`,
         promise: (name) => `正在等待 Promise ${name} 完成。`,
+        orTimeout: (wait, when) => `${wait.replace(/。$/, "")}，否则将在${when}超时。`,
+        calleeOrTimeout: (when) => `将在${when}超时，正在等待以下调用的结果：`,
         awakeable: "正在等待其他程序完成 Awakeable。",
         signal: "正在等待其他程序发送信号。",
         step: (name) => `正在等待 ${name} 的结果。`,

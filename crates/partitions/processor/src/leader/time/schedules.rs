@@ -158,8 +158,10 @@ fn run(
     definition: &state::ScheduleDefinition,
     nominal: u64,
 ) -> Result<ScheduledRun, RunError> {
-    let run = Run::new(schema, keys, name, definition, &text_of(Timestamp(nominal)))?;
+    let time = text_of(Timestamp(nominal));
+    let run = Run::new(schema, keys, name, definition, &time)?;
     Ok(ScheduledRun {
+        time,
         id: Bytes::from(run.id),
         target: Some(state::Target::from(&run.target)),
         idempotency_key: run.idempotency_key,

@@ -379,6 +379,7 @@ fn step_schedule(leader: &Proposer) -> Option<Kind> {
             idempotency_key: Some(key),
             completion_retention_ms: leader.retention(),
             journal_retention_ms: leader.retention(),
+            time: String::new(),
         }
     };
     let backfill = schedule

@@ -2,7 +2,7 @@
 import { Badge, Command, Note, Prose } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import type { ClusterStats, Member, Problem } from "../../data/cluster";
-import { describeProblem, sortProblems } from "../../data/problems";
+import { describeProblem } from "../../data/problems";
 import { type LiveCluster, useLiveCluster } from "../../data/rates";
 import { healthOf, healthTones } from "../../frame/cluster-state";
 import { messages } from "../../i18n";
@@ -50,7 +50,7 @@ function Content({ live, onChange }: { live: LiveCluster; onChange: () => void }
     const { stats } = live;
     return (
         <div class="stack">
-            {sortProblems(stats.problems).map((problem) => (
+            {stats.problems.map((problem) => (
                 <ProblemNote key={problem.code + problem.subjects.join()} problem={problem} members={stats.members} />
             ))}
             <Balancing moves={stats.moves} />

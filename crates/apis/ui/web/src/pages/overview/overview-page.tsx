@@ -18,7 +18,7 @@ import {
     newestFirst,
     searchInvocations,
 } from "../../data/invocations";
-import { describeProblem, sortProblems } from "../../data/problems";
+import { describeProblem } from "../../data/problems";
 import { type Service, useServices } from "../../data/services";
 import { healthOf, healthTones } from "../../frame/cluster-state";
 import { messages } from "../../i18n";
@@ -64,7 +64,7 @@ function Health() {
         );
     }
     if (!data) return <Sentence health="unknown" title={messages.value.common.loading} text={"\u00a0"} />;
-    const [worst, ...others] = sortProblems(data.problems);
+    const [worst, ...others] = data.problems;
     if (worst && worst.severity !== "notice") {
         const { title, advice } = describeProblem(worst, data.members);
         return <Sentence health={healthOf(data)} title={title} text={advice} more={others.length} />;

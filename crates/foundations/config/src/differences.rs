@@ -1,0 +1,32 @@
+//! Compares two configurations, for a reload. Start at [`Config::differences`].
+
+use std::collections::BTreeSet;
+
+use toml::{Table, Value};
+
+use crate::root::Config;
+
+impl Config {
+    /// The keys of the options that have another value in `other`, such as `ingress.bind-port`.
+    pub fn differences(&self, other: &Self) -> Vec<String> {
+        let [one, another] = [self, other].map(|it| Table::try_from(it).unwrap_or_default());
+        let mut keys = differences("", &one, &another);
+        if keys.is_empty() && self != other {
+            // Secrets are never serialized.
+            keys.push("a secret".to_owned());
+        }
+        keys
+    }
+}
+
+fn differences(prefix: &str, one: &Table, other: &Table) -> Vec<String> {
+    let keys: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
+    let of_key = |key: &String| match (one.get(key), other.get(key)) {
+        (Some(Value::Table(one)), Some(Value::Table(other))) => {
+            differences(&format!("{prefix}{key}."), one, other)
+        }
+        (one, other) if one == other => Vec::new(),
+        _ => vec![format!("{prefix}{key}")],
+    };
+    keys.into_iter().flat_map(of_key).collect()
+}

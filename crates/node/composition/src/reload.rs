@@ -1,0 +1,59 @@
+//! Reads the configuration again when the node receives SIGHUP. Start at [`Reloader::reload`].
+//!
+//! A running node can change only its log filter and the rate limits of its ingress. Other parts have copied their options at the
+//! start, so the node only names those that have changed.
+
+use abide_config::Config;
+
+use crate::options;
+use crate::start::running::Running;
+
+/// Loads the configuration from all its sources, or says why it is invalid.
+pub type LoadConfig = Box<dyn Fn() -> Result<Config, String> + Send + Sync>;
+
+/// The configuration that is in effect, and its source.
+pub(crate) struct Reloader {
+    current: Config,
+    load: LoadConfig,
+}
+
+impl Reloader {
+    /// `current` is what `load` returned when the node started.
+    pub(crate) fn new(current: Config, load: LoadConfig) -> Self {
+        Self { current, load }
+    }
+
+    pub(crate) fn current(&self) -> &Config {
+        &self.current
+    }
+
+    /// Applies what can change, and logs the result. An invalid configuration changes nothing.
+    pub(crate) fn reload(&mut self, running: &Running) {
+        // The filter is the only option that can still be rejected, so it comes first.
+        let loaded = (self.load)().and_then(|loaded| {
+            running.state.log_filter.configure(&loaded.log_filter)?;
+            Ok(loaded)
+        });
+        let loaded = match loaded {
+            Ok(loaded) => loaded,
+            Err(error) => {
+                return tracing::error!(
+                    error,
+                    "cannot reload the configuration; nothing has changed"
+                );
+            }
+        };
+        let before = self.current.clone();
+        self.current.log_filter.clone_from(&loaded.log_filter);
+        if self.current.ingress.rate_limit != loaded.ingress.rate_limit {
+            self.current.ingress.rate_limit = loaded.ingress.rate_limit.clone();
+            running.rate.set(options::rate(&loaded));
+        }
+        let changed = before.differences(&self.current).join(", ");
+        tracing::info!(changed, "configuration reloaded");
+        let options = self.current.differences(&loaded).join(", ");
+        if !options.is_empty() {
+            tracing::warn!(options, "changed options need a restart of the node");
+        }
+    }
+}
