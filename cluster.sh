@@ -60,6 +60,9 @@ else
     bold='' green='' red='' plain=''
 fi
 
+# All requests of this script go to this machine, which a proxy cannot reach.
+curl() { command curl --noproxy '*' "$@"; }
+
 say() { printf '%s\n' "$*" >&2; }
 
 die() {
@@ -135,6 +138,20 @@ load_shape() {
     read -r nodes ingress_base_port node_base_port admin <"$state/shape"
     # Earlier versions of this script did not save it.
     admin_base_port=${admin:-$admin_base_port}
+}
+
+# The file through which abide and abidectl find this cluster. crates/foundations/local-cluster describes it.
+announcement() { echo "${XDG_STATE_HOME:-${HOME:-}/.local/state}/abide/clusters/$admin_base_port"; }
+
+announce() {
+    local i
+    mkdir -p "$(dirname "$(announcement)")" && {
+        echo "folder $root"
+        ! is_secure || printf '%s\n' "certificates $certificates" "token-file $state/admin-token"
+        for ((i = 1; i <= nodes; i++)); do
+            echo "node $(scheme)://127.0.0.1:$(ingress_port "$i") $(scheme)://127.0.0.1:$(admin_port "$i") http://127.0.0.1:$(node_port "$i")"
+        done
+    } >"$(announcement)"
 }
 
 base_ports() { echo "ingress from $ingress_base_port, admin from $admin_base_port and node ports from $node_base_port"; }
@@ -375,7 +392,8 @@ admin_token() {
 
 launch_node() {
     write_config "$1"
-    launch "node$1" "$binaries/abide-server" --config-file "$state/config/node$1.toml"
+    # Not in the file, because earlier versions would reject the option there.
+    ABIDE_NODES_PER_MACHINE=${ABIDE_NODES_PER_MACHINE:-$nodes} launch "node$1" "$binaries/abide-server" --config-file "$state/config/node$1.toml"
 }
 
 # A node that was removed exits as long as it has its data. This keeps the data elsewhere, and starts a new node.
@@ -406,6 +424,7 @@ start_nodes() {
     for i in ${missing[@]+"${missing[@]}"}; do launch_node "$i"; done
     ((nodes >= was_nodes)) || shrink
     save_shape "$nodes"
+    announce || say "warning: abide and abidectl cannot find this cluster by themselves; give them its addresses"
     ((${#missing[@]} == 0)) || wait_until_serving
 }
 
@@ -456,7 +475,7 @@ start() {
     say "web UI: $(web_ui 1)"
     is_secure || return 0
     say "certificates: $certificates, token of the administrator: $(admin_token)"
-    say "for abide: export ABIDE_CACERT=$certificates/ca.pem ABIDE_TOKEN=$(admin_token) \\"
+    say "for other users and programs: export ABIDE_CACERT=$certificates/ca.pem ABIDE_TOKEN=$(admin_token) \\"
     say "  ABIDE_ADMIN_URL=https://127.0.0.1:$(admin_port 1) ABIDE_INGRESS_URL=https://127.0.0.1:$(ingress_port 1)"
 }
 
@@ -479,6 +498,8 @@ stop() {
     stop_process services &
     pids+=($!)
     wait "${pids[@]}"
+    # Another cluster may have taken the ports since.
+    ! grep -qsFx "folder $root" "$(announcement)" || rm -f "$(announcement)"
     say "stopped"
 }
 
@@ -649,7 +670,7 @@ services() {
     start_services "$state/ledger" 2000
     say "the sample services listen at http://127.0.0.1:$services_port"
     [[ ! -x $binaries/abide ]] ||
-        say "to register them, run $binaries/abide --admin $(scheme)://127.0.0.1:$(admin_port 1) services register http://127.0.0.1:$services_port"
+        say "to register them, run $binaries/abide services register http://127.0.0.1:$services_port"
 }
 
 demo() {

@@ -162,16 +162,43 @@ pub(crate) fn text_or_stdin(text: &str) -> Result<String, Failure> {
     (read.and_then(|_| abide_input::text::decode(&input))).map_err(Failure::Input)
 }
 
-/// Rejects text that is not JSON, which is often a string without its quotes.
+/// Rejects text that is not JSON, with a hint about the likely mistake.
 pub(crate) fn check_json(text: &str, what: &str) -> Result<(), Failure> {
-    match serde_json::from_str::<serde::de::IgnoredAny>(text) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(Failure::Usage {
-            message: format!("invalid JSON in the {what}: {error}"),
-            hint: r#"quote JSON for the shell; a text also needs double quotes, as in '"Ada"'"#
-                .to_owned(),
-        }),
-    }
+    let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(text) else {
+        return Ok(());
+    };
+    // The column counts bytes from 1, and is that of the first wrong one.
+    let start: usize = text
+        .split_inclusive('\n')
+        .take(error.line().saturating_sub(1))
+        .map(str::len)
+        .sum();
+    let (before, rest) =
+        text.split_at(text.floor_char_boundary(start + error.column().saturating_sub(1)));
+    let hint = match rest.chars().next() {
+        Some('}' | ']') if before.trim_end().ends_with(',') => {
+            "remove the comma after the last item"
+        }
+        Some('/' | '#')
+            if rest.starts_with("//") || rest.starts_with("/*") || rest.starts_with("# ") =>
+        {
+            "remove the comment; JSON has none"
+        }
+        Some('\'' | '“' | '”' | '‘' | '„') => {
+            r#"write texts and names in plain double quotes, as in {"name": "Ada"}"#
+        }
+        Some(space) if space.is_whitespace() && !space.is_ascii() => {
+            "replace the no-break space at that place with a normal one"
+        }
+        _ if error.is_eof() && text.trim_start().starts_with(['{', '[']) => {
+            "close each bracket and quotation mark"
+        }
+        _ => r#"quote JSON for the shell; a text also needs double quotes, as in '"Ada"'"#,
+    };
+    Err(Failure::Usage {
+        message: format!("invalid JSON in the {what}: {error}"),
+        hint: hint.to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -186,6 +213,26 @@ mod tests {
         assert_eq!(parts("Counter//add").unwrap(), ["Counter", "", "add"]);
         for wrong in ["Greeter", "", "/greet", "Greeter/"] {
             assert!(parts(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn the_hint_names_the_mistake_in_json() {
+        for (text, word) in [
+            ("{\"é\": 1,}", "comma"),
+            ("[\r\n  1,\r\n]", "comma"),
+            ("// the order\n{}", "comment"),
+            ("{\"a\": 1 /* one */}", "comment"),
+            ("{} # none", "comment"),
+            ("{'a': 1}", "double quotes, as in {"),
+            ("{“a”: 1}", "double quotes, as in {"),
+            ("{\"a\":\u{a0}1}", "no-break"),
+            ("{\"a\": [1", "bracket"),
+            ("{a:1}", "shell"),
+            ("", "shell"),
+        ] {
+            let hint = check_json(text, "input").unwrap_err().hint().unwrap();
+            assert!(hint.contains(word), "{text}: {hint}");
         }
     }
 

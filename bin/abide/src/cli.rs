@@ -14,6 +14,7 @@ mod test;
 
 use std::path::PathBuf;
 
+use abide_local_cluster::{LocalCluster, LocalNode};
 use abide_terminal::Style;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
@@ -64,7 +65,7 @@ pub(crate) const AUTHORITY_VARIABLE: &str = "ABIDE_CACERT";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = GLOBAL)]
 pub(crate) struct Target {
-    /// Connect to the admin API at this URL
+    /// Connect to the admin API at this URL, or at the first of several that responds. A cluster of `cluster.sh` or `abide dev` replaces the default
     #[arg(
         long,
         value_name = "URL",
@@ -74,7 +75,7 @@ pub(crate) struct Target {
         global = true
     )]
     pub(crate) admin: String,
-    /// Connect to the ingress at this URL
+    /// Connect to the ingress at this URL, or at the first of several that responds
     #[arg(
         long,
         value_name = "URL",
@@ -102,6 +103,38 @@ pub(crate) struct Target {
         global = true
     )]
     pub(crate) cacert: Option<PathBuf>,
+}
+
+impl Target {
+    /// The nodes of a cluster on this machine.
+    pub(crate) fn of(cluster: &LocalCluster) -> Self {
+        let list =
+            |url: fn(&LocalNode) -> &str| Vec::from_iter(cluster.nodes.iter().map(url)).join(",");
+        Self {
+            admin: list(|node| &node.admin),
+            ingress: list(|node| &node.ingress),
+            token: cluster
+                .token_file
+                .as_ref()
+                .and_then(|file| std::fs::read_to_string(file).ok()),
+            cacert: cluster
+                .certificates
+                .as_ref()
+                .map(|folder| folder.join("ca.pem")),
+        }
+    }
+
+    /// Replaces the default URLs by those of a cluster that runs on this machine.
+    pub(crate) fn use_local_cluster(&mut self) {
+        if let Some(cluster) = abide_local_cluster::find(9070) {
+            let found = Self::of(&cluster);
+            *self = Self {
+                token: self.token.take().or(found.token),
+                cacert: self.cacert.take().or(found.cacert),
+                ..found
+            };
+        }
+    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,57 +1,81 @@
 //! `abide dev`: runs a server on this machine for the development of services.
 //!
-//! Start at [`run`]. [`ports`] refuses ports in use, [`command`] runs the user's command, and [`service`] registers services
-//! when they change. [`calls`], [`deadlocks`] and [`replays`] find out what their handlers do. All of them report
+//! Start at [`run`]. [`plan`] chooses the services, [`command`] keeps them running, and [`service`] registers them when they
+//! change. [`calls`], [`deadlocks`], [`open_steps`] and [`replays`] find out what their handlers do. All of them report
 //! [`event`]s, which one loop prints.
 
 pub(crate) mod calls;
 mod command;
 pub(crate) mod deadlocks;
 pub(crate) mod event;
+pub(crate) mod open_steps;
+mod plan;
 mod ports;
 mod replays;
+mod retries;
 mod service;
+mod sources;
 
+use std::future::pending;
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use abide_terminal::piece;
+use abide_local_cluster::{LocalCluster, LocalNode};
+use abide_terminal::{note, piece};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::sync::Notify;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::task::JoinSet;
 
 use self::command::UserCommand;
 use self::event::{Change, Event};
+use self::plan::Plan;
 use crate::cli::{Dev, Target};
 use crate::failure::Failure;
 use crate::local::cluster::{Cluster, Layout};
 use crate::local::endpoint::Endpoint;
-use crate::local::process::PORT_VARIABLE;
 use crate::local::signals::{ENDING, Signals};
 use crate::server::Server;
 
 /// Events that wait to be printed. A full queue slows down the watchers.
 pub(crate) const MAX_EVENTS: usize = 100;
-/// The service to register if neither the command line nor the environment has one.
-const DEFAULT_SERVICE: &str = "9080";
 
-/// Runs until the user or the server ends it, or the user's command fails to start.
+/// Runs until the user or the server ends it, or a command of the user fails to start.
 pub(crate) async fn run(options: &Dev, json: bool) -> Result<(), Failure> {
-    let services = services(options)?;
-    let own = services.first().filter(|_| !options.command.is_empty());
-    ports::check(options, own).await?;
+    let Plan {
+        services,
+        mut commands,
+    } = Plan::of(options).await?;
     let mut signals = Signals::new(&ENDING)?;
-    let mut command = UserCommand::new(&options.command, own.cloned());
     let mut cluster = Cluster::start(&layout(options))?;
     let (events, happened) = mpsc::channel(MAX_EVENTS);
-    let result = tokio::select! {
+    let returned = Arc::new(Notify::new());
+    let (result, signal) = tokio::select! {
         // Ctrl-C also ends the server, which is then not a failure.
         biased;
-        _ = signals.next() => Ok(()),
-        result = command.keep_running(events.clone()) => result.map(|never| match never {}),
-        result = serve(&mut cluster, options, services, (events, happened), json) => result,
+        signal = signals.next() => (Ok(()), Some(signal)),
+        failure = first_failure(&mut commands, events.clone(), &returned) => (Err(failure), None),
+        result = serve(&mut cluster, options, services, (events, happened), &returned, json) => (result, None),
     };
-    command.stop().await;
-    cluster.stop().await;
+    futures::future::join_all(commands.iter_mut().map(UserCommand::stop)).await;
+    cluster.stop(signal).await;
     result
+}
+
+/// Keeps the commands running.
+async fn first_failure(
+    commands: &mut [UserCommand],
+    events: Sender<Event>,
+    returned: &Arc<Notify>,
+) -> Failure {
+    let running = commands
+        .iter_mut()
+        .map(|it| it.keep_running(events.clone(), Arc::clone(returned)));
+    match running.collect::<FuturesUnordered<_>>().next().await {
+        Some(Err(failure)) => failure,
+        None => pending().await,
+    }
 }
 
 async fn serve(
@@ -59,14 +83,21 @@ async fn serve(
     options: &Dev,
     services: Vec<Endpoint>,
     (events, mut happened): (Sender<Event>, Receiver<Event>),
+    returned: &Arc<Notify>,
     json: bool,
 ) -> Result<(), Failure> {
-    let target = target(options);
-    let server = Server::new(&target)?;
+    let local = local_cluster(options);
+    let server = Server::new(&Target::of(&local))?;
     cluster.wait_until_serving(&server).await?;
+    let announcement = local.announce(options.admin_port);
+    if let Err(error) = &announcement {
+        note!(
+            "warning: cannot record the ports of this server, so other commands find it only at the default ones: {error}"
+        );
+    }
     let ready = Event::Ready {
-        ingress: target.ingress,
-        admin: target.admin,
+        ingress: local.nodes[0].ingress.clone(),
+        admin: local.nodes[0].admin.clone(),
         log: cluster.log().to_owned(),
     };
     piece(&ready.line(json)).map_err(Failure::Output)?;
@@ -80,6 +111,13 @@ async fn serve(
     if !options.no_replay {
         watchers.spawn(replays::check(server.clone(), to_replay, events.clone()));
     }
+    let (succeeded, to_examine) = mpsc::channel(MAX_EVENTS);
+    watchers.spawn(open_steps::check(
+        server.clone(),
+        to_examine,
+        events.clone(),
+    ));
+    watchers.spawn(retries::hurry(server.clone(), Arc::clone(returned)));
     watchers.spawn(deadlocks::watch(server.clone(), events.clone()));
     watchers.spawn(calls::watch(server, events));
     loop {
@@ -90,31 +128,21 @@ async fn serve(
         if !piece(&event.line(json)).map_err(Failure::Output)? {
             return Ok(());
         }
-        if let Event::Call(call) = event
-            && matches!(
-                call.change,
-                Change::Succeeded { .. } | Change::Failed { .. }
-            )
-        {
-            // Under load, a sample is enough.
-            let _ = completed.try_send(call);
+        // Under load, a sample of the calls is enough.
+        match event {
+            Event::Registered { .. } | Event::ServiceUp { .. } => returned.notify_one(),
+            Event::Call(call)
+                if matches!(
+                    call.change,
+                    Change::Succeeded { .. } | Change::Failed { .. }
+                ) =>
+            {
+                let _ = succeeded.try_send(call.id.clone());
+                let _ = completed.try_send(call);
+            }
+            _ => {}
         }
     }
-}
-
-fn services(options: &Dev) -> Result<Vec<Endpoint>, Failure> {
-    if options.services.is_empty() {
-        let port = std::env::var(PORT_VARIABLE).ok();
-        let port = port.filter(|port| port.parse::<u16>().is_ok());
-        return Ok(vec![Endpoint::parse(
-            port.as_deref().unwrap_or(DEFAULT_SERVICE),
-        )?]);
-    }
-    options
-        .services
-        .iter()
-        .map(|it| Endpoint::parse(it))
-        .collect()
 }
 
 fn layout(options: &Dev) -> Layout {
@@ -130,17 +158,26 @@ fn layout(options: &Dev) -> Layout {
     }
 }
 
-/// The URLs of the server.
-fn target(options: &Dev) -> Target {
+/// The URLs of the nodes.
+fn local_cluster(options: &Dev) -> LocalCluster {
     let host = match options.bind_ip {
         ip if ip.is_loopback() || ip.is_unspecified() => "localhost".to_owned(),
         IpAddr::V6(ip) => format!("[{ip}]"),
         IpAddr::V4(ip) => ip.to_string(),
     };
-    Target {
-        admin: format!("http://{host}:{}", options.admin_port),
-        ingress: format!("http://{host}:{}", options.ingress_port),
-        token: None,
-        cacert: None,
+    let node = |index: u16| {
+        let ports = [options.ingress_port, options.admin_port, options.node_port];
+        let [ingress, admin, node] =
+            ports.map(|first| format!("http://{host}:{}", first.saturating_add(index)));
+        LocalNode {
+            ingress,
+            admin,
+            node,
+        }
+    };
+    LocalCluster {
+        folder: std::env::current_dir().unwrap_or_default(),
+        nodes: (0..options.nodes).map(node).collect(),
+        ..LocalCluster::default()
     }
 }

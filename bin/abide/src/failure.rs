@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 
+use abide_service_protocol::ErrorCode;
 use abide_terminal::Answer;
 
 use crate::cli::{ADMIN_VARIABLE, AUTHORITY_VARIABLE, INGRESS_VARIABLE, TOKEN_VARIABLE};
@@ -115,6 +116,11 @@ impl Failure {
     /// Whether the server responded with this status.
     pub(crate) fn has_status(&self, status: u16) -> bool {
         matches!(self, Self::Rejected(rejection) if rejection.status == status)
+    }
+
+    /// Whether a discovery has failed because the service speaks only HTTP/1.1.
+    pub(crate) fn lacks_http_2(&self) -> bool {
+        self.to_string().contains(ErrorCode::Meta0014.as_str())
     }
 
     /// How to solve the problem.

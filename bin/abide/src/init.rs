@@ -36,7 +36,9 @@ const fn template(language: Language) -> Template {
                 source!("typescript", "service.ts"),
                 source!("typescript", "service.test.ts"),
                 source!("typescript", "node20.ts"),
+                source!("typescript", "env.ts"),
                 source!("typescript", "abide-test.toml"),
+                source!("typescript", ".gitignore", "gitignore"),
             ],
             start: "npm run dev",
             test: "npm test",
@@ -48,6 +50,7 @@ const fn template(language: Language) -> Template {
                 source!("python", "start.sh"),
                 source!("python", "test_service.py"),
                 source!("python", "abide-test.toml"),
+                source!("python", ".gitignore", "gitignore"),
             ],
             start: "sh start.sh",
             test: "python3 -m unittest",
@@ -59,6 +62,7 @@ const fn template(language: Language) -> Template {
                 source!("rust", "src/main.rs", "main.rs"),
                 source!("rust", "tests/greeter.rs", "greeter.rs"),
                 source!("rust", "abide-test.toml"),
+                source!("rust", ".gitignore", "gitignore"),
             ],
             start: "cargo run",
             test: "cargo test",
@@ -69,14 +73,21 @@ const fn template(language: Language) -> Template {
 /// Writes all files, or none if one of them exists.
 pub(crate) fn run(options: &Init, json: bool) -> Result<String, Failure> {
     let Template { files, start, test } = template(options.language);
-    let mut paths = files.iter().map(|(name, _)| options.folder.join(name));
-    if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
+    let exists = |name: &str| options.folder.join(name).symlink_metadata().is_ok();
+    // A new repository often has this file already.
+    let files = Vec::from_iter(
+        files
+            .iter()
+            .filter(|(name, _)| *name != ".gitignore" || !exists(name)),
+    );
+    if let Some((name, _)) = files.iter().find(|(name, _)| exists(name)) {
+        let path = options.folder.join(name);
         return Err(Failure::Usage {
             message: format!("{} already exists", path.display()),
             hint: "name a new folder, as in `abide init typescript shop`".to_owned(),
         });
     }
-    for (name, content) in files {
+    for (name, content) in &files {
         let path = options.folder.join(name);
         let created = path.parent().map_or(Ok(()), fs::create_dir_all);
         created

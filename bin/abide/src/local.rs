@@ -6,5 +6,6 @@
 pub(crate) mod cluster;
 pub(crate) mod endpoint;
 pub(crate) mod process;
+pub(crate) mod project;
 pub(crate) mod signals;
 pub(crate) mod sockets;

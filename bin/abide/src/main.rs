@@ -33,6 +33,7 @@ mod test;
 use std::process::ExitCode;
 
 use clap::FromArgMatches as _;
+use clap::parser::ValueSource;
 
 use crate::cli::{Cli, Command, Invocations, InvocationsCommand, State};
 use crate::failure::Failure;
@@ -41,7 +42,11 @@ use crate::server::Server;
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let matches = abide_terminal::arguments(cli::command());
-    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let is_default = |option| matches.value_source(option) == Some(ValueSource::DefaultValue);
+    if is_default("admin") && is_default("ingress") {
+        cli.target.use_local_cluster();
+    }
     // The HTTP client requires a provider even without TLS. Another one cannot be installed yet.
     let _ = rustls::crypto::ring::default_provider().install_default();
     abide_terminal::use_style(cli.style);

@@ -100,7 +100,8 @@ async fn find(options: &Run, target: &Target, process: u32) -> Result<Registrati
 
 /// The address of this machine in the network of the server.
 async fn own_address(target: &Target) -> io::Result<IpAddr> {
-    let url = reqwest::Url::parse(&target.ingress).map_err(io::Error::other)?;
+    let url = reqwest::Url::parse(target.ingress.split(',').next().unwrap_or_default())
+        .map_err(io::Error::other)?;
     let host = url.host_str().unwrap_or("localhost");
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let port = url.port_or_known_default().unwrap_or(80);

@@ -2,13 +2,15 @@
 //!
 //! Start at [`Server::admin`] and [`Server::query`]. [`route`] builds paths, [`quote`] values in SQL.
 
+mod urls;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use abide_admin_types::error::ErrorDescriptionResponse;
-use abide_input::{address, text};
+use abide_input::text;
 use abide_terminal::{note, root_cause};
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -18,6 +20,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::urls::Urls;
+pub(crate) use self::urls::base;
 use crate::cli::{TOKEN_VARIABLE, Target};
 use crate::failure::{Api, Failure, Rejection};
 
@@ -37,8 +41,8 @@ const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
 #[derive(Debug, Clone)]
 pub(crate) struct Server {
     http: Client,
-    admin: String,
-    ingress: String,
+    admin: Arc<Urls>,
+    ingress: Arc<Urls>,
     /// The warnings that were shown. A command with many requests shows each one once.
     warnings: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -99,8 +103,8 @@ impl Server {
             .map_err(Failure::cannot("create an HTTP client"))?;
         Ok(Self {
             http,
-            admin: base(&target.admin, 9070)?,
-            ingress: base(&target.ingress, 8080)?,
+            admin: Arc::new(Urls::parse(&target.admin, 9070)?),
+            ingress: Arc::new(Urls::parse(&target.ingress, 8080)?),
             warnings: Arc::default(),
         })
     }
@@ -122,7 +126,7 @@ impl Server {
         path: &str,
         body: Option<&impl Serialize>,
     ) -> Result<Response, Failure> {
-        let url = format!("{}{path}", self.admin);
+        let url = format!("{}{path}", self.admin.first());
         let mut request = self.http.request(method, url).timeout(ADMIN_TIMEOUT);
         request = request.header("accept", "application/json");
         if let Some(body) = body {
@@ -138,7 +142,9 @@ impl Server {
         path: &str,
         body: String,
     ) -> Result<Response, Failure> {
-        let request = self.http.request(method, format!("{}{path}", self.admin));
+        let request = self
+            .http
+            .request(method, format!("{}{path}", self.admin.first()));
         self.send(Api::Admin, request.body(body).timeout(ADMIN_TIMEOUT))
             .await
     }
@@ -189,8 +195,8 @@ impl Server {
 
     /// Whether both APIs accept requests.
     pub(crate) async fn is_serving(&self) -> bool {
-        for (api, base) in [(Api::Ingress, &self.ingress), (Api::Admin, &self.admin)] {
-            let request = self.http.get(format!("{base}/health"));
+        for (api, urls) in [(Api::Ingress, &self.ingress), (Api::Admin, &self.admin)] {
+            let request = self.http.get(format!("{}/health", urls.first()));
             let request = request.timeout(CONNECT_TIMEOUT);
             if self.send(api, request).await.is_err() {
                 return false;
@@ -206,7 +212,8 @@ impl Server {
 
     /// A request to the ingress, for [`Server::call`].
     pub(crate) fn ingress_request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.http.request(method, format!("{}{path}", self.ingress))
+        self.http
+            .request(method, format!("{}{path}", self.ingress.first()))
     }
 
     /// Sends a request to the ingress.
@@ -215,14 +222,18 @@ impl Server {
     }
 
     async fn send(&self, api: Api, request: RequestBuilder) -> Result<Response, Failure> {
-        let response = request.send().await.map_err(|error| Failure::Unreachable {
-            api,
-            url: match api {
-                Api::Admin => self.admin.clone(),
-                Api::Ingress => self.ingress.clone(),
-            },
-            cause: root_cause(&error),
-        })?;
+        let urls = match api {
+            Api::Admin => &self.admin,
+            Api::Ingress => &self.ingress,
+        };
+        let response = urls
+            .send(request)
+            .await
+            .map_err(|error| Failure::Unreachable {
+                api,
+                url: urls.to_string(),
+                cause: root_cause(&error),
+            })?;
         for warning in response.headers().get_all(WARNING) {
             let warning = String::from_utf8_lossy(warning.as_bytes());
             let text = warning.split('"').nth(1).unwrap_or(&warning);
@@ -263,15 +274,6 @@ fn authorities(path: &Path) -> Result<Vec<Certificate>, Failure> {
         found.ok_or_else(|| std::io::Error::other("it contains no certificate"))
     };
     read().map_err(Failure::cannot(&format!("read {}", path.display())))
-}
-
-/// The URL without a slash at its end.
-pub(crate) fn base(url: &str, usual_port: u16) -> Result<String, Failure> {
-    let parsed = address::url(url).map_err(|error| Failure::Usage {
-        message: format!("invalid URL '{url}': {error}"),
-        hint: format!("use a URL such as http://localhost:{usual_port}"),
-    })?;
-    Ok(parsed.to_string().trim_end_matches('/').to_owned())
 }
 
 async fn rejection(response: Response) -> Rejection {

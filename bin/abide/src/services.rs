@@ -162,10 +162,17 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
         server.get::<Value>("/api/v1/traffic").await?;
     }
     let before = all(server).await?;
-    let response = server
+    let mut response = server
         .admin(Method::POST, "/deployments", Some(&body))
-        .await
-        .map_err(|failure| failure.advise(500, match options.url.strip_prefix("registry://") {
+        .await;
+    if response.as_ref().is_err_and(Failure::lacks_http_2) {
+        note!("the service does not support HTTP/2, so it is registered with HTTP/1.1");
+        body["use_http_11"] = true.into();
+        response = server
+            .admin(Method::POST, "/deployments", Some(&body))
+            .await;
+    }
+    let response = response.map_err(|failure| failure.advise(500, match options.url.strip_prefix("registry://") {
             Some(name) => format!("check that an instance runs, for example with `abide run --service {name} -- node app.js`"),
             None => "check that the service runs and that the server can reach this URL; in a container, `localhost` is the container itself".to_owned(),
         }))?;

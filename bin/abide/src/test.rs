@@ -4,6 +4,7 @@
 //! repeats steps. [`sleeps`] ends long waits, and [`findings`] reports the faults of handlers.
 
 mod findings;
+mod log;
 mod relay;
 mod services;
 mod sleeps;
@@ -12,17 +13,22 @@ use std::io::{self, IsTerminal as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
+use abide_terminal::{inline, note};
 use rustix::process::Signal;
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
 use self::findings::Findings;
+use self::log::ServiceLog;
 use self::relay::Relay;
-use self::services::{Service, Source};
+use self::services::Service;
 use crate::cli::{ADMIN_VARIABLE, INGRESS_VARIABLE, Target, Test};
+use crate::dev::event::OPEN_STEP_HINT;
+use crate::dev::open_steps;
 use crate::failure::Failure;
 use crate::local::cluster::{Cluster, Layout};
 use crate::local::process::{Process, code_of_signal, command};
+use crate::local::project::Source;
 use crate::local::signals::{ENDING, Signals};
 use crate::server::Server;
 
@@ -43,7 +49,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(3);
 
 /// Runs the tests and returns their exit code. Leaves no process and no data behind.
 pub(crate) async fn run(options: &Test) -> Result<u8, Failure> {
-    let sources = Source::all(options)?;
+    let sources = services::sources(options)?;
     let mut signals = Signals::new(&ENDING)?;
     let mut ports = FreePorts::default();
     let layout = layout(options, &mut ports)?;
@@ -55,6 +61,8 @@ pub(crate) async fn run(options: &Test) -> Result<u8, Failure> {
         target: target(&layout),
         cluster: Cluster::start(&layout)?,
         services: Vec::new(),
+        log: (!options.logs).then(ServiceLog::new).transpose()?,
+        findings: Findings::default(),
         tests: None,
         tasks: JoinSet::new(),
     };
@@ -64,8 +72,12 @@ pub(crate) async fn run(options: &Test) -> Result<u8, Failure> {
         signal = signals.next() => (Ok(code_of_signal(signal.as_raw())), signal),
         result = session.run(sources.into_iter().zip(service_ports)) => (result, Signal::TERM),
     };
+    let (log, findings) = (session.log.take(), session.findings.clone());
     session.stop(signal).await;
-    result
+    if let Some(log) = log.filter(|_| !matches!(result, Ok(0)) || findings.has_faults()) {
+        log.show();
+    }
+    result.map(|code| findings.verdict(code))
 }
 
 /// Everything that has to be stopped at the end.
@@ -74,6 +86,9 @@ struct Session<'a> {
     target: Target,
     cluster: Cluster,
     services: Vec<Service>,
+    /// `None` if the services write to the terminal.
+    log: Option<ServiceLog>,
+    findings: Findings,
     tests: Option<Process>,
     tasks: JoinSet<()>,
 }
@@ -86,14 +101,16 @@ impl Session<'_> {
             (INGRESS_VARIABLE, self.target.ingress.clone()),
         ];
         for (source, port) in sources {
-            self.services.push(source.start(port, &variables)?);
+            let log = self.log.as_ref().map(ServiceLog::file);
+            self.services
+                .push(Service::start(source, port, &variables, log)?);
         }
         self.cluster.wait_until_serving(&server).await?;
-        let findings = Findings::default();
+        let findings = self.findings.clone();
         self.register(&server, &findings).await?;
         self.tasks.spawn(findings.clone().watch(server.clone()));
         if let Some(after) = self.options.skip_sleeps {
-            self.tasks.spawn(sleeps::skip(server, after));
+            self.tasks.spawn(sleeps::skip(server.clone(), after));
         }
 
         let tests = start_tests(command(&self.options.command).envs(variables))?;
@@ -102,7 +119,14 @@ impl Session<'_> {
             failure = self.cluster.exited() => return Err(failure),
             failure = services::first_exit(&mut self.services) => return Err(failure),
         };
-        Ok(findings.verdict(code))
+        for call in open_steps::find(&server, None).await {
+            note!(
+                "warning: {} {}\nhint: {OPEN_STEP_HINT}",
+                inline(&call.target),
+                call.change
+            );
+        }
+        Ok(code)
     }
 
     async fn register(&mut self, server: &Server, findings: &Findings) -> Result<(), Failure> {
@@ -127,7 +151,7 @@ impl Session<'_> {
             tests.stop(signal, STOP_WITHIN).await;
         }
         self.tasks.shutdown().await;
-        self.cluster.stop().await;
+        self.cluster.stop(Some(signal)).await;
         futures::future::join_all(self.services.iter_mut().map(Service::stop)).await;
     }
 }

@@ -56,7 +56,7 @@ const GLOBAL: &str = "Global options";
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = GLOBAL)]
 pub(crate) struct Target {
-    /// Connect to the first of these node ports that responds, separated by commas
+    /// Connect to the first of these node ports that responds, separated by commas. A cluster of `cluster.sh` or `abide dev` replaces the default
     #[arg(
         short = 's',
         long,
@@ -86,6 +86,14 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    /// Replaces the default address by the nodes of a cluster that runs on this machine.
+    pub(crate) fn use_local_cluster(&mut self) {
+        if let Some(cluster) = abide_local_cluster::find(5122) {
+            self.address = cluster.nodes.into_iter().map(|it| it.node).collect();
+            self.certificates = self.certificates.take().or(cluster.certificates);
+        }
+    }
+
     /// Another node, with the same timeouts.
     pub(crate) fn at(&self, address: &str) -> Self {
         Self {

@@ -17,6 +17,7 @@ mod select;
 use std::process::ExitCode;
 
 use clap::FromArgMatches as _;
+use clap::parser::ValueSource;
 
 use crate::cli::Cli;
 use crate::failure::Failure;
@@ -24,7 +25,10 @@ use crate::failure::Failure;
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let matches = abide_terminal::arguments(cli::help::command());
-    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if matches.value_source("address") == Some(ValueSource::DefaultValue) {
+        cli.target.use_local_cluster();
+    }
     match run(&cli).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => output::report(&failure),

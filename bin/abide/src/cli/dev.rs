@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum};
 /// A server on this machine and the services to register.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// URLs or ports of services to register [default: the variable PORT, or 9080]
+    /// URLs or ports of services to register [default: start those of abide-test.toml, or else the variable PORT, or 9080]
     #[arg(value_name = "SERVICE")]
     pub(crate) services: Vec<String>,
     /// Keep the data of the server in this folder [default: a temporary folder]
@@ -34,7 +34,10 @@ pub(crate) struct Dev {
     /// Do not replay completed calls to check that their handlers are deterministic
     #[arg(long)]
     pub(crate) no_replay: bool,
-    /// Command that starts the first service, with its port in the variable PORT; it is restarted if it fails
+    /// Do not restart commands when a source file changes
+    #[arg(long)]
+    pub(crate) no_watch: bool,
+    /// Command that starts the first service, with its port in the variable PORT; it is restarted if it ends
     #[arg(last = true)]
     pub(crate) command: Vec<OsString>,
 }

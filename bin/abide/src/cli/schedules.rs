@@ -77,7 +77,12 @@ pub(crate) struct SetSchedule {
     #[arg(long, value_name = "NAME")]
     pub(crate) time_zone: Option<String>,
     /// Run at intervals, such as `15m`
-    #[arg(long, value_name = "DURATION", conflicts_with = "cron")]
+    #[arg(
+        long,
+        alias = "every",
+        value_name = "DURATION",
+        conflicts_with = "cron"
+    )]
     pub(crate) interval: Option<String>,
     /// Delay all runs of an interval
     #[arg(long, value_name = "DURATION")]

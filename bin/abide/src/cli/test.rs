@@ -26,6 +26,9 @@ pub(crate) struct Test {
         value_parser = abide_input::duration::explained
     )]
     pub(crate) skip_sleeps: Option<Duration>,
+    /// Show the output of the services while the tests run [default: only after a failure]
+    #[arg(long)]
+    pub(crate) logs: bool,
     /// Command that runs the tests
     #[arg(last = true, required = true)]
     pub(crate) command: Vec<OsString>,

@@ -1,87 +1,126 @@
-//! Runs the command that starts the user's service, and reports each of its exits. Start at [`UserCommand::keep_running`].
+//! Keeps a command of the user running, so that calls continue while its service is edited. Start at [`UserCommand::keep_running`].
+//!
+//! The command starts again when it exits, when a source file changes, and when its service stops listening. The last case needs a
+//! rule of its own, because a watcher such as `node --watch` outlives a killed service and then waits for a change.
 
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::future::pending;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use tokio::sync::Notify;
 use tokio::sync::mpsc::Sender;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::event::Event;
+use super::sources::Sources;
 use crate::failure::Failure;
 use crate::local::endpoint::Endpoint;
 use crate::local::process::{PORT_VARIABLE, Process, command};
 
-/// Pause between two looks at whether the command listens.
+/// Pause between two looks at whether the service listens.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// Other ports are reported after so many looks, because a service can open one shortly before its own.
 const LOOKS_ELSEWHERE: u64 = 4;
-/// Pause before a restart. It doubles while the command keeps failing.
+/// A service that is gone for this long is not merely being reloaded.
+const GONE_AFTER: Duration = Duration::from_secs(2);
+/// Pause before a restart. It doubles while the command keeps failing, and a saved file ends it.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 /// The command is killed if it does not stop within this time.
 const STOP_WITHIN: Duration = Duration::from_secs(3);
 
-/// The command after `--`.
-pub(super) struct UserCommand<'a> {
-    words: &'a [OsString],
-    /// Where it is expected to listen. `None` if there is no command.
-    service: Option<Endpoint>,
+/// A command that starts a service.
+pub(super) struct UserCommand {
+    words: Vec<OsString>,
+    /// The command as the user has written it.
+    text: String,
+    /// Where it is expected to listen.
+    service: Endpoint,
+    /// `None` with `--no-watch`.
+    sources: Option<Sources>,
     process: Option<Process>,
     has_listened: bool,
 }
 
-impl<'a> UserCommand<'a> {
-    pub(super) fn new(words: &'a [OsString], service: Option<Endpoint>) -> Self {
+/// Why a run of the command is over.
+enum End {
+    Exited(u8),
+    Changed(PathBuf),
+    /// The command still runs or has left its service in the background, but the service no longer listens.
+    Gone,
+}
+
+impl UserCommand {
+    pub(super) fn new(
+        words: Vec<OsString>,
+        text: String,
+        service: Endpoint,
+        watches: bool,
+    ) -> Self {
         Self {
             words,
+            text,
             service,
+            sources: watches.then(|| Sources::new(Path::new("."))),
             process: None,
             has_listened: false,
         }
     }
 
-    /// Starts the command again when it fails, so that calls continue. Fails if it has never listened.
+    /// Fails only if the command fails before its service has ever listened. Tells `returned` each time that the service listens.
     pub(super) async fn keep_running(
         &mut self,
         events: Sender<Event>,
+        returned: Arc<Notify>,
     ) -> Result<Infallible, Failure> {
-        let Some(service) = self.service.clone() else {
-            return pending().await;
-        };
-        let words: Vec<_> = self.words.iter().map(|it| it.to_string_lossy()).collect();
-        let command = words.join(" ");
         let mut pause = PAUSE_MIN;
         loop {
             let start = Instant::now();
-            let code = self.run_once(&service, &events).await?;
-            if code != 0 && !self.has_listened {
-                return Err(Failure::Negative {
-                    message: format!(
-                        "`{command}` exited with code {code} before it listened at {}",
-                        service.base()
-                    ),
-                    hint: Some("fix the error in its output above, and run this again".to_owned()),
-                });
-            }
+            let end = self.run_once(&events, &returned).await?;
             if PAUSE_MAX < start.elapsed() {
                 pause = PAUSE_MIN;
             }
-            let exited = Event::CommandExited {
-                command: command.clone(),
-                code,
-                restart_ms: u64::try_from(pause.as_millis()).ok().filter(|_| code != 0),
+            let command = self.text.clone();
+            let file = match end {
+                End::Exited(code) if !self.has_listened => {
+                    return Err(Failure::Negative {
+                        message: format!(
+                            "`{command}` exited with code {code} before it listened at {}",
+                            self.service.base()
+                        ),
+                        hint: Some(
+                            "fix the error in its output above, and run this again".to_owned(),
+                        ),
+                    });
+                }
+                End::Exited(code) => {
+                    let restart_ms = u64::try_from(pause.as_millis()).ok();
+                    let _ = events
+                        .send(Event::CommandExited {
+                            command,
+                            code,
+                            restart_ms,
+                        })
+                        .await;
+                    self.stop().await;
+                    let is_saved = timeout(pause, changed(&mut self.sources)).await.is_ok();
+                    pause = if is_saved {
+                        PAUSE_MIN
+                    } else {
+                        PAUSE_MAX.min(pause * 2)
+                    };
+                    continue;
+                }
+                End::Changed(file) => Some(file),
+                End::Gone => None,
             };
-            let _ = events.send(exited).await;
-            if code == 0 {
-                // It may have started the service in the background.
-                return pending().await;
-            }
+            let _ = events.send(Event::Restarting { command, file }).await;
             self.stop().await;
-            sleep(pause).await;
-            pause = PAUSE_MAX.min(pause * 2);
+            pause = PAUSE_MIN;
         }
     }
 
@@ -92,22 +131,36 @@ impl<'a> UserCommand<'a> {
         }
     }
 
-    /// Returns the exit code.
     async fn run_once(
         &mut self,
-        service: &Endpoint,
         events: &Sender<Event>,
-    ) -> Result<u8, Failure> {
-        let port = service.local_port();
-        let mut command = command(self.words);
-        command.envs(port.map(|port| (PORT_VARIABLE, port.to_string())));
-        let process = self.process.insert(Process::service(&mut command)?);
-        let mut looks_elsewhere = 0;
-        while service.connect().await.is_none() {
-            if let Ok(code) = timeout(INTERVAL, process.exited()).await {
-                return code;
-            }
-            if let Some(expected) = port
+        returned: &Notify,
+    ) -> Result<End, Failure> {
+        let Self {
+            service, sources, ..
+        } = self;
+        // This run has all changes so far.
+        sources.as_mut().map(Sources::compare);
+        let mut command = command(&self.words);
+        command.envs(
+            service
+                .local_port()
+                .map(|port| (PORT_VARIABLE, port.to_string())),
+        );
+        let process = self.process.insert(Process::service(&mut command, None)?);
+        let (mut looks_elsewhere, mut has_exited) = (0, false);
+        let mut seen_at: Option<Instant> = None;
+        loop {
+            if service.connect().await.is_some() {
+                if seen_at.replace(Instant::now()).is_none() {
+                    self.has_listened = true;
+                    returned.notify_one();
+                }
+            } else if seen_at
+                .is_some_and(|at| GONE_AFTER < at.elapsed() && (sources.is_some() || has_exited))
+            {
+                return Ok(End::Gone);
+            } else if let (None, Some(expected)) = (seen_at, service.local_port())
                 && let Some(ports) = process.ports_other_than(expected)
             {
                 looks_elsewhere += 1;
@@ -115,8 +168,43 @@ impl<'a> UserCommand<'a> {
                     let _ = events.send(Event::OtherPort { expected, ports }).await;
                 }
             }
+            // A start is not interrupted, because it can install packages or generate code.
+            let is_started = seen_at.is_some() || has_exited || LOOKS_ELSEWHERE <= looks_elsewhere;
+            if let Some(file) = sources
+                .as_mut()
+                .filter(|_| is_started)
+                .and_then(Sources::poll)
+            {
+                return Ok(End::Changed(file));
+            }
+            if has_exited {
+                sleep(INTERVAL).await;
+            } else if let Ok(code) = timeout(INTERVAL, process.exited()).await {
+                let code = code?;
+                if code != 0 || seen_at.is_some() && service.connect().await.is_none() {
+                    return Ok(End::Exited(code));
+                }
+                // It may have started the service in the background.
+                has_exited = true;
+                let command = self.text.clone();
+                let _ = events
+                    .send(Event::CommandExited {
+                        command,
+                        code,
+                        restart_ms: None,
+                    })
+                    .await;
+            }
         }
-        self.has_listened = true;
-        process.exited().await
+    }
+}
+
+/// Waits until a source file changes.
+async fn changed(sources: &mut Option<Sources>) {
+    let Some(sources) = sources else {
+        return pending().await;
+    };
+    while sources.poll().is_none() {
+        sleep(INTERVAL).await;
     }
 }

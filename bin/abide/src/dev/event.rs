@@ -10,7 +10,14 @@ use serde::Serialize;
 
 /// What to do about a handler that is not deterministic.
 pub(crate) const DETERMINISM_HINT: &str = "a replay must repeat the same steps with the same names and arguments; \
-    get the time, random numbers and external data in a step";
+    get the time, random numbers and external data in a step, do not use the context inside a step, \
+    and combine steps with the functions of the SDK, such as `RestatePromise.all`";
+/// What to do about a handler that awaits two steps in a way that the SDK does not control.
+pub(crate) const CONTEXT_HINT: &str = "the handler uses its context twice at a time; \
+    replace `Promise.all`, `race` or `any` over steps with `RestatePromise.all`, `race` or `any`, and do not use the context inside `ctx.run`";
+/// What to do about a step without a result.
+pub(crate) const OPEN_STEP_HINT: &str =
+    "await the step; otherwise it may never run. Ignore this for a step that has lost a race";
 /// How to avoid a deadlock.
 pub(crate) const DEADLOCK_HINT: &str = "a handler that holds a key cannot wait for a call that needs it; \
     send the call without waiting, or make the called handler shared";
@@ -41,6 +48,11 @@ pub(crate) enum Event {
         command: String,
         code: u8,
         restart_ms: Option<u64>,
+    },
+    /// The command of the user is started again, because this file has changed or, without one, because its service has stopped.
+    Restarting {
+        command: String,
+        file: Option<PathBuf>,
     },
     /// The command of the user listens on other ports than that of its service.
     OtherPort { expected: u16, ports: String },
@@ -97,6 +109,10 @@ pub(crate) enum Change {
     Nondeterministic {
         reason: String,
     },
+    /// The handler has ended while these steps had no result.
+    OpenSteps {
+        steps: Vec<String>,
+    },
     Succeeded {
         duration_ms: u64,
     },
@@ -151,6 +167,10 @@ impl CallEvent {
         let run = |command: &str| format!("run `abide invocations {command} {}`", self.id);
         Some(match &self.change {
             Change::Retrying { is_new: false, .. } => return None,
+            Change::Retrying { failure, .. } if is_concurrent_use(failure) => {
+                CONTEXT_HINT.to_owned()
+            }
+            Change::OpenSteps { .. } => OPEN_STEP_HINT.to_owned(),
             Change::Retrying { failure, .. } if is_mismatch(failure) => format!(
                 "{DETERMINISM_HINT}; if you have changed the code since the call began, {}",
                 run("kill")
@@ -178,6 +198,11 @@ pub(crate) fn retry_hint(id: &str) -> String {
 /// Whether a failure such as `[570] …` is a journal mismatch.
 pub(crate) fn is_mismatch(failure: &str) -> bool {
     failure.starts_with(&format!("[{JOURNAL_MISMATCH}]"))
+}
+
+/// Whether a failure is the one with which the TypeScript SDK rejects a second wait.
+pub(crate) fn is_concurrent_use(failure: &str) -> bool {
+    failure.contains("awaitNext already pending")
 }
 
 impl fmt::Display for Event {
@@ -217,6 +242,20 @@ impl fmt::Display for Event {
                     write!(f, "; starting it again in {}", duration(pause))
                 })
             }
+            Self::Restarting {
+                command,
+                file: Some(file),
+            } => {
+                write!(
+                    f,
+                    "{} has changed; restarting `{command}`",
+                    inline(&file.to_string_lossy())
+                )
+            }
+            Self::Restarting {
+                command,
+                file: None,
+            } => write!(f, "the service has stopped; restarting `{command}`"),
             Self::OtherPort { expected, ports } => {
                 write!(f, "the command listens on port {ports}, not on {expected}")
             }
@@ -259,6 +298,14 @@ impl fmt::Display for Change {
             } => write!(f, "paused after the failure: {failure}"),
             Self::Deadlock { reason, .. } => write!(f, "is stuck: {reason}"),
             Self::Nondeterministic { reason } => write!(f, "is not deterministic: {reason}"),
+            Self::OpenSteps { steps } => {
+                let steps: Vec<_> = steps.iter().map(|it| format!("'{}'", inline(it))).collect();
+                write!(
+                    f,
+                    "has ended without waiting for the step {}",
+                    steps.join(", ")
+                )
+            }
             Self::Succeeded { duration_ms } => {
                 write!(f, "succeeded in {}", short_duration(*duration_ms))
             }

@@ -20,6 +20,15 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
         if let Some(next) = &link.next {
             text.push_str(&named(chain, next));
         }
+        if let Some(timeout) = link.timeout_at {
+            let timeout = format!("or times out {}", when(Some(timeout.0), now));
+            // The sentence continues with the next invocation.
+            text.push_str(&if link.next.is_some() {
+                format!(" ({timeout})")
+            } else {
+                format!(", {timeout}")
+            });
+        }
     }
     let failure = chain.links.last().and_then(|link| link.failure.as_ref());
     match (&*chain.end, failure) {

@@ -20,6 +20,8 @@ use crate::server::Server;
 const PROGRAM: &str = "abide-server";
 /// The folder with the programs of Abide. `cluster.sh` uses the same variable.
 const PROGRAMS_VARIABLE: &str = "ABIDE_BIN";
+/// The option with which the nodes divide the machine.
+const SHARE_VARIABLE: &str = "ABIDE_NODES_PER_MACHINE";
 /// Pause between two looks at whether the server accepts requests.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// The server is killed if it does not stop within this time.
@@ -97,18 +99,23 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the first node exits, through which this program works. Users can kill the others in a drill.
+    /// Waits until all nodes have exited. Users can kill some of them in a drill.
     pub(crate) async fn exited(&mut self) -> Failure {
+        for node in &mut self.nodes {
+            let _ = node.child.wait().await;
+        }
         self.nodes[0].exited().await
     }
 
-    /// Stops the nodes, and removes their data if it is temporary.
-    pub(crate) async fn stop(mut self) {
+    /// Stops the nodes, and removes their data if it is temporary. `cause` is the signal that ends this program.
+    pub(crate) async fn stop(mut self, cause: Option<Signal>) {
         // Nodes whose data is removed need not finish anything.
         if self.temporary.is_none() {
             // Ctrl-C in a terminal has reached them, too. A second signal would make them exit at once.
-            for node in self.nodes.iter().filter(|_| !io::stdin().is_terminal()) {
-                send(&node.child, Signal::TERM);
+            if !(cause == Some(Signal::INT) && io::stdin().is_terminal()) {
+                self.nodes
+                    .iter()
+                    .for_each(|node| send(&node.child, Signal::TERM));
             }
             for node in &mut self.nodes {
                 let _ = tokio::time::timeout(STOP_WITHIN, node.child.wait()).await;
@@ -179,6 +186,9 @@ fn command(options: &Layout, folder: &Path, index: u16) -> Command {
         let address =
             |index| SocketAddr::new(ip, options.node_port.saturating_add(index)).to_string();
         let addresses: Vec<String> = (0..options.nodes).map(address).collect();
+        if env::var_os(SHARE_VARIABLE).is_none() {
+            command.env(SHARE_VARIABLE, options.nodes.to_string());
+        }
         command
             .args(["--advertised-address", &address(index)])
             .args(["--metadata-addresses", &addresses.join(",")])

@@ -2,7 +2,6 @@
 
 use abide_admin_types::deployments::RegisterDeploymentResponse;
 use abide_admin_types::services::ServiceMetadata;
-use abide_service_protocol::ErrorCode;
 use reqwest::{Client, Method, Url};
 use serde_json::json;
 use tokio::net::TcpStream;
@@ -66,11 +65,9 @@ impl Endpoint {
         &mut self,
         server: &Server,
     ) -> Result<Vec<ServiceMetadata>, Failure> {
-        let lacks_http_2 =
-            |failure: &Failure| (failure.to_string()).contains(ErrorCode::Meta0014.as_str());
         self.uses_http_11 = false;
         let mut found = self.post(server, true).await;
-        if found.as_ref().is_err_and(lacks_http_2) {
+        if found.as_ref().is_err_and(Failure::lacks_http_2) {
             self.uses_http_11 = true;
             found = self.post(server, true).await;
         }

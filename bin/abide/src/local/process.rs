@@ -1,6 +1,7 @@
 //! A command of the user, with the processes that it starts. Start at [`Process`].
 
 use std::ffi::OsString;
+use std::fs::File;
 use std::io;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
@@ -25,9 +26,17 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts a service. Its output goes to stderr, because stdout has the output of this program.
-    pub(crate) fn service(command: &mut Command) -> Result<Self, Failure> {
-        Self::in_own_group(command.stdin(Stdio::null()).stdout(io::stderr()))
+    /// Starts a service. Its output goes to `log`, or else to stderr, because stdout has the output of this program.
+    pub(crate) fn service(command: &mut Command, log: Option<&File>) -> Result<Self, Failure> {
+        let copy = |log: &File| {
+            log.try_clone()
+                .map_err(Failure::cannot("keep the output of a service"))
+        };
+        match log {
+            Some(log) => command.stdout(copy(log)?).stderr(copy(log)?),
+            None => command.stdout(io::stderr()),
+        };
+        Self::in_own_group(command.stdin(Stdio::null()))
     }
 
     /// Starts a command that cannot read from a terminal.

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::files::{FIELDS, declared};
 use super::requests::{Request, Schedule, all, delete, get, put};
+use super::show::{local, zone};
 use crate::cli::{Apply, Cli};
 use crate::failure::{Failure, confirm};
 use crate::server::{Server, parameters};
@@ -126,6 +127,13 @@ async fn compare(
         if !written.is_null() && written != stored {
             note!("{name}: reading the {field} {written} as {}", shown(stored));
         }
+    }
+    // An end without a time of day is the beginning of that day, and excludes its runs.
+    if let Some(last) = wanted.state.final_run_at {
+        note!(
+            "{name}: the final run is on {}",
+            local(last.0, &zone(&wanted.fields))
+        );
     }
     let Some((existing, differences)) = existing.zip(differences) else {
         request.fields["expected_version"] = 0.into();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
-use abide_input::text::{decode, line_of};
+use abide_input::text::{decode, line_of, parse_toml};
 use abide_terminal::note;
 use serde_json::Value;
 
@@ -53,8 +53,7 @@ pub(super) fn declared(files: &[String]) -> Result<BTreeMap<String, Declared>, F
             message: format!("invalid file '{file}': {detail}"),
             hint: "write one table for each schedule, such as [report]".to_owned(),
         };
-        let parsed: toml::Table =
-            toml::from_str(&text).map_err(|error| invalid(error.to_string()))?;
+        let parsed: toml::Table = parse_toml(&text).map_err(invalid)?;
         if parsed.is_empty() {
             note!("warning: '{file}' contains no schedules");
         }

@@ -50,6 +50,7 @@ pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
         ("offset", option("offset")),
         ("start", moment("start")),
         ("end", moment("end")),
+        ("final run", state.final_run_at.map(|at| local(at.0, &zone))),
         ("jitter", option("jitter")),
         ("overlap", option("overlap")),
         ("catch-up window", option("catch_up_window")),

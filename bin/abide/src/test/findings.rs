@@ -7,7 +7,10 @@ use abide_terminal::{inline, note};
 use reqwest::Method;
 use tokio::sync::mpsc;
 
-use crate::dev::event::{CallEvent, Change, DEADLOCK_HINT, DETERMINISM_HINT, Event, is_mismatch};
+use crate::dev::event::{
+    CONTEXT_HINT, CallEvent, Change, DEADLOCK_HINT, DETERMINISM_HINT, Event, is_concurrent_use,
+    is_mismatch,
+};
 use crate::dev::{MAX_EVENTS, calls, deadlocks};
 use crate::server::{Server, route};
 
@@ -45,6 +48,10 @@ impl Findings {
         self.add(target, message, DETERMINISM_HINT);
     }
 
+    pub(super) fn has_faults(&self) -> bool {
+        !self.lock().is_empty()
+    }
+
     /// The exit code of the tests, unless they have passed in spite of a fault. Repeats the faults below their output.
     pub(super) fn verdict(&self, code: u8) -> u8 {
         let faults = self.lock();
@@ -71,6 +78,13 @@ impl Findings {
                 if let Err(failure) = server.admin(Method::PATCH, &path, None).await {
                     note!("abide: cannot end the deadlock of {id}: {failure}");
                 }
+            }
+            Change::Retrying { failure, .. } if is_concurrent_use(failure) => {
+                self.add(
+                    &target,
+                    format!("{} fails: {failure}", inline(&target)),
+                    CONTEXT_HINT,
+                );
             }
             Change::Retrying { failure, .. } if is_mismatch(failure) => {
                 self.add_mismatch(&target, failure);

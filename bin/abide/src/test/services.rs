@@ -1,14 +1,12 @@
-//! Starts the services under test, and waits until they listen. Start at [`Source::all`].
+//! Starts the services under test, and waits until they listen. Start at [`Service::start`].
 
+use std::fs::File;
 use std::future::pending;
 use std::time::Duration;
-use std::{fs, io};
 
-use abide_input::text;
 use abide_terminal::note;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use rustix::process::Signal;
-use serde::Deserialize;
 use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
@@ -16,28 +14,19 @@ use crate::cli::Test;
 use crate::failure::Failure;
 use crate::local::endpoint::Endpoint;
 use crate::local::process::{PORT_VARIABLE, Process};
+use crate::local::project::{FILE, Source, listed_services};
 use crate::server::Server;
 
-/// Names the services if the command line does not.
-const FILE: &str = "abide-test.toml";
 /// Pause between two looks at whether a service listens.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Pause between two looks at its other ports, which cost more.
 const PORTS_INTERVAL: Duration = Duration::from_secs(1);
 /// A slow start is reported after so many of these looks. It is not an error, because the command may compile.
 const LOOKS_SLOW: u32 = 3;
-/// A service has ignored its port after so many of these looks have found only others.
+/// A service may have ignored its port after so many of these looks have found only others.
 const LOOKS_ELSEWHERE: u32 = 3;
 /// A service is killed if it does not stop within this time. It has nothing to finish.
 const STOP_WITHIN: Duration = Duration::from_millis(300);
-
-/// Where a service comes from.
-pub(super) enum Source {
-    /// A shell command that starts it.
-    Command(String),
-    /// It runs already, perhaps in a debugger.
-    Running(Endpoint),
-}
 
 /// A service under test.
 pub(super) struct Service {
@@ -46,55 +35,47 @@ pub(super) struct Service {
     started: Option<(String, Process)>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct File {
-    services: Vec<String>,
-}
-
-impl Source {
-    /// The services of the command line, or else those of the file.
-    pub(super) fn all(options: &Test) -> Result<Vec<Self>, Failure> {
-        let services = match &options.services[..] {
-            [] => read_file()?.services,
-            services => services.to_vec(),
-        };
-        if services.is_empty() {
-            let hint = format!("name its command, as in `--service 'npm start'`, or in {FILE}");
-            if options.repeat_steps {
-                let message = "`--repeat-steps` needs a service".to_owned();
-                return Err(Failure::Usage { message, hint });
-            }
-            note!("warning: no service is registered; {hint}");
+/// The services of the command line, or else those of the project.
+pub(super) fn sources(options: &Test) -> Result<Vec<Source>, Failure> {
+    let sources = match &options.services[..] {
+        [] => listed_services()?,
+        services => services
+            .iter()
+            .cloned()
+            .map(Source::parse)
+            .collect::<Result<_, _>>()?,
+    };
+    if sources.is_empty() {
+        let hint = format!("name its command, as in `--service 'npm start'`, or in {FILE}");
+        if options.repeat_steps {
+            let message = "`--repeat-steps` needs a service".to_owned();
+            return Err(Failure::Usage { message, hint });
         }
-        services.into_iter().map(Self::parse).collect()
+        note!("warning: no service is registered; {hint}");
     }
-
-    fn parse(text: String) -> Result<Self, Failure> {
-        let is_word = !text.contains(char::is_whitespace);
-        let has_port = (text.rsplit(':').next()).is_some_and(|it| it.parse::<u16>().is_ok());
-        match is_word && (has_port || text.contains("://")) {
-            true => Endpoint::parse(&text).map(Self::Running),
-            false => Ok(Self::Command(text)),
-        }
-    }
-
-    /// Starts the command, if there is one, with `port` and further variables in its environment.
-    pub(super) fn start(self, port: u16, variables: &[(&str, String)]) -> Result<Service, Failure> {
-        let (endpoint, started) = match self {
-            Self::Running(endpoint) => (endpoint, None),
-            Self::Command(text) => {
-                let mut command = Command::new("sh");
-                command.args(["-c", &text]).envs(variables.iter().cloned());
-                let process = Process::service(command.env(PORT_VARIABLE, port.to_string()))?;
-                (Endpoint::parse(&port.to_string())?, Some((text, process)))
-            }
-        };
-        Ok(Service { endpoint, started })
-    }
+    Ok(sources)
 }
 
 impl Service {
+    /// Starts the command, if there is one, with `port` and further variables in its environment.
+    pub(super) fn start(
+        source: Source,
+        port: u16,
+        variables: &[(&str, String)],
+        log: Option<&File>,
+    ) -> Result<Self, Failure> {
+        let (endpoint, started) = match source {
+            Source::Running(endpoint) => (endpoint, None),
+            Source::Command(text) => {
+                let mut command = Command::new("sh");
+                command.args(["-c", &text]).envs(variables.iter().cloned());
+                let process = Process::service(command.env(PORT_VARIABLE, port.to_string()), log)?;
+                (Endpoint::parse(&port.to_string())?, Some((text, process)))
+            }
+        };
+        Ok(Self { endpoint, started })
+    }
+
     /// Waits until the service answers a discovery.
     pub(super) async fn discover(&mut self, server: &Server) -> Result<Endpoint, Failure> {
         self.until_listening().await?;
@@ -143,12 +124,11 @@ impl Service {
             };
             looks_elsewhere += 1;
             if looks_elsewhere == LOOKS_ELSEWHERE {
-                return Err(Failure::Negative {
-                    message: format!("`{command}` listens on port {ports}, not on {port}"),
-                    hint: Some(format!(
-                        "listen on the port in the variable {PORT_VARIABLE}"
-                    )),
-                });
+                // That can be the port of a build tool, such as the daemon of Gradle.
+                note!(
+                    "warning: `{command}` listens on port {ports}, not on {port}; still waiting\n\
+                     hint: listen on the port in the variable {PORT_VARIABLE}"
+                );
             }
         }
         Ok(())
@@ -179,43 +159,5 @@ fn exit(command: &str, code: Result<u8, Failure>) -> Failure {
             hint: Some("see its output above; it has to run until the tests end".to_owned()),
         },
         Err(failure) => failure,
-    }
-}
-
-fn read_file() -> Result<File, Failure> {
-    let content = match fs::read(FILE).and_then(|bytes| text::decode(&bytes)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(File::default()),
-        content => content.map_err(Failure::cannot(&format!("read {FILE}")))?,
-    };
-    toml::from_str(&content).map_err(|error| Failure::Usage {
-        message: format!("invalid {FILE}: {}", error.message()),
-        hint: r#"write a line such as: services = ["npm start"]"#.to_owned(),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_service_is_a_command_unless_it_is_an_address() {
-        let parse = |text: &str| Source::parse(text.to_owned());
-        for address in ["9080", "localhost:9080", "http://shop/api"] {
-            assert!(
-                matches!(parse(address), Ok(Source::Running(_))),
-                "{address}"
-            );
-        }
-        for command in [
-            "npm start",
-            "./serve",
-            "serve",
-            "hypercorn app -b localhost:9080",
-        ] {
-            assert!(
-                matches!(parse(command), Ok(Source::Command(_))),
-                "{command}"
-            );
-        }
     }
 }

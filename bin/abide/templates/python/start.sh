@@ -5,5 +5,9 @@ if [ ! -x .venv/bin/pip ]; then
     python3 -c 'import sys; sys.version_info >= (3, 11) or sys.exit("the SDK needs Python 3.11 or later")'
     python3 -m venv .venv
 fi
-.venv/bin/pip install --quiet --disable-pip-version-check --requirement requirements.txt
-exec .venv/bin/hypercorn --reload --bind "127.0.0.1:${PORT:-9080}" service:app
+if ! cmp -s requirements.txt .venv/requirements.txt; then
+    .venv/bin/pip install --quiet --disable-pip-version-check --requirement requirements.txt
+    cp requirements.txt .venv/requirements.txt
+fi
+# Without workers, the service is this one process, and an error in the code ends it.
+exec .venv/bin/hypercorn --workers 0 --bind "127.0.0.1:${PORT:-9080}" service:app

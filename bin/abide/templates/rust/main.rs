@@ -20,6 +20,9 @@ impl Greeter {
 
 #[tokio::main]
 async fn main() {
+    if let Err(error) = dotenvy::dotenv() {
+        assert!(error.not_found(), "cannot read .env: {error}");
+    }
     let port = std::env::var("PORT").map_or(9080, |port| port.parse().expect("PORT is a number"));
     let endpoint = Endpoint::builder().bind(Greeter).build();
     let address = SocketAddr::from(([127, 0, 0, 1], port));

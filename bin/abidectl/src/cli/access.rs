@@ -58,6 +58,9 @@ pub(crate) enum Ca {
         /// Keep an existing authority, and only renew the certificates of the nodes
         #[arg(long)]
         if_needed: bool,
+        /// Also copy the files that the nodes need to this folder. These do not include the key of the authority
+        #[arg(long, value_name = "DIR")]
+        nodes_dir: Option<PathBuf>,
         #[command(flatten)]
         folder: Folder,
     },

@@ -32,8 +32,15 @@ pub(crate) fn run(command: &Ca) -> Result<String, Failure> {
             cluster_name,
             nodes,
             if_needed,
+            nodes_dir,
             folder,
-        } => init_with_nodes(cluster_name, nodes, *if_needed, &folder.path),
+        } => {
+            let text = init_with_nodes(cluster_name, nodes, *if_needed, &folder.path)?;
+            if let Some(to) = nodes_dir {
+                copy_for_nodes(nodes, &folder.path, to)?;
+            }
+            Ok(text)
+        }
         Ca::Issue {
             node,
             host,
@@ -60,6 +67,26 @@ fn init_with_nodes(
         issue(node, false, &hosts, NODE_DAYS, folder)?;
     }
     Ok(text)
+}
+
+/// Copies the certificates, and all keys but that of the authority.
+fn copy_for_nodes(nodes: &[String], from: &Path, to: &Path) -> Result<(), Failure> {
+    fs::create_dir_all(to).map_err(cannot_write(to))?;
+    let holders = nodes.iter().map(String::as_str).chain(["operator"]);
+    let names = holders.flat_map(|holder| [format!("{holder}.pem"), format!("{holder}.key")]);
+    for name in names.chain(["ca.pem".to_owned()]) {
+        write(&to.join(&name), &read(from, &name)?)?;
+    }
+    Ok(())
+}
+
+fn read(folder: &Path, name: &str) -> Result<String, Failure> {
+    let path = folder.join(name);
+    fs::read_to_string(&path).map_err(|source| Failure::File {
+        action: "read",
+        path,
+        source,
+    })
 }
 
 fn init(cluster: &str, folder: &Path) -> Result<String, Failure> {
@@ -96,19 +123,11 @@ fn issue(
     days: u16,
     folder: &Path,
 ) -> Result<String, Failure> {
-    let read = |name: &str| {
-        let path = folder.join(name);
-        fs::read_to_string(&path).map_err(|source| Failure::File {
-            action: "read",
-            path,
-            source,
-        })
-    };
-    let certificate = read("ca.pem")?;
+    let certificate = read(folder, "ca.pem")?;
     let cluster = certificate.lines().next();
     let cluster = cluster.and_then(|line| line.strip_prefix(CLUSTER));
     let cluster = cluster.unwrap_or_default();
-    let key = KeyPair::from_pem(&read("ca.key")?).map_err(invalid)?;
+    let key = KeyPair::from_pem(&read(folder, "ca.key")?).map_err(invalid)?;
     let issuer = Issuer::new(authority(cluster)?, key);
     let mut names = vec![name_of(Role::Node, cluster)];
     names.extend(own_name_of(node, cluster).filter(|_| !is_shared));
@@ -223,6 +242,37 @@ mod tests {
             Certificates::load(files).await.unwrap();
         }
         fs::remove_dir_all(&folder).unwrap();
+    }
+
+    #[test]
+    fn the_folder_of_the_nodes_lacks_the_key_of_the_authority() {
+        let path = std::env::temp_dir().join(format!("abidectl-nodes-{}", std::process::id()));
+        let (nodes, copy) = (["node1".to_owned()], path.join("nodes"));
+        for _ in 0..2 {
+            init_with_nodes("prod", &nodes, true, &path).unwrap();
+            copy_for_nodes(&nodes, &path, &copy).unwrap();
+        }
+        let mut names = Vec::from_iter(
+            fs::read_dir(&copy)
+                .unwrap()
+                .map(|it| it.unwrap().file_name()),
+        );
+        names.sort();
+        assert_eq!(
+            names,
+            [
+                "ca.pem",
+                "node1.key",
+                "node1.pem",
+                "operator.key",
+                "operator.pem"
+            ]
+        );
+        assert_eq!(
+            read(&copy, "node1.pem").unwrap(),
+            read(&path, "node1.pem").unwrap()
+        );
+        fs::remove_dir_all(&path).unwrap();
     }
 
     #[test]

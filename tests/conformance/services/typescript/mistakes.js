@@ -1,5 +1,6 @@
 // Handlers with the mistakes that `abide dev` and `abide test` find. Listens on `PORT`.
 import * as http2 from "node:http2";
+import { setTimeout } from "node:timers/promises";
 
 import * as restate from "@restatedev/restate-sdk";
 
@@ -22,6 +23,16 @@ const shop = restate.service({
       const key = ctx.rand.uuidv4();
       return await ctx.run("charge", () => charge(customer, key));
     },
+    forgetful: async (ctx) => {
+      await ctx.run("pack", () => 1);
+      void ctx.run("send the receipt", () => 1);
+    },
+    parallel: async (ctx) => await Promise.all(["a", "b", "c"].map((name) => ctx.run(name, () => setTimeout(20 * name.charCodeAt(0) - 1900)))),
+    approve: async (ctx) => {
+      console.log("asking for an approval");
+      return await ctx.awakeable().promise.orTimeout({ days: 2 });
+    },
+    month: async (ctx) => ctx.request().headers.get("x-abide-scheduled-at"),
     nap: async (ctx) => {
       await ctx.sleep({ days: 30 });
       return "awake";

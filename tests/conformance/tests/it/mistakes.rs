@@ -39,6 +39,7 @@ fn abide(folder: &Path) -> Command {
     let program = beside_the_test("abide");
     let mut command = Command::new(&program);
     command.current_dir(folder).stdin(Stdio::null());
+    command.env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
     command.env("ABIDE", program).env_remove("CARGO_TARGET_DIR");
     command
 }
@@ -171,6 +172,76 @@ fn template_passes_its_test(language: &str, test: &str, passed: &str) {
 #[test]
 fn tests_find_mistakes_in_typescript() {
     tests_find_mistakes(&typescript());
+}
+
+/// Runs a script under `abide test`, and returns all output.
+fn output_of_test(options: &[&str], script: &str, code: i32) -> String {
+    let Project { folder, service } = typescript();
+    let mut command = abide(&folder);
+    command.args(["test", "--service", &service]).args(options);
+    let output = command.args(["--", "sh", "-ec", script]).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    text
+}
+
+#[test]
+fn tests_name_a_step_without_await_and_a_native_combinator() {
+    let text = output_of_test(&[], r#""$ABIDE" call Shop/forgetful"#, 0);
+    assert!(
+        text.contains(
+            "warning: Shop/forgetful has ended without waiting for the step 'send the receipt'\n"
+        ),
+        "{text}"
+    );
+    let text = output_of_test(&[], r#""$ABIDE" call Shop/parallel || true"#, 1);
+    assert!(text.contains("RestatePromise.all"), "{text}");
+}
+
+#[test]
+fn a_wait_shows_its_timeout_and_logs_appear_only_after_a_failure_or_on_request() {
+    let script = r#"id=$("$ABIDE" call Shop/approve --send); until "$ABIDE" invocations why $id | grep 'times out'; do sleep 0.1; done"#;
+    let log = "asking for an approval";
+    let text = output_of_test(&[], script, 0);
+    assert!(
+        text.contains(", or times out in 1d 23h.") && !text.contains(log),
+        "{text}"
+    );
+    assert!(output_of_test(&["--logs"], script, 0).contains(log));
+    assert!(output_of_test(&[], &format!("{script}; exit 3"), 3).contains(log));
+}
+
+#[test]
+fn a_backfill_tells_its_run_the_month_and_a_schedule_shows_its_final_run() {
+    let script = r#"until "$ABIDE" schedules set bill Shop/month --cron @monthly --end 2127-11-30; do sleep 0.1; done
+        "$ABIDE" schedules backfill bill --from 2026-10-01 --until 2026-10-02
+        until id=$("$ABIDE" invocations list succeeded | grep -o 'inv_[^ ]*'); do sleep 0.1; done
+        "$ABIDE" invocations show $id"#;
+    let text = output_of_test(&[], script, 0);
+    assert!(
+        text.contains("Sat 2127-11-01 00:00:00 UTC") && text.contains(r#""2026-10-01T00:00:00Z""#),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_service_without_http_2_can_be_registered() {
+    let port = free_ports(1);
+    let server = format!(
+        "import * as restate from '@restatedev/restate-sdk'; import http from 'node:http'; \
+         const services = [restate.service({{ name: 'Old', handlers: {{ greet: async () => 'hi' }} }})]; \
+         http.createServer(restate.createEndpointHandler({{ services, bidirectional: false }})).listen({port}, '127.0.0.1')"
+    );
+    let script = format!(
+        r#"'{}' --input-type=module --eval "{server}" >/dev/null 2>&1 &
+        until "$ABIDE" services register localhost:{port}; do sleep 0.2; done; "$ABIDE" call Old/greet"#,
+        node().display()
+    );
+    let text = output_of_test(&[], &script, 0);
+    assert!(
+        text.contains("registered with HTTP/1.1") && text.contains(r#""hi""#),
+        "{text}"
+    );
 }
 
 #[test]

@@ -1,8 +1,11 @@
-//! `cluster.sh` does not start a cluster that lacks data, or a second one, and keeps its ports.
+//! `cluster.sh` does not start a cluster that lacks data, or a second one, and keeps its ports. The tools find its cluster.
 
 use abide_test_deploy::Session;
 
 use crate::repository::root;
+
+/// `abide` without the addresses that the session sets.
+const TOOL: &str = "env -u ABIDE_ADMIN_URL -u ABIDE_INGRESS_URL abide";
 
 async fn run(steps: &[(&str, i32, &str)]) {
     Session::new(&root()).unwrap().check(steps).await;
@@ -12,7 +15,6 @@ async fn run(steps: &[(&str, i32, &str)]) {
 async fn a_cluster_shrinks_only_after_a_drain() {
     let hint = "... nodes drain node4 node5 --wait";
     run(&[
-        ("export ABIDECTL_ADDRESS=http://127.0.0.1:9090", 0, ""),
         ("./cluster.sh start 5", 0, ""),
         ("abidectl status", 0, "5 of 5 nodes alive, 24 of 24 ..."),
         ("./cluster.sh start 3", 1, hint),
@@ -32,7 +34,6 @@ async fn a_cluster_shrinks_only_after_a_drain() {
 #[tokio::test]
 async fn a_running_cluster_grows_and_shrinks_and_removed_nodes_join_again() {
     run(&[
-        ("export ABIDECTL_ADDRESS=http://127.0.0.1:9090", 0, ""),
         ("./cluster.sh start 10", 0, "node10 ... serving ..."),
         ("abidectl status", 0, "10 of 10 nodes alive, 24 of 24 ..."),
         ("abidectl nodes drain node{4..10} --wait --yes", 0, ""),
@@ -58,6 +59,8 @@ async fn options_have_any_order_and_a_pid_file_has_only_the_pid() {
             0,
             "there are no services yet; ...",
         ),
+        (&format!("{TOOL} services"), 0, "there are no services yet; ..."),
+        ("abidectl status", 0, "1 of 1 nodes alive, ..."),
         ("wc -w <.cluster/pids/node1.pid", 0, "1"),
     ])
     .await;
@@ -110,6 +113,60 @@ async fn a_wiped_first_node_forms_no_second_cluster() {
         ("./cluster.sh wipe node1 --yes", 0, ""),
         ("./cluster.sh start", 1, "... 'node1' belongs to N1, ..."),
         (provisions, 0, "auto-provision = false"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn the_tools_find_the_cluster_without_its_first_node_and_despite_a_proxy() {
+    let first_problem = "{ abidectl status || true; } | grep -m 1 '^warning'";
+    let until_dead = format!("until {first_problem} | grep node-dead; do sleep 0.2; done");
+    run(&[
+        (
+            "http_proxy=http://127.0.0.1:1 ./cluster.sh start 3",
+            0,
+            "node3 ... serving ...",
+        ),
+        ("./cluster.sh services", 0, ""),
+        ("abidectl status", 0, "3 of 3 nodes alive, ..."),
+        (
+            "./cluster.sh pause 1 && abidectl nodes list && ./cluster.sh kill 1",
+            0,
+            "",
+        ),
+        (&until_dead, 0, ""),
+        (
+            &format!("{TOOL} services register http://127.0.0.1:9080"),
+            0,
+            "",
+        ),
+        (
+            &format!("{TOOL} call Greeter/greet '\"Ada\"'"),
+            0,
+            "\"Hello Ada!\"",
+        ),
+        (&format!("{TOOL} incidents"), 0, ""),
+        (
+            &format!("{TOOL} --admin localhost:9070,localhost:9071 services"),
+            0,
+            "Greeter ...",
+        ),
+        // An explicit address has priority.
+        (
+            &format!("{TOOL} --admin localhost:9070 services"),
+            1,
+            "error: cannot connect ...",
+        ),
+        (
+            "ABIDECTL_ADDRESS=localhost:9090 abidectl health",
+            1,
+            "error: cannot connect ...",
+        ),
+        (
+            "./cluster.sh stop && ls state/abide/clusters | wc -l",
+            0,
+            "0",
+        ),
     ])
     .await;
 }

@@ -20,6 +20,7 @@ fn abide(folder: &Path, arguments: &[&str]) -> Command {
         .args(arguments)
         .current_dir(folder)
         .env("TMPDIR", folder.join("tmp"))
+        .env("XDG_STATE_HOME", folder.join("state"))
         .env("ABIDE", beside_the_test("abide"))
         .env("SERVICES", beside_the_test("conformance-services"))
         .stdin(Stdio::null());
@@ -103,4 +104,36 @@ fn a_command_that_cannot_start_is_reported() {
     let _other_project = TcpListener::bind(("127.0.0.1", first)).unwrap();
     fails(&mut dev(&["true"]), 1, &format!("port {service} is in use"));
     assert_eq!(fs::read_dir(folder.path().join("tmp")).unwrap().count(), 0);
+}
+
+/// As the daemon of Gradle does, a helper listens before the service.
+#[tokio::test]
+async fn a_test_keeps_waiting_for_a_service_behind_another_port() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = format!(
+        r#"PORT={} "$SERVICES" & until [ -e go ]; do sleep 0.1; done; "$SERVICES""#,
+        free_ports(1)
+    );
+    let mut test = abide(
+        folder.path(),
+        &[
+            "test",
+            "--service",
+            &service,
+            "--",
+            "echo",
+            "tests have run",
+        ],
+    );
+    let mut test = Process::start("abide test", &mut test, &folder.path().join("log")).unwrap();
+    test.wait_for_line("a warning", |line| {
+        line.contains("still waiting").then_some(())
+    })
+    .await;
+    fs::write(folder.path().join("go"), "").unwrap();
+    test.wait_for_line("the tests", |line| {
+        line.contains("tests have run").then_some(())
+    })
+    .await;
+    assert!(test.wait_for_exit(WITHIN).await);
 }

@@ -1,0 +1,47 @@
+//! Keeps the output of the services, so that it does not bury the output of tests that pass. Start at [`ServiceLog`].
+
+use std::fs::File;
+use std::io::{Read as _, Seek as _, SeekFrom};
+
+use abide_terminal::note;
+
+use crate::failure::Failure;
+
+/// The most output that a failure shows.
+const SHOWN_BYTES: u64 = 64 << 10;
+
+/// A temporary file to which all services write.
+pub(super) struct ServiceLog(File);
+
+impl ServiceLog {
+    pub(super) fn new() -> Result<Self, Failure> {
+        let file = tempfile::tempfile().map_err(Failure::cannot("create a temporary file"))?;
+        Ok(Self(file))
+    }
+
+    pub(super) fn file(&self) -> &File {
+        &self.0
+    }
+
+    /// Prints the end of the output. The services must have stopped, because they share the position in the file.
+    pub(super) fn show(mut self) {
+        let (mut bytes, length) = (Vec::new(), self.0.metadata().map_or(0, |it| it.len()));
+        let start = self
+            .0
+            .seek(SeekFrom::Start(length.saturating_sub(SHOWN_BYTES)));
+        if start
+            .and_then(|_| self.0.read_to_end(&mut bytes))
+            .is_ok_and(|read| 0 < read)
+        {
+            let part = if SHOWN_BYTES < length {
+                "the end of the output"
+            } else {
+                "the output"
+            };
+            note!("abide: {part} of the services; `--logs` shows it while the tests run");
+            String::from_utf8_lossy(&bytes)
+                .lines()
+                .for_each(|line| note!("  {line}"));
+        }
+    }
+}

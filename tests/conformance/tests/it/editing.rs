@@ -1,0 +1,272 @@
+//! `abide dev` keeps a call and its data through a day of editing each template.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use abide_test_cluster::observe::{eventually, require, within};
+use abide_test_cluster::{Process, ToolOutput, beside_the_test, free_ports};
+
+/// Includes the installation and the compilation of an SDK.
+const STARTED_WITHIN: Duration = Duration::from_secs(300);
+
+/// How to edit a template.
+struct Template {
+    language: &'static str,
+    file: &'static str,
+    /// The comment that advises the kill, before which the edits go.
+    advice: &'static str,
+    /// Writes the process id and the variable COLOUR to the file `seen`.
+    report: &'static str,
+    failure: &'static str,
+}
+
+const TYPESCRIPT: Template = Template {
+    language: "typescript",
+    file: "service.ts",
+    advice: "      // Kill this process",
+    report: r#"process.getBuiltinModule("fs").writeFileSync("seen", `${process.pid} ${process.env.COLOUR} ${ticket}`);"#,
+    failure: r#"throw new Error("out of tickets");"#,
+};
+const PYTHON: Template = Template {
+    language: "python",
+    file: "service.py",
+    advice: "    # Kill this process",
+    report: r#"    import os, pathlib; pathlib.Path("seen").write_text(f"{os.getpid()} {os.getenv('COLOUR')} {ticket}")"#,
+    failure: r#"    raise RuntimeError("out of tickets")"#,
+};
+const RUST: Template = Template {
+    language: "rust",
+    file: "src/main.rs",
+    advice: "        // Kill this process",
+    report: r#"std::fs::write("seen", format!("{} {} {ticket}", std::process::id(), std::env::var("COLOUR")?))?;"#,
+    failure: r#"Err::<(), _>(std::io::Error::other("out of tickets"))?;"#,
+};
+
+/// `abide` in a project, without any address.
+fn abide(project: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(beside_the_test("abide"));
+    command
+        .args(arguments)
+        .current_dir(project)
+        .stdin(Stdio::null());
+    command
+        .env("XDG_STATE_HOME", project.join(".state"))
+        .env_remove("CARGO_TARGET_DIR");
+    command
+}
+
+fn prints(project: &Path, arguments: &[&str]) -> String {
+    let output = ToolOutput::from(abide(project, arguments).output().unwrap());
+    assert!(output.is_success(), "{arguments:?}: {output:?}");
+    output.stdout.trim_end().to_owned()
+}
+
+/// Starts `abide dev`. After its first failure, a call would wait for longer than any test, so only `abide dev` can continue it.
+fn dev(project: &Path, command: &[&str]) -> Process {
+    let first = free_ports(6);
+    let [ingress, admin, node, services] = [0, 1, 2, 3].map(|index| (first + index).to_string());
+    let mut dev = abide(
+        project,
+        &[
+            "dev",
+            "--ingress-port",
+            &ingress,
+            "--admin-port",
+            &admin,
+            "--node-port",
+            &node,
+        ],
+    );
+    dev.args(command).env("PORT", services);
+    dev.envs(
+        ["INITIAL", "MAX"].map(|it| (format!("ABIDE_DEFAULT_RETRY_POLICY__{it}_INTERVAL"), "1h")),
+    );
+    Process::start("abide dev", &mut dev, &project.join("dev.log")).unwrap()
+}
+
+async fn printed(dev: &Process, text: &str, times: usize) {
+    within(STARTED_WITHIN, text, async || {
+        require(times <= dev.output().matches(text).count(), dev.output())
+    })
+    .await;
+}
+
+async fn succeeds(dev: &Process, id: &str) {
+    let is_it = |line: &str| line.contains("succeeded") && line.contains(id);
+    within(STARTED_WITHIN, id, async || {
+        require(dev.output().lines().any(is_it), dev.output())
+    })
+    .await;
+}
+
+async fn stop(mut dev: Process) {
+    dev.signal("TERM");
+    assert!(dev.wait_for_exit(STARTED_WITHIN).await);
+}
+
+/// Sends a call, and returns its id and what the handler has reported.
+async fn begin(project: &Path) -> (String, [String; 3]) {
+    let _ = fs::remove_file(project.join("seen"));
+    let id = prints(project, &["call", "Greeter/greet", r#""Ada""#, "--send"]);
+    let read = async || {
+        let seen = fs::read_to_string(project.join("seen")).map_err(|error| error.to_string())?;
+        Vec::from_iter(seen.split(' ').map(str::to_owned))
+            .try_into()
+            .map_err(|_| seen.clone())
+    };
+    (id, eventually("the handler reports", read).await)
+}
+
+async fn survives_editing(template: &Template, command: &[&str]) {
+    let project = tempfile::tempdir().unwrap();
+    let project = project.path();
+    prints(project, &["init", template.language]);
+    assert!(
+        fs::read_to_string(project.join(".gitignore"))
+            .unwrap()
+            .contains(".env")
+    );
+    fs::write(project.join(".env"), "COLOUR=red # as the logo\n").unwrap();
+    let original = fs::read_to_string(project.join(template.file)).unwrap();
+    let save = |line: &str| {
+        let edited = original.replace(
+            template.advice,
+            &format!("{}\n{line}\n{}", template.report, template.advice),
+        );
+        assert_ne!(edited, original);
+        fs::write(project.join(template.file), edited).unwrap();
+    };
+    save("");
+    let dev = dev(project, command);
+    printed(&dev, "Greeter: greet", 1).await;
+
+    let (killed, [process, colour, ticket]) = begin(project).await;
+    assert_eq!(colour, "red");
+    assert!(
+        Command::new("kill")
+            .args(["-9", &process])
+            .status()
+            .unwrap()
+            .success()
+    );
+    succeeds(&dev, &killed).await;
+
+    let exits = dev.output().matches("exited with code").count();
+    save("    ) oops (");
+    printed(&dev, "exited with code", exits + 1).await;
+    let waiting = prints(project, &["call", "Greeter/greet", r#""Bob""#, "--send"]);
+    save("");
+    succeeds(&dev, &waiting).await;
+
+    let restarts = dev.output().matches("connected to the service").count();
+    save(template.failure);
+    printed(&dev, "connected to the service", restarts + 1).await;
+    let (failing, [_, _, drawn]) = begin(project).await;
+    printed(&dev, "out of tickets (next attempt in", 1).await;
+    save("");
+    succeeds(&dev, &failing).await;
+
+    for (id, ticket) in [(killed, ticket), (failing, drawn)] {
+        let shown = prints(project, &["invocations", "show", &id]);
+        assert!(
+            shown.contains(&format!("your ticket is {ticket}.")),
+            "{shown}"
+        );
+    }
+    stop(dev).await;
+}
+
+#[tokio::test]
+async fn in_typescript() {
+    survives_editing(&TYPESCRIPT, &["--", "npm", "run", "dev"]).await;
+}
+
+#[tokio::test]
+async fn in_python() {
+    survives_editing(&PYTHON, &["--", "sh", "start.sh"]).await;
+}
+
+/// Without a command, `abide dev` starts that of `abide-test.toml`.
+#[tokio::test]
+async fn in_rust() {
+    survives_editing(&RUST, &[]).await;
+}
+
+/// `node --watch` outlives its service, and then waits for a change.
+#[tokio::test]
+async fn two_languages_start_from_the_list_and_a_watcher_does_not_hide_a_kill() {
+    let project = tempfile::tempdir().unwrap();
+    let project = project.path();
+    prints(project, &["init", "typescript"]);
+    prints(project, &["init", "python", "billing"]);
+    let edit = |file: &str, old: &str, new: &str| {
+        let path = project.join(file);
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace(old, new)).unwrap();
+    };
+    edit("billing/service.py", "Greeter", "Billing");
+    edit(
+        "service.ts",
+        TYPESCRIPT.advice,
+        &format!("{}\n{}", TYPESCRIPT.report, TYPESCRIPT.advice),
+    );
+    edit("package.json", "service.ts", "--watch service.ts");
+    fs::write(
+        project.join("abide-test.toml"),
+        r#"services = ["npm start", "cd billing && sh start.sh"]"#,
+    )
+    .unwrap();
+    let dev = dev(project, &[]);
+    printed(&dev, "Greeter: greet", 1).await;
+    printed(&dev, "Billing: greet", 1).await;
+    assert!(prints(project, &["call", "Billing/greet", r#""Ada""#]).contains("Hello Ada"));
+    let (id, [process, ..]) = begin(project).await;
+    assert!(
+        Command::new("kill")
+            .args(["-9", &process])
+            .status()
+            .unwrap()
+            .success()
+    );
+    printed(&dev, "the service has stopped; restarting `npm start`", 1).await;
+    succeeds(&dev, &id).await;
+    stop(dev).await;
+}
+
+#[test]
+fn the_files_of_the_page_on_languages_call_each_other() {
+    let project = tempfile::tempdir().unwrap();
+    let project = project.path();
+    prints(project, &["init", "typescript"]);
+    for listing in include_str!("../../../../docs/languages.md")
+        .split("Save this as `")
+        .skip(1)
+    {
+        let (name, rest) = listing.split_once('`').unwrap();
+        let (_language, code) = rest.split("```").nth(1).unwrap().split_once('\n').unwrap();
+        fs::create_dir_all(project.join(name).parent().unwrap()).unwrap();
+        fs::write(project.join(name), code).unwrap();
+    }
+    assert!(
+        Command::new("go")
+            .args(["mod", "tidy"])
+            .current_dir(project.join("stock"))
+            .status()
+            .unwrap()
+            .success()
+    );
+    let program = beside_the_test("abide");
+    let offer = prints(
+        project,
+        &[
+            "test",
+            "--",
+            program.to_str().unwrap(),
+            "call",
+            "Shop/offer",
+            r#""tea""#,
+        ],
+    );
+    assert!(offer.starts_with(r#""tea costs 9, and "#), "{offer}");
+}
