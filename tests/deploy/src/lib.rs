@@ -5,8 +5,10 @@
 
 mod output;
 mod page;
+mod postgres;
 mod session;
 
 pub use output::differs;
 pub use page::{Block, Command, Page};
+pub use postgres::Postgres;
 pub use session::Session;

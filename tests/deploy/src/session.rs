@@ -39,6 +39,8 @@ pub struct Session {
     folder: TempDir,
     /// The first port of each range in this session.
     ports: [u16; 4],
+    /// Further variables of all commands.
+    pub environment: Vec<(&'static str, String)>,
 }
 
 impl Session {
@@ -69,7 +71,11 @@ impl Session {
             "silent\nshow-error\nmax-time = 120\n",
         )?;
         let ports = DOCUMENTED.map(|_| free_ports(RANGE));
-        Ok(Session { folder, ports })
+        Ok(Session {
+            folder,
+            ports,
+            environment: Vec::new(),
+        })
     }
 
     /// The folder in which commands run.
@@ -146,6 +152,8 @@ impl Session {
             .env("ABIDE_START_SECONDS", "180")
             .env("CURL_HOME", self.folder.path())
             .env("TMPDIR", self.folder.path())
+            .env("XDG_STATE_HOME", self.folder.path().join("state"))
+            .envs(self.environment.iter().cloned())
             .env_remove("ABIDECTL_ADDRESS")
             .env("ABIDE_ADMIN_URL", format!("http://localhost:{admin}"))
             .env("ABIDE_INGRESS_URL", format!("http://localhost:{ingress}"))
@@ -240,6 +248,7 @@ impl Drop for Session {
             // An error cannot be reported here, and the folder is removed anyway.
             let _ = std::process::Command::new(self.folder.path().join("cluster.sh"))
                 .arg("clean")
+                .env("XDG_STATE_HOME", self.folder.path().join("state"))
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .status();

@@ -2,8 +2,9 @@
 
 use std::fs;
 
-use abide_test_deploy::{Page, Session};
+use abide_test_deploy::{Page, Postgres, Session};
 use regex::Regex;
+use tokio::process::Child;
 
 use crate::repository::{pages_in, root};
 
@@ -12,6 +13,7 @@ struct Language {
     /// Enters the folder, from the root of the repository.
     enter: &'static str,
     serve: &'static str,
+    relay: &'static str,
     test: &'static str,
     /// Lines that show that the tests were found.
     passed: &'static str,
@@ -20,6 +22,7 @@ struct Language {
 const TYPESCRIPT: Language = Language {
     enter: "cd examples/recipes/typescript",
     serve: "node --import tsx serve.ts",
+    relay: "node --import tsx outbox.ts",
     test: "npm test",
     passed: "... pass 10",
 };
@@ -28,6 +31,7 @@ const PYTHON: Language = Language {
     // The path of `examples` is a link to the repository.
     enter: "cd -P examples/recipes/python && PATH=$PWD/../../../tests/conformance/services/python/.venv/bin:$PATH",
     serve: "python serve.py",
+    relay: "python outbox.py",
     test: "python -m unittest",
     passed: "Ran 9 tests in ...",
 };
@@ -98,23 +102,139 @@ async fn run_tests(language: &Language) {
     session.check(&[(&command, 0, language.passed)]).await;
 }
 
-async fn run_pages(language: &Language) {
-    let Language { enter, serve, .. } = language;
-    let session = Session::new(&root()).unwrap();
-    let script = format!("{enter} && PORT=$ABIDE_SERVICES_PORT exec {serve}");
-    let _service = session
+#[tokio::test]
+async fn in_typescript_the_database_changes_once_despite_kills() {
+    survive_kills(&TYPESCRIPT).await;
+}
+
+#[tokio::test]
+async fn in_python_the_database_changes_once_despite_kills() {
+    survive_kills(&PYTHON).await;
+}
+
+/// Runs a program of the recipes until it is dropped.
+fn spawn(session: &Session, language: &Language, command: &str) -> Child {
+    let script = format!(
+        "{} && PORT=$ABIDE_SERVICES_PORT exec {command}",
+        language.enter
+    );
+    session
         .process("bash")
         .args(["-c", &script])
         .spawn()
-        .unwrap();
+        .unwrap()
+}
+
+/// Starts a database, a node and the services.
+async fn start(language: &Language) -> (Session, Child, Postgres) {
+    let (mut session, postgres) = (
+        Session::new(&root()).unwrap(),
+        Postgres::start().await.unwrap(),
+    );
+    session.environment.extend(postgres.variables());
+    let service = spawn(&session, language, language.serve);
     let register = "until abide services register http://127.0.0.1:9080; do sleep 1; done";
+    let create = "psql --set ON_ERROR_STOP=1 --file examples/recipes/schema.sql";
     session
-        .check(&[("./cluster.sh start 1", 0, ""), (register, 0, "")])
+        .check(&[
+            (create, 0, ""),
+            ("./cluster.sh start 1", 0, ""),
+            (register, 0, ""),
+        ])
         .await;
+    (session, service, postgres)
+}
+
+async fn run_pages(language: &Language) {
+    let (session, _service, _postgres) = start(language).await;
+    let _relay = spawn(&session, language, language.relay);
     for name in recipes() {
         let run = session.follow(&Page::read(&root(), &name)).await;
         assert!(run > 0, "{name} has no commands");
     }
+}
+
+/// While a table is listed in `held`, deletions from the outbox or insertions of steps wait. `attempts` counts those insertions.
+const HOLDS: &str = "create table held (name text); create sequence attempts;
+    create function hold() returns trigger language plpgsql as $$ begin
+        if tg_table_name = 'applied_steps' then perform nextval('attempts'); end if;
+        while exists (select from held where name = tg_table_name) loop perform pg_sleep(0.05); end loop;
+        return null;
+    end $$;
+    create trigger hold before delete on outbox execute function hold();
+    create trigger hold before insert on applied_steps execute function hold()";
+const IS_HELD: &str = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'";
+
+async fn survive_kills(language: &Language) {
+    let (session, mut service, _postgres) = start(language).await;
+    let run = async |command: &str| session.check(&[(command, 0, "")]).await;
+    let psql = |query: &str| format!("psql -At -v ON_ERROR_STOP=1 <<'SQL'\n{query};\nSQL\n");
+    let sql = async |query: &str| run(&psql(query)).await;
+    let until = async |query: &str, value: &str| {
+        run(&format!(
+            "until [[ $({}) == {value} ]]; do sleep 0.1; done",
+            psql(query)
+        ))
+        .await
+    };
+    let credit = |amount: u32| {
+        format!(
+            r#"insert into outbox (target, input) values ('Ledger/credit', '{{"account": "ada", "amount": {amount}}}')"#
+        )
+    };
+    let balance = "select balance from accounts";
+    sql(HOLDS).await;
+
+    // Between the commit and the send. A row that can never be sent holds up no other.
+    run("./cluster.sh kill 1").await;
+    let mut relay = spawn(&session, language, language.relay);
+    sql(&format!(
+        "insert into outbox (target, input) values ('No/handler', '1'); {}",
+        credit(1)
+    ))
+    .await;
+    until("select count(last_error) from outbox", "2").await;
+    relay.kill().await.unwrap();
+    run("./cluster.sh start").await;
+    relay = spawn(&session, language, language.relay);
+    until(balance, "1").await;
+    until("select count(*) from outbox", "1").await;
+
+    // Between the send and the deletion.
+    sql(&format!(
+        "insert into held values ('outbox'); {}",
+        credit(10)
+    ))
+    .await;
+    until(IS_HELD, "1").await;
+    relay.kill().await.unwrap();
+    until(balance, "11").await;
+    sql("delete from held").await;
+    let _relay = spawn(&session, language, language.relay);
+    until("select count(*) from outbox", "1").await;
+
+    // Between the write and its record.
+    sql("insert into held values ('applied_steps')").await;
+    run(r#"id=$(abide call Ledger/credit '{"account": "ada", "amount": 100}' --send)"#).await;
+    until(IS_HELD, "1").await;
+    run("./cluster.sh pause 1").await;
+    sql("delete from held").await;
+    until(balance, "111").await;
+    service.kill().await.unwrap();
+    run("./cluster.sh kill 1").await;
+    let _service = spawn(&session, language, language.serve);
+    run("./cluster.sh start").await;
+    let calls = "abide sql \"select count(*) as calls from sys_invocation\" --json";
+    let steps = [
+        ("curl localhost:8080/restate/attach/$id", 0, "111"),
+        (calls, 0, r#"{"calls":3}"#),
+        (
+            &psql("select balance, last_value from accounts, attempts"),
+            0,
+            "111|4",
+        ),
+    ];
+    session.check(&steps).await;
 }
 
 fn recipes() -> Vec<String> {
