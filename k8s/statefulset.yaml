@@ -89,6 +89,11 @@ spec:
               value: $(POD_NAME).abide-cluster.$(POD_NAMESPACE).svc:5122
             - name: ABIDE_KUBERNETES__STATEFUL_SET
               value: abide
+            # Without a limit, the node would size itself for all cores of the machine.
+            - name: ABIDE_CPU_LIMIT
+              valueFrom:
+                resourceFieldRef:
+                  resource: requests.cpu
           ports:
             - name: ingress
               containerPort: 8080

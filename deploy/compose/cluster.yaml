@@ -21,7 +21,6 @@ x-node: &node
     interval: 5s
     timeout: 4s
     start_period: 60s
-    start_interval: 1s
     retries: 3
   # Must be longer than `shutdown-timeout`.
   stop_grace_period: 75s
@@ -40,7 +39,9 @@ x-environment: &environment
   # node1 creates the cluster when all three nodes have answered that they have none. The others join it.
   ABIDE_AUTO_PROVISION: "false"
   ABIDE_METADATA_CLIENT__ADDRESSES: '["node1:5122", "node2:5122", "node3:5122"]'
-  ABIDE_LOG_FILTER: ${ABIDE_LOG_FILTER:-warn,abide=info}
+  # Without a value, these come from .env if it sets them.
+  ABIDE_LOG_FILTER:
+  RESTATE_LOG_FILTER:
   TZ: ${TZ:-UTC}
 
 services:
@@ -106,7 +107,6 @@ services:
       interval: 5s
       timeout: 4s
       start_period: 60s
-      start_interval: 1s
       retries: 3
     # Does not wait for healthy nodes, because a node refuses connections until it serves, and nginx then tries the next one.
     depends_on: [node1, node2, node3]

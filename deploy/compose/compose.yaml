@@ -15,7 +15,9 @@ services:
     environment:
       ABIDE_CLUSTER_NAME: abide
       ABIDE_DEFAULT_NUM_PARTITIONS: ${ABIDE_PARTITIONS:-24}
-      ABIDE_LOG_FILTER: ${ABIDE_LOG_FILTER:-warn,abide=info}
+      # Without a value, these come from .env if it sets them.
+      ABIDE_LOG_FILTER:
+      RESTATE_LOG_FILTER:
       TZ: ${TZ:-UTC}
     ports:
       - "${INGRESS_PORT_OVERRIDE:-8080}:8080"
@@ -37,7 +39,6 @@ services:
       interval: 5s
       timeout: 4s
       start_period: 60s
-      start_interval: 1s
       retries: 3
     # Must be longer than `shutdown-timeout`.
     stop_grace_period: 75s

@@ -28,10 +28,11 @@ services:
     # node1 builds it.
     pull_policy: never
     entrypoint: [/usr/local/bin/abidectl]
-    command: [access, ca, init, --if-needed, --cluster-name, abide, --nodes, "node1,node2,node3", --dir, /abide-data]
-    # The image contains this folder, so that its user can write to the volume.
+    command: [access, ca, init, --if-needed, --cluster-name, abide, --nodes, "node1,node2,node3", --dir, /abide-data, --nodes-dir, /certificates]
+    # The image contains these folders, so that its user can write to the volumes. Only the first has the key of the authority.
     volumes:
       - certificates:/abide-data
+      - node-certificates:/certificates
     read_only: true
     cap_drop: [ALL]
     security_opt:
@@ -56,7 +57,7 @@ services:
       ABIDE_TLS__CERTIFICATE_FILE: /certificates/node1.pem
       ABIDE_TLS__KEY_FILE: /certificates/node1.key
     volumes:
-      - certificates:/certificates:ro
+      - node-certificates:/certificates:ro
 
   node2:
     <<: *node
@@ -68,7 +69,7 @@ services:
       ABIDE_TLS__CERTIFICATE_FILE: /certificates/node2.pem
       ABIDE_TLS__KEY_FILE: /certificates/node2.key
     volumes:
-      - certificates:/certificates:ro
+      - node-certificates:/certificates:ro
 
   node3:
     <<: *node
@@ -80,7 +81,7 @@ services:
       ABIDE_TLS__CERTIFICATE_FILE: /certificates/node3.pem
       ABIDE_TLS__KEY_FILE: /certificates/node3.key
     volumes:
-      - certificates:/certificates:ro
+      - node-certificates:/certificates:ro
 
   nginx:
     extends:
@@ -93,6 +94,7 @@ services:
 
 volumes:
   certificates:
+  node-certificates:
   data1:
   data2:
   data3:

@@ -8,17 +8,17 @@
 #
 # The build stage must not have a newer C library than the last stage.
 
-FROM rust:1.95.0-slim-bookworm AS build
+FROM rust:1.95.0-slim-trixie AS build
 SHELL ["/bin/bash", "-euo", "pipefail", "-c"]
 # Packages to compile RocksDB and librdkafka. The last stage contains the same version of OpenSSL.
 # hadolint ignore=DL3008
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends clang-14 g++ libclang-14-dev libssl-dev make pkg-config \
+    && apt-get install -y --no-install-recommends clang g++ libclang-dev libssl-dev make pkg-config \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
 # Use the toolchain of the image instead of installing the components for developers.
-ENV RUSTUP_TOOLCHAIN=1.95.0 CC=clang-14 CXX=clang++-14
+ENV RUSTUP_TOOLCHAIN=1.95.0 CC=clang CXX=clang++
 # The context has no git history. `--version` prints this commit.
 ARG ABIDE_COMMIT
 # The caches keep compiled dependencies for the next build.
@@ -30,12 +30,14 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     && install -d --mode 0750 /out/abide-data
 
 # Contains the C and C++ libraries, OpenSSL, certificates and time zones, but no shell.
-FROM gcr.io/distroless/cc-debian12:nonroot AS node
+FROM gcr.io/distroless/cc-debian13:nonroot AS node
 LABEL org.opencontainers.image.title="Abide" \
       org.opencontainers.image.description="One node of an Abide cluster" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /out/usr/local/ /usr/local/
 COPY --from=build --chown=1000:1000 /out/abide-data/ /abide-data/
+# An empty folder. A volume that is mounted there gets its owner.
+COPY --from=build --chown=1000:1000 /out/abide-data/ /certificates/
 # The log of a container is not a terminal. Test harnesses of the SDKs configure the server with `RESTATE_` variables.
 ENV ABIDE_BASE_DIR=/abide-data \
     ABIDE_LOG_DISABLE_ANSI_CODES=true \

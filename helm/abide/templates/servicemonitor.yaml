@@ -21,6 +21,8 @@ spec:
     - port: node
       path: {{ .Values.serviceMonitor.path }}
       interval: {{ .Values.serviceMonitor.interval }}
+      # Otherwise the label `service` of the operator replaces that of Abide, which names the service of a handler.
+      honorLabels: true
       # The alerts in deploy/prometheus/rules.yml expect this job.
       relabelings:
         - targetLabel: job

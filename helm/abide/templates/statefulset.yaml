@@ -121,6 +121,19 @@ spec:
               value: {{ include "abide.fullname" . }}
             - name: ABIDE_KUBERNETES__DRAIN_TIMEOUT
               value: {{ int .Values.drainTimeoutSeconds }}s
+            {{- /* Without a limit, a node would size itself for the whole machine. */}}
+            {{- $resources := .Values.resources | default dict }}
+            {{- $settings := printf "%s %s" (toYaml .Values.env) (.Values.config | default "" | upper | replace "-" "_") }}
+            {{- range $resource := list "cpu" "memory" }}
+            {{- $option := printf "%s_LIMIT" (upper $resource) }}
+            {{- $isSet := regexMatch (printf "(ABIDE_|\\s)%s" $option) $settings }}
+            {{- if and (get ($resources.requests | default dict) $resource) (not (get ($resources.limits | default dict) $resource)) (not $isSet) }}
+            - name: ABIDE_{{ $option }}
+              valueFrom:
+                resourceFieldRef:
+                  resource: requests.{{ $resource }}
+            {{- end }}
+            {{- end }}
             {{- if include "abide.requiresTls" . }}
             - name: ABIDECTL_CERTIFICATES
               value: /etc/abide-tls
