@@ -88,14 +88,22 @@ impl Reservation {
         self.0.is_none()
     }
 
-    /// Keeps only the memory for `bytes`, if that much is free to replace the reservation.
+    /// Keeps only the memory for `bytes`. A reservation that exceeds the budget ends that if the budget has room for them.
     pub fn shrink_to(&mut self, budget: &ByteBudget, bytes: usize, parties: Parties) {
-        if let Some(reserved) = &mut self.0
-            && let Some(part) = budget.try_take(bytes.div_ceil(PAGE_BYTES), parties)
+        let Some(reserved) = &mut self.0 else { return };
+        let mut pages = bytes.div_ceil(PAGE_BYTES);
+        if reserved.excess.is_some()
+            && let Some(part) = budget.try_take(pages, parties)
         {
             (reserved.parts, reserved.excess) = (vec![part], None);
-            reserved.freed.notify_waiters();
         }
+        for (permit, share) in &mut reserved.parts {
+            let kept = pages.min(permit.num_permits());
+            drop(permit.split(permit.num_permits() - kept));
+            share.reduce_to(kept);
+            pages -= kept;
+        }
+        reserved.freed.notify_waiters();
     }
 
     /// Whether a body can grow to `bytes` without more memory.
@@ -186,6 +194,22 @@ mod tests {
         assert!(second.as_mut().now_or_never().is_none());
         first.shrink_to(&budget, MIB, parties);
         assert!(second.now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_party_at_its_limit_can_shrink() {
+        let (budget, parties) = (ByteBudget::new(64 * MIB), Parties::only("a"));
+        let mut stalled = Vec::new();
+        for _ in 0..30 {
+            let mut reserved = budget
+                .reserve(12 * MIB, parties)
+                .now_or_never()
+                .unwrap()
+                .unwrap();
+            reserved.shrink_to(&budget, MIB, parties);
+            stalled.push(reserved);
+        }
+        assert_eq!(budget.pages.available_permits() * PAGE_BYTES, 34 * MIB);
     }
 
     #[tokio::test]

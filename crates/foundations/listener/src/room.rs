@@ -110,21 +110,28 @@ impl Room {
 #[derive(Debug, Default)]
 pub struct Share(Option<(Held, Vec<(u64, usize)>)>);
 
-impl Drop for Share {
-    fn drop(&mut self) {
-        let Some((held, amounts)) = &self.0 else {
+impl Share {
+    /// Gives back what exceeds `kept`.
+    pub(crate) fn reduce_to(&mut self, kept: usize) {
+        let Some((held, amounts)) = &mut self.0 else {
             return;
         };
         let mut held = held.lock();
-        for (party, amount) in amounts {
+        for (party, amount) in amounts.iter_mut().filter(|(_, amount)| kept < *amount) {
             let Entry::Occupied(mut entry) = held.entry(*party) else {
                 unreachable!("a party with a share holds something");
             };
-            *entry.get_mut() -= amount;
+            *entry.get_mut() -= std::mem::replace(amount, kept) - kept;
             if *entry.get() == 0 {
                 entry.remove();
             }
         }
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.reduce_to(0);
     }
 }
 

@@ -144,7 +144,8 @@ impl IngressService {
             path: parts.uri.path(),
             body,
             limits,
-            parties,
+            // Apart from those of the writers, so that stalled readers do not delay them.
+            parties: parties_of_stream(&path, Kind::Follow),
             place: HeldMemory::new(place),
             drain: &port.shutdown,
         };
