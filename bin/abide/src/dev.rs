@@ -17,7 +17,6 @@ mod service;
 mod sources;
 
 use std::future::pending;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use abide_local_cluster::{LocalCluster, LocalNode};
@@ -160,15 +159,9 @@ fn layout(options: &Dev) -> Layout {
 
 /// The URLs of the nodes.
 fn local_cluster(options: &Dev) -> LocalCluster {
-    let host = match options.bind_ip {
-        ip if ip.is_loopback() || ip.is_unspecified() => "localhost".to_owned(),
-        IpAddr::V6(ip) => format!("[{ip}]"),
-        IpAddr::V4(ip) => ip.to_string(),
-    };
     let node = |index: u16| {
         let ports = [options.ingress_port, options.admin_port, options.node_port];
-        let [ingress, admin, node] =
-            ports.map(|first| format!("http://{host}:{}", first.saturating_add(index)));
+        let [ingress, admin, node] = ports.map(|first| options.url(first.saturating_add(index)));
         LocalNode {
             ingress,
             admin,

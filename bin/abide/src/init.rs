@@ -1,6 +1,7 @@
 //! `abide init`: writes a small service from the folder `templates`.
 
-use std::fs;
+use std::path::Path;
+use std::{fs, io};
 
 use abide_terminal::json_lines;
 use serde_json::json;
@@ -70,28 +71,43 @@ const fn template(language: Language) -> Template {
     }
 }
 
+/// The only file that may exist already, as it often does in a new repository.
+const IGNORED: &str = ".gitignore";
+
+/// Creates a file, or appends the lines that it lacks.
+fn add_lines(path: &Path, content: &str) -> io::Result<()> {
+    let mut text = match fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return fs::write(path, content),
+        text => text?,
+    };
+    if !text.is_empty() && !text.ends_with('\n') {
+        text.push('\n');
+    }
+    let missing = Vec::from_iter(
+        content
+            .lines()
+            .filter(|line| !text.lines().any(|it| it == *line)),
+    );
+    text.extend(missing.iter().flat_map(|line| [line, "\n"]));
+    fs::write(path, text)
+}
+
 /// Writes all files, or none if one of them exists.
 pub(crate) fn run(options: &Init, json: bool) -> Result<String, Failure> {
     let Template { files, start, test } = template(options.language);
-    let exists = |name: &str| options.folder.join(name).symlink_metadata().is_ok();
-    // A new repository often has this file already.
-    let files = Vec::from_iter(
-        files
-            .iter()
-            .filter(|(name, _)| *name != ".gitignore" || !exists(name)),
-    );
-    if let Some((name, _)) = files.iter().find(|(name, _)| exists(name)) {
-        let path = options.folder.join(name);
+    let others = files.iter().filter(|(name, _)| *name != IGNORED);
+    let mut paths = others.map(|(name, _)| options.folder.join(name));
+    if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
         return Err(Failure::Usage {
             message: format!("{} already exists", path.display()),
             hint: "name a new folder, as in `abide init typescript shop`".to_owned(),
         });
     }
-    for (name, content) in &files {
+    for (name, content) in files {
         let path = options.folder.join(name);
         let created = path.parent().map_or(Ok(()), fs::create_dir_all);
         created
-            .and_then(|()| fs::write(&path, content))
+            .and_then(|()| add_lines(&path, content))
             .map_err(|source| Failure::Io {
                 what: format!("write {}", path.display()),
                 source,
@@ -133,6 +149,25 @@ mod tests {
             let (_, version) = manifest.split_once(before).unwrap();
             assert!(is_tested(&format!("restate-sdk-{sdk}/{version}")), "{sdk}");
         }
+    }
+
+    #[test]
+    fn an_existing_gitignore_gets_the_missing_lines() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join(IGNORED);
+        fs::write(&file, "node_modules\r\n.DS_Store").unwrap();
+        run(
+            &Init {
+                language: Language::Typescript,
+                folder: folder.path().to_owned(),
+            },
+            false,
+        )
+        .unwrap();
+        assert_eq!(
+            fs::read_to_string(file).unwrap(),
+            "node_modules\r\n.DS_Store\n.env\n"
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The options of `abide dev` and `abide init`.
 
 use std::ffi::OsString;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use abide_input::number;
@@ -40,6 +40,16 @@ pub(crate) struct Dev {
     /// Command that starts the first service, with its port in the variable PORT; it is restarted if it ends
     #[arg(last = true)]
     pub(crate) command: Vec<OsString>,
+}
+
+impl Dev {
+    /// The URL of one of the server's ports.
+    pub(crate) fn url(&self, port: u16) -> String {
+        if self.bind_ip.is_loopback() || self.bind_ip.is_unspecified() {
+            return format!("http://localhost:{port}");
+        }
+        format!("http://{}", SocketAddr::new(self.bind_ip, port))
+    }
 }
 
 /// A service to create.

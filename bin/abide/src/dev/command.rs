@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::event::Event;
 use super::sources::Sources;
+use crate::cli::{ADMIN_VARIABLE, Dev, INGRESS_VARIABLE};
 use crate::failure::Failure;
 use crate::local::endpoint::Endpoint;
 use crate::local::process::{PORT_VARIABLE, Process, command};
@@ -27,6 +28,8 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const LOOKS_ELSEWHERE: u64 = 4;
 /// A service that is gone for this long is not merely being reloaded.
 const GONE_AFTER: Duration = Duration::from_secs(2);
+/// A change interrupts a start only after this time, because the start itself can generate code.
+const UNDISTURBED_FOR: Duration = Duration::from_secs(3);
 /// Pause before a restart. It doubles while the command keeps failing, and a saved file ends it.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
@@ -40,6 +43,8 @@ pub(super) struct UserCommand {
     text: String,
     /// Where it is expected to listen.
     service: Endpoint,
+    /// Tell it where the server is.
+    variables: [(&'static str, String); 2],
     /// `None` with `--no-watch`.
     sources: Option<Sources>,
     process: Option<Process>,
@@ -59,13 +64,17 @@ impl UserCommand {
         words: Vec<OsString>,
         text: String,
         service: Endpoint,
-        watches: bool,
+        options: &Dev,
     ) -> Self {
         Self {
             words,
             text,
             service,
-            sources: watches.then(|| Sources::new(Path::new("."))),
+            variables: [
+                (INGRESS_VARIABLE, options.url(options.ingress_port)),
+                (ADMIN_VARIABLE, options.url(options.admin_port)),
+            ],
+            sources: (!options.no_watch).then(|| Sources::new(Path::new("."))),
             process: None,
             has_listened: false,
         }
@@ -142,6 +151,7 @@ impl UserCommand {
         // This run has all changes so far.
         sources.as_mut().map(Sources::compare);
         let mut command = command(&self.words);
+        command.envs(self.variables.clone());
         command.envs(
             service
                 .local_port()
@@ -149,7 +159,7 @@ impl UserCommand {
         );
         let process = self.process.insert(Process::service(&mut command, None)?);
         let (mut looks_elsewhere, mut has_exited) = (0, false);
-        let mut seen_at: Option<Instant> = None;
+        let (start, mut seen_at) = (Instant::now(), None::<Instant>);
         loop {
             if service.connect().await.is_some() {
                 if seen_at.replace(Instant::now()).is_none() {
@@ -168,8 +178,7 @@ impl UserCommand {
                     let _ = events.send(Event::OtherPort { expected, ports }).await;
                 }
             }
-            // A start is not interrupted, because it can install packages or generate code.
-            let is_started = seen_at.is_some() || has_exited || LOOKS_ELSEWHERE <= looks_elsewhere;
+            let is_started = seen_at.is_some() || has_exited || UNDISTURBED_FOR < start.elapsed();
             if let Some(file) = sources
                 .as_mut()
                 .filter(|_| is_started)

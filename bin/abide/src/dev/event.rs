@@ -8,6 +8,8 @@ use abide_terminal::{duration, inline, short_duration};
 use jiff::{Timestamp, tz::TimeZone};
 use serde::Serialize;
 
+use crate::local::project;
+
 /// What to do about a handler that is not deterministic.
 pub(crate) const DETERMINISM_HINT: &str = "a replay must repeat the same steps with the same names and arguments; \
     get the time, random numbers and external data in a step, do not use the context inside a step, \
@@ -150,6 +152,10 @@ impl Event {
             } => Some("see its output above; calls wait until it is back".to_owned()),
             Self::OtherPort { .. } => Some(
                 "listen on the port in the variable PORT, or name the port, as in `abide dev PORT -- COMMAND`"
+                    .to_owned(),
+            ),
+            Self::Restarting { file: Some(file), .. } if file.as_os_str() == project::FILE => Some(
+                "the list of services is read only at the start; run `abide dev` again, or start a new service yourself and run `abide services register URL`"
                     .to_owned(),
             ),
             Self::Replaying { .. } => Some(

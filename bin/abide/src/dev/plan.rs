@@ -56,7 +56,7 @@ impl Plan {
                 options.command.clone(),
                 words.join(" "),
                 first.clone(),
-                !options.no_watch,
+                options,
             ));
         }
         plan.services.push(first);
@@ -89,12 +89,8 @@ impl Plan {
                 Source::Command(text) => {
                     let endpoint = Endpoint::parse(&free.next().unwrap_or(first_port).to_string())?;
                     let words = ["sh", "-c", &text].map(Into::into).into();
-                    plan.commands.push(UserCommand::new(
-                        words,
-                        text,
-                        endpoint.clone(),
-                        !options.no_watch,
-                    ));
+                    plan.commands
+                        .push(UserCommand::new(words, text, endpoint.clone(), options));
                     endpoint
                 }
             });

@@ -27,7 +27,7 @@ const NAMES: [&str; 6] = [
     "requirements.txt",
     "tsconfig.json",
 ];
-/// Folders with packages and the results of builds. Hidden folders are also skipped.
+/// Folders with packages and the results of builds. Hidden folders and virtual environments of Python are also skipped.
 const SKIPPED: [&str; 8] = [
     "__pycache__",
     "build",
@@ -131,6 +131,7 @@ fn is_source_folder(entry: &DirEntry) -> bool {
     entry.file_type().is_ok_and(|it| it.is_dir())
         && !name.starts_with('.')
         && !SKIPPED.contains(&&*name)
+        && !entry.path().join("pyvenv.cfg").exists()
 }
 
 /// Editors keep their unsaved copies in hidden files.

@@ -25,6 +25,8 @@ const PORTS_INTERVAL: Duration = Duration::from_secs(1);
 const LOOKS_SLOW: u32 = 3;
 /// A service may have ignored its port after so many of these looks have found only others.
 const LOOKS_ELSEWHERE: u32 = 3;
+/// The wait then ends after so many, so that a service with a fixed port does not hang a CI job.
+const LOOKS_ELSEWHERE_MAX: u32 = 600;
 /// A service is killed if it does not stop within this time. It has nothing to finish.
 const STOP_WITHIN: Duration = Duration::from_millis(300);
 
@@ -123,7 +125,16 @@ impl Service {
                 continue;
             };
             looks_elsewhere += 1;
-            if looks_elsewhere == LOOKS_ELSEWHERE {
+            if looks_elsewhere == LOOKS_ELSEWHERE_MAX {
+                return Err(Failure::Negative {
+                    message: format!(
+                        "`{command}` has not begun to listen on port {port} within ten minutes"
+                    ),
+                    hint: Some(format!(
+                        "listen on the port in the variable {PORT_VARIABLE}"
+                    )),
+                });
+            } else if looks_elsewhere == LOOKS_ELSEWHERE {
                 // That can be the port of a build tool, such as the daemon of Gradle.
                 note!(
                     "warning: `{command}` listens on port {ports}, not on {port}; still waiting\n\

@@ -21,7 +21,7 @@ pub struct ScheduleState {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false, format = DateTime)]
     pub next_run_at: Option<Time>,
-    /// The last time before the `end` of the schedule.
+    /// The time of its last run, if it has an `end`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false, format = DateTime)]
     pub final_run_at: Option<Time>,

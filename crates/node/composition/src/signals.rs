@@ -33,7 +33,7 @@ impl Signals {
             interrupt: signal(SignalKind::interrupt())?,
             dump: signal(SignalKind::user_defined1())?,
             hangup: signal(SignalKind::hangup())?,
-            had_terminal: io::stdout().is_terminal(),
+            had_terminal: has_terminal(),
         })
     }
 
@@ -43,9 +43,14 @@ impl Signals {
             _ = self.interrupt.recv() => SignalAction::Stop("SIGINT"),
             _ = self.dump.recv() => SignalAction::DumpConfig,
             _ = self.hangup.recv() => {
-                let is_closed = self.had_terminal && !io::stdout().is_terminal();
+                let is_closed = self.had_terminal && !has_terminal();
                 if is_closed { SignalAction::Stop("SIGHUP") } else { SignalAction::Reload }
             }
         }
     }
+}
+
+/// A closed terminal no longer counts as one. `nohup` detaches all three streams.
+fn has_terminal() -> bool {
+    io::stdin().is_terminal() || io::stdout().is_terminal() || io::stderr().is_terminal()
 }

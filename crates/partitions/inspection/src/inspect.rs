@@ -7,6 +7,7 @@ use abide_partition_client::api::{InvocationStatus, RouteError};
 use abide_partition_client::rows::{decode_entry, described_page_of, only_key, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest};
 use abide_partition_client::{PartitionClient, Stored};
+use abide_service_protocol::awaiting::IsFailure;
 use abide_service_protocol::replay::Recording;
 use abide_service_protocol::{Await, ErrorCode, NotificationId, ProtocolVersion, RawEntry};
 use abide_state_machine::awakeable_owner;
@@ -236,10 +237,27 @@ impl Inspected {
             })
     }
 
-    /// The end of the first sleep that its handler awaits. Beside another step, such a sleep is the timeout of that step.
+    /// The end of the first sleep that is enough to continue its handler. Beside another step, such a sleep is a timeout.
     pub fn timeout(&self) -> Option<Timestamp> {
-        let timer = self.next_timer()?;
-        (timer.kind != TimerKind::Start).then_some(timer.due)
+        let tree = await_tree(&self.stored);
+        let is_enough = |completion: u32| {
+            let result = |id: &NotificationId| {
+                let is_sleep = *id == NotificationId::Completion(completion);
+                if is_sleep {
+                    Some(IsFailure(false))
+                } else {
+                    self.outline.results.get(id).copied()
+                }
+            };
+            tree.as_ref().is_none_or(|tree| tree.is_satisfied(result))
+        };
+        let timeouts = self
+            .awaited_steps()
+            .filter_map(|(completion, step)| match step {
+                OpenStep::Sleep(due) if is_enough(*completion) => Some(*due),
+                _ => None,
+            });
+        timeouts.min()
     }
 
     fn next_timer(&self) -> Option<TimerKey> {
@@ -279,14 +297,21 @@ impl Inspected {
     }
 }
 
+/// The last wait that the handler has reported.
+fn await_tree(stored: &Stored) -> Option<Await> {
+    let is_invoked = stored.row.status() == Status::Invoked;
+    let tree = if is_invoked {
+        &stored.attempt.awaiting
+    } else {
+        &stored.row.awaiting
+    };
+    Await::decode(tree.clone()).ok()
+}
+
 /// The missing notifications of the handler's last wait, other than the cancellation that each wait includes.
 fn awaited(stored: &Stored, outline: &Outline) -> Option<BTreeSet<NotificationId>> {
     let is_invoked = stored.row.status() == Status::Invoked;
-    let tree = match is_invoked {
-        true => &stored.attempt.awaiting,
-        false => &stored.row.awaiting,
-    };
-    let tree = Await::decode(tree.clone()).ok()?;
+    let tree = await_tree(stored)?;
     if tree.is_satisfied(|id| outline.results.get(id).copied()) {
         // A handler that runs has continued. A paused one waits for nothing else.
         return (!is_invoked).then(BTreeSet::new);

@@ -1,5 +1,6 @@
 """Handlers with the mistakes that `abide dev` and `abide test` find."""
 
+import asyncio
 import random
 from datetime import timedelta
 
@@ -32,6 +33,15 @@ async def charge(ctx: restate.Context, customer: str) -> int:
 async def charge_once(ctx: restate.Context, customer: str) -> int:
     key = str(ctx.uuid())
     return await ctx.run_typed("charge", lambda: charge_card(customer, key))
+
+
+async def identity(number: int) -> int:
+    return number
+
+
+@shop.handler()
+async def both(ctx: restate.Context) -> list[int]:
+    return list(await asyncio.gather(ctx.run_typed("a", identity, number=1), ctx.run_typed("b", identity, number=2)))
 
 
 @shop.handler()

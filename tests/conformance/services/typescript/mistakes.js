@@ -32,6 +32,7 @@ const shop = restate.service({
       console.log("asking for an approval");
       return await ctx.awakeable().promise.orTimeout({ days: 2 });
     },
+    coolOff: async (ctx) => await restate.RestatePromise.all([ctx.awakeable().promise, ctx.sleep({ days: 2 })]),
     month: async (ctx) => ctx.request().headers.get("x-abide-scheduled-at"),
     nap: async (ctx) => {
       await ctx.sleep({ days: 30 });

@@ -188,6 +188,18 @@ async fn in_python() {
     survives_editing(&PYTHON, &["--", "sh", "start.sh"]).await;
 }
 
+#[tokio::test]
+async fn a_save_interrupts_a_start_that_hangs() {
+    let project = tempfile::tempdir().unwrap();
+    let file = project.path().join("start.sh");
+    fs::write(&file, "echo first $ABIDE_INGRESS_URL; sleep 600").unwrap();
+    let dev = dev(project.path(), &["--", "sh", "start.sh"]);
+    printed(&dev, "first http://localhost:", 1).await;
+    fs::write(&file, "echo second; sleep 600").unwrap();
+    printed(&dev, "second", 1).await;
+    stop(dev).await;
+}
+
 /// Without a command, `abide dev` starts that of `abide-test.toml`.
 #[tokio::test]
 async fn in_rust() {

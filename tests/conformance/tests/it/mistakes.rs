@@ -212,8 +212,30 @@ fn a_wait_shows_its_timeout_and_logs_appear_only_after_a_failure_or_on_request()
 }
 
 #[test]
+fn a_sleep_that_is_awaited_as_well_is_no_timeout() {
+    let script = r#"id=$("$ABIDE" call Shop/coolOff --send); until "$ABIDE" invocations why $id | grep 'the awakeable'; do sleep 0.1; done"#;
+    let text = output_of_test(&[], script, 0);
+    assert!(!text.contains("times out"), "{text}");
+}
+
+/// The handler would continue after the inactivity timeout, which this test makes longer than its own.
+#[test]
+fn native_gather_completes_in_python() {
+    let Project { folder, service } = python();
+    let script = r#"for call in 1 2 3 4 5; do timeout 60 "$ABIDE" call Shop/both; done"#;
+    let mut command = abide(&folder);
+    command.env("ABIDE_WORKER__INVOKER__INACTIVITY_TIMEOUT", "1h");
+    check(
+        command.args(["test", "--service", &service, "--", "sh", "-ec", script]),
+        0,
+        &["[1, 2]"],
+    );
+}
+
+#[test]
 fn a_backfill_tells_its_run_the_month_and_a_schedule_shows_its_final_run() {
     let script = r#"until "$ABIDE" schedules set bill Shop/month --cron @monthly --end 2127-11-30; do sleep 0.1; done
+        "$ABIDE" schedules set short Shop/month --cron @monthly --start 2126-01-01 --end 2127-11-30 --max-runs 2 | grep 'final run: .* 2126-02-01'
         "$ABIDE" schedules backfill bill --from 2026-10-01 --until 2026-10-02
         until id=$("$ABIDE" invocations list succeeded | grep -o 'inv_[^ ]*'); do sleep 0.1; done
         "$ABIDE" invocations show $id"#;

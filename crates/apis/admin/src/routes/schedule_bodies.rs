@@ -266,15 +266,10 @@ impl ScheduleBody {
             done_until: time_of(Timestamp(backfill.done_until)),
             until: time_of(Timestamp(backfill.until)),
         };
-        let times = schedule
-            .definition
-            .as_ref()
-            .and_then(|it| it.times.as_ref());
-        let calendar = times.and_then(|times| Calendar::new(&schedule.name, times).ok());
-        let now = Timestamp::from_system(abide_clock::time_of_day());
+        let final_run_at = final_run(&schedule).map(time_of);
         Self {
             state: ScheduleState {
-                final_run_at: calendar.and_then(|it| it.last(now)).map(time_of),
+                final_run_at,
                 last_run: schedule.last_run().map(run),
                 last_skipped: schedule.last_skipped().map(run),
                 backfill: schedule.backfill.as_ref().map(backfill),
@@ -298,6 +293,22 @@ impl ScheduleBody {
         self.state.history.clear();
         self
     }
+}
+
+/// The last run of a schedule that has an end. `None` if `max_runs` can end it earlier, after too many runs to count them here.
+fn final_run(schedule: &Schedule) -> Option<Timestamp> {
+    const COUNTED_MAX: usize = 1000;
+    let definition = schedule.definition.as_ref()?;
+    let calendar = Calendar::new(&schedule.name, definition.times.as_ref()?).ok()?;
+    let now = Timestamp::from_system(abide_clock::time_of_day());
+    let last = calendar.last(now)?;
+    if definition.runs_max == 0 {
+        return Some(last);
+    }
+    let left = usize::try_from(definition.runs_max.saturating_sub(schedule.runs)).ok()?;
+    let times = std::iter::successors(calendar.next(now), |at| calendar.next(*at));
+    let counted = times.take(left.min(COUNTED_MAX)).last()?;
+    (left <= COUNTED_MAX || counted == last).then_some(counted)
 }
 
 fn run(run: &ScheduleRun) -> Run {

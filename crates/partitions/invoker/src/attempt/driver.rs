@@ -531,6 +531,8 @@ impl<'a> Driver<'a> {
                 Poll::Ready(Some(message)) if self.phase == Phase::Open => {
                     self.active_at = now();
                     self.session.on_message(message, &mut self.outgoing);
+                    // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather` would stall.
+                    self.outgoing.seal();
                     self.note_activity();
                 }
                 // The request has ended. The next attempt receives the message with the journal.

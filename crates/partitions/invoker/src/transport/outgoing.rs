@@ -107,7 +107,8 @@ impl Outgoing {
         Some(piece)
     }
 
-    fn seal(&mut self) {
+    /// Ends the current piece, which HTTP/2 sends in a DATA frame of its own.
+    pub(crate) fn seal(&mut self) {
         if !self.open.is_empty() {
             let open = std::mem::take(&mut self.open).freeze();
             self.sealed_length += open.len();
