@@ -143,10 +143,12 @@ load_shape() {
 # The file through which abide and abidectl find this cluster. crates/foundations/local-cluster describes it.
 announcement() { echo "${XDG_STATE_HOME:-${HOME:-}/.local/state}/abide/clusters/$admin_base_port"; }
 
+folder_line() { echo "folder $(cd "$root" && pwd -P)"; }
+
 announce() {
     local i
     mkdir -p "$(dirname "$(announcement)")" && {
-        echo "folder $root"
+        folder_line
         ! is_secure || printf '%s\n' "certificates $certificates" "token-file $state/admin-token"
         for ((i = 1; i <= nodes; i++)); do
             echo "node $(scheme)://127.0.0.1:$(ingress_port "$i") $(scheme)://127.0.0.1:$(admin_port "$i") http://127.0.0.1:$(node_port "$i")"
@@ -499,7 +501,7 @@ stop() {
     pids+=($!)
     wait "${pids[@]}"
     # Another cluster may have taken the ports since.
-    ! grep -qsFx "folder $root" "$(announcement)" || rm -f "$(announcement)"
+    ! grep -qsFx "$(folder_line)" "$(announcement)" || rm -f "$(announcement)"
     say "stopped"
 }
 

@@ -4,7 +4,8 @@
 create table outbox (
     id uuid primary key default gen_random_uuid(),
     target text not null,
-    input jsonb not null,
+    -- Null for a handler without input.
+    input jsonb,
     next_try timestamptz not null default now(),
     last_error text
 );

@@ -11,10 +11,14 @@ DUE = "select id, target, input::text from outbox where next_try <= now() order 
 POSTPONE = "update outbox set last_error = %s, next_try = now() + '5s' where id = %s"
 
 
-def send(client: httpx2.Client, key: str, target: str, body: str) -> str | None:
+def send(client: httpx2.Client, key: str, target: str, body: str | None) -> str | None:
     """Returns the error, if there is one."""
     # The key makes a second send of the same row harmless.
-    headers = {"content-type": "application/json", "idempotency-key": key}
+    headers = {"idempotency-key": key}
+    if body is not None:
+        headers["content-type"] = "application/json"
+    if token := os.environ.get("ABIDE_TOKEN"):
+        headers["authorization"] = f"Bearer {token}"
     try:
         response = client.post(f"{INGRESS}/{target}/send", headers=headers, content=body)
     except (httpx2.HTTPError, httpx2.InvalidURL) as error:

@@ -4,12 +4,14 @@ import pg from "pg";
 
 const INGRESS = process.env.ABIDE_INGRESS_URL ?? "http://localhost:8080";
 
-type Row = { id: string; target: string; input: string };
+type Row = { id: string; target: string; input: string | null };
 
 // Returns the error, if there is one.
 async function send({ id, target, input }: Row): Promise<string | undefined> {
   // The key makes a second send of the same row harmless.
-  const headers = { "content-type": "application/json", "idempotency-key": id };
+  const headers = new Headers({ "idempotency-key": id });
+  if (input !== null) headers.set("content-type", "application/json");
+  if (process.env.ABIDE_TOKEN) headers.set("authorization", `Bearer ${process.env.ABIDE_TOKEN}`);
   const request = { method: "POST", headers, body: input, signal: AbortSignal.timeout(30_000) };
   try {
     const response = await fetch(`${INGRESS}/${target}/send`, request);

@@ -6,11 +6,13 @@
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::future::pending;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::Sender;
 use tokio::time::{Instant, sleep, timeout};
@@ -159,9 +161,10 @@ impl UserCommand {
         );
         let process = self.process.insert(Process::service(&mut command, None)?);
         let (mut looks_elsewhere, mut has_exited) = (0, false);
+        let mut connection = None;
         let (start, mut seen_at) = (Instant::now(), None::<Instant>);
         loop {
-            if service.connect().await.is_some() {
+            if is_listening(service, &mut connection).await {
                 if seen_at.replace(Instant::now()).is_none() {
                     self.has_listened = true;
                     returned.notify_one();
@@ -190,7 +193,7 @@ impl UserCommand {
                 sleep(INTERVAL).await;
             } else if let Ok(code) = timeout(INTERVAL, process.exited()).await {
                 let code = code?;
-                if code != 0 || seen_at.is_some() && service.connect().await.is_none() {
+                if code != 0 || seen_at.is_some() && !is_listening(service, &mut None).await {
                     return Ok(End::Exited(code));
                 }
                 // It may have started the service in the background.
@@ -206,6 +209,23 @@ impl UserCommand {
             }
         }
     }
+}
+
+/// Keeps one `connection` open. New ones would fill the backlog of a service that hangs or is at a breakpoint.
+async fn is_listening(service: &Endpoint, connection: &mut Option<TcpStream>) -> bool {
+    let is_open = |it: &TcpStream| match it.try_read(&mut [0; 1024]) {
+        Ok(read) => 0 < read,
+        Err(error) => error.kind() == ErrorKind::WouldBlock,
+    };
+    if connection.as_ref().is_some_and(is_open) {
+        return true;
+    }
+    // A port without a service refuses at once, so a wait means that the backlog is full.
+    let Ok(connected) = timeout(GONE_AFTER, service.connect()).await else {
+        return true;
+    };
+    *connection = connected;
+    connection.is_some()
 }
 
 /// Waits until a source file changes.

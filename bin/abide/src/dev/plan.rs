@@ -37,12 +37,13 @@ impl Plan {
         .await?;
         if options.services.is_empty() && options.command.is_empty() {
             let listed = listed_services()?;
-            if !listed.is_empty() && first.connect().await.is_none() {
+            if !listed.is_empty() {
+                if first.connect().await.is_some() {
+                    note!(
+                        "port {port} is in use, so the services get other ports; to register the one there instead, run `abide dev {port}`"
+                    );
+                }
                 return Self::of_list(listed, port, options);
-            } else if !listed.is_empty() {
-                note!(
-                    "a service listens at port {port} already, so no command is started; set {PORT_VARIABLE} to use another port"
-                );
             }
         }
         let mut plan = Self::default();

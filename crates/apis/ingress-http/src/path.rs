@@ -183,7 +183,7 @@ pub(crate) fn name_admin_port(path: &str, error: IngressError, port: Option<u16>
     let first = trimmed(path).split('/').next().unwrap_or_default();
     let is_of_admin = matches!(
         first,
-        "" | "ui" | "deployments" | "services" | "invocations" | "schedules" | "query"
+        "ui" | "deployments" | "services" | "invocations" | "schedules" | "query"
     );
     let is_unknown =
         matches!(error, IngressError::BadPath(_)) || error.status() == http::StatusCode::NOT_FOUND;

@@ -7,4 +7,4 @@ mod cluster;
 mod search;
 
 pub use cluster::{Announcement, LocalCluster, LocalNode};
-pub use search::find;
+pub use search::{find, find_at};

@@ -3,7 +3,7 @@
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{env, fs};
 
 use crate::cluster::{LocalCluster, files_folder};
@@ -13,8 +13,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The running cluster for a tool that has no address and would otherwise use `default_port`. Its first node responds, if any does.
 ///
-/// Of several clusters, this is the one of the current folder, or else the one at the default port, or else the newest. There is
-/// none if another server has the default port, such as a tunnel to production: a script that relies on the default keeps its server.
+/// That is the cluster of the current folder, or else the one at the default port, or else the newest. In the last case there is none
+/// if another server has the default port, such as a tunnel to production: a script that relies on the default keeps its server.
 pub fn find(default_port: u16) -> Option<LocalCluster> {
     choose(
         &files_folder()?,
@@ -23,37 +23,54 @@ pub fn find(default_port: u16) -> Option<LocalCluster> {
     )
 }
 
-fn choose(files: &Path, current: &Path, default_port: u16) -> Option<LocalCluster> {
+/// The running cluster with an ingress or an admin API at this port of this machine.
+pub fn find_at(port: u16) -> Option<LocalCluster> {
+    let suffix = format!(":{port}");
+    let has_port = |it: &LocalCluster| {
+        it.nodes
+            .iter()
+            .any(|node| node.admin.ends_with(&suffix) || node.ingress.ends_with(&suffix))
+    };
+    running(&files_folder()?)
+        .into_iter()
+        .map(|(cluster, _)| cluster)
+        .find(has_port)
+}
+
+/// The running clusters, and when they were started.
+fn running(files: &Path) -> Vec<(LocalCluster, SystemTime)> {
     let read = |file: fs::DirEntry| {
         let cluster = LocalCluster::parse(&fs::read_to_string(file.path()).ok()?);
         Some((if_running(cluster)?, file.metadata().ok()?.modified().ok()?))
     };
-    let running: Vec<_> = fs::read_dir(files)
-        .ok()?
+    fs::read_dir(files)
+        .into_iter()
+        .flatten()
         .flatten()
         .filter_map(read)
-        .collect();
+        .collect()
+}
+
+fn choose(files: &Path, current: &Path, default_port: u16) -> Option<LocalCluster> {
+    let running = running(files);
     let suffix = format!(":{default_port}");
     let has_default = |it: &LocalCluster| {
         it.nodes
             .iter()
             .any(|node| node.admin.ends_with(&suffix) || node.node.ends_with(&suffix))
     };
-    if running.is_empty()
-        || !running.iter().any(|(it, _)| has_default(it))
-            && connect(&format!("localhost{suffix}")).is_some()
-    {
-        return None;
-    }
     let nearness = |it: &LocalCluster| {
         current
             .starts_with(&it.folder)
             .then(|| it.folder.components().count())
     };
-    let best = running
+    let (best, _) = running
         .into_iter()
-        .max_by_key(|(it, started)| (nearness(it), has_default(it), *started));
-    best.map(|(cluster, _)| cluster)
+        .max_by_key(|(it, started)| (nearness(it), has_default(it), *started))?;
+    let is_meant = nearness(&best).is_some()
+        || has_default(&best)
+        || connect(&format!("localhost{suffix}")).is_none();
+    is_meant.then_some(best)
 }
 
 /// Moves a responding node to the front. `None` if all nodes are dead.
@@ -183,6 +200,7 @@ mod tests {
     #[test]
     fn another_server_at_the_default_port_keeps_its_clients() {
         let (tunnel, local) = (server(Some(200)), server(Some(200)));
-        assert_eq!(first_port(&[("/a", &[local])], "/a", tunnel), None);
+        assert_eq!(first_port(&[("/a", &[local])], "/b", tunnel), None);
+        assert_eq!(first_port(&[("/a", &[local])], "/a", tunnel), Some(local));
     }
 }

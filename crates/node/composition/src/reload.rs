@@ -4,6 +4,7 @@
 //! start, so the node only names those that have changed.
 
 use abide_config::Config;
+use tracing::Level;
 
 use crate::options;
 use crate::start::running::Running;
@@ -28,6 +29,8 @@ impl Reloader {
     }
 
     /// Applies what can change, and logs the result. An invalid configuration changes nothing.
+    ///
+    /// The operator has asked for the reload, so its problems go to stderr even if the log filter hides them.
     pub(crate) fn reload(&mut self, running: &Running) {
         // The filter is the only option that can still be rejected, so it comes first.
         let loaded = (self.load)().and_then(|loaded| {
@@ -37,10 +40,13 @@ impl Reloader {
         let loaded = match loaded {
             Ok(loaded) => loaded,
             Err(error) => {
-                return tracing::error!(
-                    error,
-                    "cannot reload the configuration; nothing has changed"
-                );
+                let text =
+                    format!("cannot reload the configuration, so nothing has changed: {error}");
+                return if tracing::enabled!(Level::ERROR) {
+                    tracing::error!("{text}")
+                } else {
+                    eprintln!("error: {text}")
+                };
             }
         };
         let before = self.current.clone();
@@ -53,7 +59,12 @@ impl Reloader {
         tracing::info!(changed, "configuration reloaded");
         let options = self.current.differences(&loaded).join(", ");
         if !options.is_empty() {
-            tracing::warn!(options, "changed options need a restart of the node");
+            let text = format!("changed options need a restart of the node: {options}");
+            if tracing::enabled!(Level::WARN) {
+                tracing::warn!("{text}")
+            } else {
+                eprintln!("warning: {text}")
+            }
         }
     }
 }

@@ -33,12 +33,11 @@ async fn the_log_filter_and_the_rate_limits_change_and_an_invalid_file_changes_n
     };
 
     reload(
-        "log-filter = 'info'\nshutdown-timeout = '7s'",
+        "log-filter = 'abide_rpc=info'\nshutdown-timeout = '7s'",
         "[ingress.rate-limit]\nrequests-per-second = 1",
     );
-    logged(&cluster, 0, "need a restart").await;
-    assert!(cluster.output(0).contains(r#""shutdown-timeout""#));
-    assert_eq!(filter().await, "info");
+    logged(&cluster, 0, "need a restart of the node: shutdown-timeout").await;
+    assert_eq!(filter().await, "abide_rpc=info");
     responds(&url, 429).await;
 
     for (lines, error) in [
@@ -47,7 +46,7 @@ async fn the_log_filter_and_the_rate_limits_change_and_an_invalid_file_changes_n
     ] {
         reload(lines, "");
         logged(&cluster, 0, error).await;
-        assert_eq!(filter().await, "info");
+        assert_eq!(filter().await, "abide_rpc=info");
         responds(&url, 429).await;
     }
 

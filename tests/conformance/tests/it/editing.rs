@@ -93,8 +93,8 @@ async fn printed(dev: &Process, text: &str, times: usize) {
     .await;
 }
 
-async fn succeeds(dev: &Process, id: &str) {
-    let is_it = |line: &str| line.contains("succeeded") && line.contains(id);
+async fn reported(dev: &Process, id: &str, text: &str) {
+    let is_it = |line: &str| line.contains(text) && line.contains(id);
     within(STARTED_WITHIN, id, async || {
         require(dev.output().lines().any(is_it), dev.output())
     })
@@ -151,22 +151,22 @@ async fn survives_editing(template: &Template, command: &[&str]) {
             .unwrap()
             .success()
     );
-    succeeds(&dev, &killed).await;
+    reported(&dev, &killed, "succeeded").await;
 
     let exits = dev.output().matches("exited with code").count();
     save("    ) oops (");
     printed(&dev, "exited with code", exits + 1).await;
     let waiting = prints(project, &["call", "Greeter/greet", r#""Bob""#, "--send"]);
     save("");
-    succeeds(&dev, &waiting).await;
+    reported(&dev, &waiting, "succeeded").await;
 
     let restarts = dev.output().matches("connected to the service").count();
     save(template.failure);
     printed(&dev, "connected to the service", restarts + 1).await;
     let (failing, [_, _, drawn]) = begin(project).await;
-    printed(&dev, "out of tickets (next attempt in", 1).await;
+    reported(&dev, &failing, "out of tickets").await;
     save("");
-    succeeds(&dev, &failing).await;
+    reported(&dev, &failing, "succeeded").await;
 
     for (id, ticket) in [(killed, ticket), (failing, drawn)] {
         let shown = prints(project, &["invocations", "show", &id]);
@@ -197,6 +197,21 @@ async fn a_save_interrupts_a_start_that_hangs() {
     printed(&dev, "first http://localhost:", 1).await;
     fs::write(&file, "echo second; sleep 600").unwrap();
     printed(&dev, "second", 1).await;
+    stop(dev).await;
+}
+
+#[tokio::test]
+async fn a_save_replaces_a_service_that_accepts_no_connections() {
+    let project = tempfile::tempdir().unwrap();
+    let file = project.path().join("hangs.py");
+    let code = "import os, socket, time\nit = socket.create_server(('127.0.0.1', int(os.environ['PORT'])), backlog=1)\n\
+        time.sleep(5)\nprint('hangs' + ' now', flush=True)\ntime.sleep(600)";
+    fs::write(&file, code).unwrap();
+    let dev = dev(project.path(), &["--", "python3", "hangs.py"]);
+    printed(&dev, "hangs now", 1).await;
+    assert!(!dev.output().contains("restarting"));
+    fs::write(&file, "print('repaired')").unwrap();
+    printed(&dev, "repaired", 1).await;
     stop(dev).await;
 }
 
@@ -242,7 +257,7 @@ async fn two_languages_start_from_the_list_and_a_watcher_does_not_hide_a_kill() 
             .success()
     );
     printed(&dev, "the service has stopped; restarting `npm start`", 1).await;
-    succeeds(&dev, &id).await;
+    reported(&dev, &id, "succeeded").await;
     stop(dev).await;
 }
 

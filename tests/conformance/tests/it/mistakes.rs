@@ -179,7 +179,10 @@ fn output_of_test(options: &[&str], script: &str, code: i32) -> String {
     let Project { folder, service } = typescript();
     let mut command = abide(&folder);
     command.args(["test", "--service", &service]).args(options);
-    let output = command.args(["--", "sh", "-ec", script]).output().unwrap();
+    let output = command
+        .args(["--", "timeout", "100", "sh", "-ec", script])
+        .output()
+        .unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{text}");
     text
@@ -237,7 +240,7 @@ fn a_backfill_tells_its_run_the_month_and_a_schedule_shows_its_final_run() {
     let script = r#"until "$ABIDE" schedules set bill Shop/month --cron @monthly --end 2127-11-30; do sleep 0.1; done
         "$ABIDE" schedules set short Shop/month --cron @monthly --start 2126-01-01 --end 2127-11-30 --max-runs 2 | grep 'final run: .* 2126-02-01'
         "$ABIDE" schedules backfill bill --from 2026-10-01 --until 2026-10-02
-        until id=$("$ABIDE" invocations list succeeded | grep -o 'inv_[^ ]*'); do sleep 0.1; done
+        until id=$("$ABIDE" invocations list | grep succeeded | grep -o 'inv_[^ ]*'); do sleep 0.1; done
         "$ABIDE" invocations show $id"#;
     let text = output_of_test(&[], script, 0);
     assert!(

@@ -151,6 +151,11 @@ async fn the_tools_find_the_cluster_without_its_first_node_and_despite_a_proxy()
             0,
             "Greeter ...",
         ),
+        (
+            &format!("{TOOL} --admin localhost:9071 call Counter/a/add 2"),
+            0,
+            "2",
+        ),
         // An explicit address has priority.
         (
             &format!("{TOOL} --admin localhost:9070 services"),

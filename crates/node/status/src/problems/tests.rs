@@ -146,9 +146,9 @@ fn a_dead_follower_puts_quorums_at_risk() {
     assert_eq!(
         found(&cluster),
         [
+            "warning node-dead: N3",
             "warning metadata-at-risk: N3",
             "warning partitions-at-risk: partition 0, partition 1",
-            "warning node-dead: N3",
         ]
     );
 }
@@ -188,7 +188,7 @@ fn a_dead_leader_is_reported_until_the_failover_ends() {
     );
     cluster.partitions[1].leader = 3;
     assert_eq!(
-        found(&cluster)[1],
+        found(&cluster)[2],
         "warning partitions-taking-over: partition 1"
     );
     status(&mut cluster, 3).replicas[1].role = "leader".to_owned();
@@ -225,8 +225,8 @@ fn a_loss_with_spare_replicas_is_not_a_risk() {
     assert_eq!(
         found(&cluster),
         [
-            "warning partitions-under-replicated: partition 0, partition 1",
             "warning node-dead: N5",
+            "warning partitions-under-replicated: partition 0, partition 1",
         ]
     );
 }

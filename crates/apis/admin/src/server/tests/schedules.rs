@@ -131,9 +131,10 @@ async fn a_trigger_invokes_the_handler_with_the_payload() {
     assert_eq!(status, 202);
     assert!(body.starts_with(r#"{"invocation_id":"inv_1"#), "{body}");
     let asked = api.asked.lock().unwrap().clone();
-    assert_eq!(
-        asked,
-        [r#"send greeter/greet b"7" [("content-type", "application/json")]"#]
+    let start = r#"send greeter/greet b"7" [("content-type", "application/json"), ("x-abide-scheduled-at", "20"#;
+    assert!(
+        matches!(&asked[..], [sent] if sent.starts_with(start)),
+        "{asked:?}"
     );
 }
 

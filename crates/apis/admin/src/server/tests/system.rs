@@ -23,7 +23,7 @@ async fn version_health_and_metrics_are_served() {
         .await;
     check_error(query, 501, "/query is not available on this node");
     assert_eq!(api.get("/query").await.0, 405);
-    assert_eq!(api.get("/nowhere").await, (404, String::new()));
+    assert_eq!(api.get("/nowhere").await.0, 404);
     assert_eq!(api.get("/v6/version").await.0, 404);
     let (status, text) = api.get("/v1/version").await;
     assert_eq!(
@@ -145,7 +145,12 @@ async fn only_supported_versions_are_served() {
         assert!(body.contains("between V2 and V5"), "{body}");
     }
     for path in ["/v6/version", "/nope", "/deployments/", "/v2/"] {
-        assert_eq!(api.get(path).await, (404, String::new()), "{path}");
+        let (status, body) = api.get(path).await;
+        assert_eq!(status, 404, "{path}");
+        assert!(
+            body.contains("use the ingress at http://ingress:8080/"),
+            "{body}"
+        );
     }
 }
 
