@@ -1,5 +1,6 @@
 """The cases of benches/compare for streams. Start at `measure_streams`, which also runs on Ursula."""
 
+import math
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -38,7 +39,7 @@ def costs_of_tokens(measuring: Round, bench: Bench, urls: list[str], readers: in
     with start_load(measuring, urls, seconds, "delay", "--readers", str(readers)) as running:
         appends = result_of(running)["appends"]
     after = bench.cluster.metrics()
-    return {"appends": appends} | {what: after.since(before, counter) for what, _, counter in COSTS}
+    return {"appends": appends} | {what: after.since(before, counter) or math.nan for what, _, counter in COSTS}
 
 
 def measure_flood(measuring: Round) -> None:

@@ -11,7 +11,7 @@ use abide_test_cluster::Process;
 use tempfile::TempDir;
 
 /// PostgreSQL refuses to run as root, so root starts it as this user.
-const NOBODY: u32 = 65_534;
+const UNPRIVILEGED: u32 = 65_534;
 
 /// A new database that listens only on a socket in its folder.
 pub struct Postgres {
@@ -30,7 +30,7 @@ impl Postgres {
         fs::set_permissions(&folder, Permissions::from_mode(0o700))?;
         let is_root = fs::metadata(&folder)?.uid() == 0;
         if is_root {
-            std::os::unix::fs::chown(&folder, Some(NOBODY), Some(NOBODY))?;
+            std::os::unix::fs::chown(&folder, Some(UNPRIVILEGED), Some(UNPRIVILEGED))?;
         }
         let programs = programs().ok_or_else(|| {
             io::Error::other("cannot find initdb: run scripts/bootstrap postgres")
@@ -39,7 +39,7 @@ impl Postgres {
             let mut command = Command::new(programs.join(program));
             command.current_dir(&folder).args(["-D", "data"]);
             if is_root {
-                command.uid(NOBODY).gid(NOBODY);
+                command.uid(UNPRIVILEGED).gid(UNPRIVILEGED);
             }
             command
         };

@@ -1,7 +1,7 @@
 //! The file that describes a local cluster. `cluster.sh` writes the same format:
 //!
 //! ```text
-//! folder /home/ada/shop
+//! folder /srv/shop
 //! node http://127.0.0.1:8080 http://127.0.0.1:9070 http://127.0.0.1:9090
 //! ```
 //!

@@ -41,7 +41,7 @@ async fn the_log_filter_and_the_rate_limits_change_and_an_invalid_file_changes_n
     responds(&url, 429).await;
 
     for (lines, error) in [
-        ("log-filter = 'eror'", "unknown level"),
+        ("log-filter = 'debig'", "unknown level"),
         ("log-filter = 'debug'\nbind-prot = 1", "bind-prot"),
     ] {
         reload(lines, "");
