@@ -127,7 +127,9 @@ spec:
             {{- range $resource := list "cpu" "memory" }}
             {{- $option := printf "%s_LIMIT" (upper $resource) }}
             {{- $isSet := regexMatch (printf "(ABIDE_|\\s)%s" $option) $settings }}
-            {{- if and (get ($resources.requests | default dict) $resource) (not (get ($resources.limits | default dict) $resource)) (not $isSet) }}
+            {{- $hasRequest := and (kindIs "map" $resources.requests) (get $resources.requests $resource) }}
+            {{- $hasLimit := and (kindIs "map" $resources.limits) (get $resources.limits $resource) }}
+            {{- if and $hasRequest (not $hasLimit) (not $isSet) }}
             - name: ABIDE_{{ $option }}
               valueFrom:
                 resourceFieldRef:
