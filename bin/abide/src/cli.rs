@@ -124,15 +124,28 @@ impl Target {
         }
     }
 
-    /// Replaces the default URLs by those of a cluster that runs on this machine.
-    pub(crate) fn use_local_cluster(&mut self) {
-        if let Some(cluster) = abide_local_cluster::find(9070) {
-            let found = Self::of(&cluster);
-            *self = Self {
-                token: self.token.take().or(found.token),
-                cacert: self.cacert.take().or(found.cacert),
-                ..found
-            };
+    /// Fills in what the user has not set from a cluster on this machine. An explicit URL decides which cluster that is, if any.
+    pub(crate) fn use_local_cluster(&mut self, is_default: impl Fn(&str) -> bool) {
+        let cluster = match (is_default("admin"), is_default("ingress")) {
+            (true, true) => abide_local_cluster::find(9070),
+            (true, false) => abide_local_cluster::find_at(&self.ingress),
+            (false, true) => abide_local_cluster::find_at(&self.admin),
+            // The other URL can be that of any server, which must not get the cluster's token.
+            (false, false) => None,
+        };
+        let Some(found) = cluster.as_ref().map(Self::of) else {
+            return;
+        };
+        let is_list = |urls: &str| urls.contains(',');
+        if !is_list(&self.admin) && !is_list(&self.ingress) {
+            self.token = self.token.take().or(found.token);
+            self.cacert = self.cacert.take().or(found.cacert);
+        }
+        if is_default("admin") {
+            self.admin = found.admin;
+        }
+        if is_default("ingress") {
+            self.ingress = found.ingress;
         }
     }
 }

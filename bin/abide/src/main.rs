@@ -35,28 +35,16 @@ use std::process::ExitCode;
 use clap::FromArgMatches as _;
 use clap::parser::ValueSource;
 
-use crate::cli::{Cli, Command, Invocations, InvocationsCommand, State, Target};
+use crate::cli::{Cli, Command, Invocations, InvocationsCommand, State};
 use crate::failure::Failure;
-use crate::local::endpoint::Endpoint;
 use crate::server::Server;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let matches = abide_terminal::arguments(cli::command());
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let is_default = |option| matches.value_source(option) == Some(ValueSource::DefaultValue);
-    match (is_default("admin"), is_default("ingress")) {
-        (true, true) => cli.target.use_local_cluster(),
-        (true, false) => {
-            cli.target.admin =
-                cluster_at(&cli.target.ingress).map_or(cli.target.admin, |it| it.admin)
-        }
-        (false, true) => {
-            cli.target.ingress =
-                cluster_at(&cli.target.admin).map_or(cli.target.ingress, |it| it.ingress)
-        }
-        (false, false) => {}
-    }
+    let is_default = |option: &str| matches.value_source(option) == Some(ValueSource::DefaultValue);
+    cli.target.use_local_cluster(is_default);
     // The HTTP client requires a provider even without TLS. Another one cannot be installed yet.
     let _ = rustls::crypto::ring::default_provider().install_default();
     abide_terminal::use_style(cli.style);
@@ -67,12 +55,6 @@ async fn main() -> ExitCode {
             ExitCode::from(failure.exit_code())
         }
     }
-}
-
-/// The local cluster to which a URL belongs. With only one explicit URL, the other must not lead to another cluster.
-fn cluster_at(url: &str) -> Option<Target> {
-    let port = Endpoint::parse(url).ok()?.local_port()?;
-    abide_local_cluster::find_at(port).as_ref().map(Target::of)
 }
 
 /// Returns the exit code.

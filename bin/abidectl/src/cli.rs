@@ -86,11 +86,17 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Replaces the default address by the nodes of a cluster that runs on this machine.
-    pub(crate) fn use_local_cluster(&mut self) {
-        if let Some(cluster) = abide_local_cluster::find(5122) {
+    /// Fills in what the user has not set from a cluster on this machine. An explicit address decides which cluster that is, if any.
+    pub(crate) fn use_local_cluster(&mut self, has_default_address: bool) {
+        let cluster = if has_default_address {
+            abide_local_cluster::find(5122)
+        } else {
+            abide_local_cluster::find_at(&self.address.join(","))
+        };
+        let Some(cluster) = cluster else { return };
+        self.certificates = self.certificates.take().or(cluster.certificates);
+        if has_default_address {
             self.address = cluster.nodes.into_iter().map(|it| it.node).collect();
-            self.certificates = self.certificates.take().or(cluster.certificates);
         }
     }
 

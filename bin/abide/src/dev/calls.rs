@@ -108,15 +108,21 @@ fn change(before: Option<&SummarizedInvocation>, now: &SummarizedInvocation) -> 
         "paused" => Some(Change::Paused { failure: failure() }),
         _ => {
             let attempts = before.map_or(0, |before| before.retry_count);
+            // The attempts of a step with its own policy are not always counted here.
+            let is_uncounted = now.retry_count == 0
+                && now.next_retry_at.is_some()
+                && before.is_none_or(|it| it.next_retry_at != now.next_retry_at);
             match failure() {
-                Some(failure) if now.retry_count > attempts => Some(Change::Retrying {
-                    attempts: now.retry_count.into(),
-                    is_new: before.is_none_or(|before| before.last_failure != now.last_failure),
-                    is_unreachable: now.last_failure_error_code.as_deref()
-                        == Some(ErrorCode::Rt0010.as_str()),
-                    failure,
-                    next_at: now.next_retry_at.map(|at| at.0),
-                }),
+                Some(failure) if now.retry_count > attempts || is_uncounted => {
+                    Some(Change::Retrying {
+                        attempts: now.retry_count.max(1).into(),
+                        is_new: before.is_none_or(|before| before.last_failure != now.last_failure),
+                        is_unreachable: now.last_failure_error_code.as_deref()
+                            == Some(ErrorCode::Rt0010.as_str()),
+                        failure,
+                        next_at: now.next_retry_at.map(|at| at.0),
+                    })
+                }
                 _ if before.is_none() => Some(Change::Started),
                 _ => None,
             }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_service_protocol::ErrorCode;
+use futures::FutureExt as _;
 use reqwest::Method;
 use tokio::sync::Notify;
 
@@ -24,6 +25,8 @@ pub(super) async fn hurry(server: Server, returned: Arc<Notify>) {
         returned.notified().await;
         resume(&server, None).await;
         tokio::time::sleep(STRAGGLERS_AFTER).await;
+        // The command and the registration both report a return. A second retry would use up another attempt.
+        let _ = returned.notified().now_or_never();
         resume(&server, Some(ErrorCode::Rt0010)).await;
     }
 }

@@ -134,14 +134,18 @@ fn is_source_folder(entry: &DirEntry) -> bool {
         && !entry.path().join("pyvenv.cfg").exists()
 }
 
-/// Editors keep their unsaved copies in hidden files.
+/// Editors keep their unsaved copies in hidden files, and a service does not load its tests.
 fn is_source_file(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     let name = name.to_string_lossy();
     let is_code = name
         .rsplit_once('.')
         .is_some_and(|(_, extension)| EXTENSIONS.contains(&extension));
-    NAMES.contains(&&*name) || is_code && !name.starts_with('.')
+    let is_test = name.starts_with("test_")
+        || [".test.", ".spec.", "_test."]
+            .iter()
+            .any(|it| name.contains(it));
+    NAMES.contains(&&*name) || is_code && !name.starts_with('.') && !is_test
 }
 
 #[cfg(test)]
@@ -169,6 +173,7 @@ mod tests {
         for other in [
             "orders.json",
             "shop.log",
+            "shop.test.ts",
             "node_modules/a/index.js",
             ".venv/a.py",
             "src/.#shop.ts",

@@ -4,9 +4,7 @@ import random
 from datetime import timedelta
 
 import restate
-from dotenv import load_dotenv
 
-load_dotenv()
 greeter = restate.Service("Greeter")
 
 

@@ -23,13 +23,22 @@ pub fn find(default_port: u16) -> Option<LocalCluster> {
     )
 }
 
-/// The running cluster with an ingress or an admin API at this port of this machine.
-pub fn find_at(port: u16) -> Option<LocalCluster> {
+/// The running cluster to which the first of these URLs belongs. They are separated by commas.
+pub fn find_at(urls: &str) -> Option<LocalCluster> {
+    let url = urls.split(',').next()?.trim().trim_end_matches('/');
+    let (host, port) = url
+        .split_once("://")
+        .map_or(url, |(_, rest)| rest)
+        .rsplit_once(':')?;
+    if !matches!(host, "localhost" | "127.0.0.1") {
+        return None;
+    }
     let suffix = format!(":{port}");
     let has_port = |it: &LocalCluster| {
         it.nodes
             .iter()
-            .any(|node| node.admin.ends_with(&suffix) || node.ingress.ends_with(&suffix))
+            .flat_map(|node| [&node.ingress, &node.admin, &node.node])
+            .any(|url| url.ends_with(&suffix))
     };
     running(&files_folder()?)
         .into_iter()

@@ -60,6 +60,8 @@ async fn options_have_any_order_and_a_pid_file_has_only_the_pid() {
             "there are no services yet; ...",
         ),
         (&format!("{TOOL} services"), 0, "there are no services yet; ..."),
+        (&format!("{TOOL} --admin https://127.0.0.1:9070 services"), 0, "there are no services yet; ..."),
+        ("abidectl --address localhost:9090 health", 0, ""),
         ("abidectl status", 0, "1 of 1 nodes alive, ..."),
         ("wc -w <.cluster/pids/node1.pid", 0, "1"),
     ])
