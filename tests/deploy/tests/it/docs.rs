@@ -134,6 +134,8 @@ fn all_links_are_valid() {
     let link = Regex::new(r"\]\(([^)#:]+)(#[^)]*)?\)").unwrap();
     let mut names = pages(&root);
     names.extend(pages_in(&root, "docs/decisions"));
+    names.extend(pages_in(&root, "docs/internals"));
+    names.push("CHANGELOG.md".to_owned());
     for name in names {
         let text = fs::read_to_string(root.join(&name)).unwrap();
         let folder = root.join(&name).parent().unwrap().to_owned();
@@ -147,7 +149,7 @@ fn all_links_are_valid() {
 #[test]
 fn all_pages_are_in_the_index_of_their_folder() {
     let root = root();
-    for folder in ["docs", "docs/decisions", "docs/recipes"] {
+    for folder in ["docs", "docs/decisions", "docs/internals", "docs/recipes"] {
         let index = fs::read_to_string(root.join(folder).join("README.md")).unwrap();
         for name in pages_in(&root, folder) {
             let page = name.rsplit('/').next().unwrap();
