@@ -43,14 +43,23 @@ const listen = (port) =>
 
 /**
  * Claims a block of ports by listening on its first one, like `tests/cluster/src/ports.rs`. The kernel uses none of
- * them for outgoing connections, so that a port stays free while its node is down.
+ * them for outgoing connections, so that a port stays free while its node is down. A block in which another program
+ * listens is passed over.
  */
 async function claimPorts() {
+    const size = 100;
+    const close = (server) => new Promise((resolve) => server.close(resolve));
     for (;;) {
-        const first = 11_000 + 100 * Math.floor(Math.random() * 200);
+        const first = 11_000 + size * Math.floor(Math.random() * 200);
         const claim = await listen(first);
-        claim?.unref();
-        if (claim) return first + 1;
+        if (!claim) continue;
+        const others = await Promise.all(Array.from({ length: size - 1 }, (_, index) => listen(first + 1 + index)));
+        await Promise.all(others.filter(Boolean).map(close));
+        if (others.every(Boolean)) {
+            claim.unref();
+            return first + 1;
+        }
+        await close(claim);
     }
 }
 
