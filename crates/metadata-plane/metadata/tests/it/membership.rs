@@ -42,11 +42,13 @@ async fn a_new_node_receives_a_snapshot_if_the_log_was_purged() {
         view.keys().filter(|key| key.starts_with("key/")).count(),
         10
     );
-    let status = fresh.server.status();
-    assert!(status.snapshot >= 50, "{status:?}");
-    assert!(status.purged >= 40, "{status:?}");
-    // With four servers, the fourth is a learner.
     three.nodes.push(fresh);
+    // Raft publishes its metrics later than the state shows the entries.
+    until("a snapshot at the new node", &three.nodes, |status| {
+        status.snapshot >= 50 && status.purged >= 40
+    })
+    .await;
+    // With four servers, the fourth is a learner.
     until("a learner", &three.nodes, |status| {
         status.voters.len() == 3 && status.learners == [NodeId(4)]
     })
